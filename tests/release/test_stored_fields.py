@@ -22,6 +22,11 @@ SAFE_TO_IGNORE = {
     "Task.resumes_on_node": "it acts only with bound plain volumes",
     "Task.volume_constraints": "0.2 schedules as it always did",
     "TaskStatus.local_volumes": "0.2 binds no plain volume",
+    "TaskStatus.has_anonymous_volumes": "0.2 schedules as it always did",
+    "TaskStatus.offline_restarts": "0.2 does not count these restarts",
+    "PreviousAttempt.attempts_ms": "only agents read it, for restarts without a leader",
+    "PreviousAttempt.failures": "only agents read it, for restarts without a leader",
+    "Task.offline_restart_ban": "never stored; without it, an agent restarts nothing",
     "Cluster.required_capabilities": "0.2 keeps it, and cannot run once it names what 0.2 lacks",
     "NodeDescription.capabilities": "0.2 replaces the whole description, so it cannot get stale",
 }

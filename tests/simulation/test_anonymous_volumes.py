@@ -48,7 +48,7 @@ def test_they_outlast_the_task_history_and_go_with_the_service_while_the_node_is
     async def scenario(swarm):
         view, runtime = await deploy(swarm, 1)
         for version in range(8):
-            spec = cache("w2", image=f"demo:{version}")
+            spec = cache("m1", image=f"demo:{version}")
             await swarm.client().UpdateService(
                 UpdateServiceRequest(service="cache", spec=spec), timeout=15
             )
@@ -60,7 +60,7 @@ def test_they_outlast_the_task_history_and_go_with_the_service_while_the_node_is
         await swarm.stop("w1")
         await swarm.client().RemoveService(RemoveServiceRequest(service="cache"), timeout=15)
         await swarm.run_for(30)
-        assert not swarm.hosts["w2"].runtime.anonymous_slots
+        assert not swarm.hosts["m1"].runtime.anonymous_slots
         swarm.restart("w1")
         await swarm.until(lambda: not runtime.anonymous_slots, 20, "w1 has removed the volume")
 

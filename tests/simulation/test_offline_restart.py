@@ -19,6 +19,7 @@ from swarmpy.testing.one_at_a_time import DATA, declare_data
 from swarmpy.testing.settled import unsettled
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
+from swarmpy.testing.workload_specs import TOLERATION
 from tests.simulation.test_scenarios import running, until_running
 
 pytestmark = pytest.mark.slow
@@ -39,7 +40,9 @@ def simulate(scenario):
 
 def on_a_worker(**labels):
     labels = {f"fake.{name}": str(value) for name, value in labels.items()}
-    return task_spec(labels=labels, constraints=["node.role == worker"])
+    spec = task_spec(labels=labels, constraints=["node.role == worker"])
+    spec.placement.tolerations.append(TOLERATION)
+    return spec
 
 
 def web(task):
@@ -196,12 +199,13 @@ def test_these_tasks_stay_down(spec, exit_code):
     simulate(scenario)
 
 
-async def crash_behind_a_partition(swarm, task_id, host):
+async def crash_behind_a_partition(swarm, task_id, host, instances):
     swarm.partition("m1", host.name)
     await swarm.run_for(OFFLINE_S)
     host.runtime.kill(task_id)
     await swarm.run_for(5)
     assert task_id in running(swarm)
+    assert len(running(swarm)) == instances
     swarm.heal()
     await swarm.run_for(30)
     assert unsettled(swarm) == []
@@ -210,7 +214,7 @@ async def crash_behind_a_partition(swarm, task_id, host):
 def test_a_restarted_replica_that_was_replaced_is_stopped():
     async def scenario(swarm):
         task_id, host = await deploy(swarm, web(on_a_worker()))
-        await crash_behind_a_partition(swarm, task_id, host)
+        await crash_behind_a_partition(swarm, task_id, host, instances=2)
         assert swarm.stores()["m1"].view.tasks.get(task_id).status.state == TASK_STATE_SHUTDOWN
 
     simulate(scenario)
@@ -222,7 +226,7 @@ def test_a_task_on_a_bound_volume_is_restarted_and_keeps_running():
         spec = stateful_spec("db", replicas=1, task=on_a_worker())
         spec.task.containers[0].mounts.add(type="MOUNT_TYPE_VOLUME", source=DATA, target="/data")
         task_id, host = await deploy(swarm, spec)
-        await crash_behind_a_partition(swarm, task_id, host)
+        await crash_behind_a_partition(swarm, task_id, host, instances=1)
         assert list(running(swarm)) == [task_id]
 
     simulate(scenario)

@@ -19,7 +19,7 @@ from collections.abc import Iterable
 from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import is_bare, is_job
-from swarmpy.core.model.volumes import has_external_storage, is_bound
+from swarmpy.core.model.volumes import has_external_storage, is_bound, mounted_volumes
 from swarmpy.core.orchestrator.restart import count_failure, delay_ms, policy_refusal
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.scheduler.constraint import HOSTNAME, parse
@@ -40,7 +40,7 @@ def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume])
     if is_job(service) or is_bare(service):
         return "it runs to completion"
     mounted = list(volumes)
-    if any(map(_may_be_shared, mounted)):
+    if any(map(_may_be_shared, mounted)) or _has_unknown_volume(task):
         return "other nodes may share its volume"
     is_unique = is_at_most_one(task)
     if not (is_unique or _writes_to_host_path(task)) or not _may_fail_over(task, mounted):
@@ -52,6 +52,14 @@ def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume])
 
 def _may_be_shared(volume: Volume) -> bool:
     return has_external_storage(volume) and volume.spec.options.get("type") != "tmpfs"
+
+
+def _has_unknown_volume(task: Task) -> bool:
+    """A name that no volume declares can be a volume of a driver that was created on the hosts."""
+    return any(
+        source not in task.volumes and source not in task.status.local_volumes
+        for source in mounted_volumes(task.spec)
+    )
 
 
 def _writes_to_host_path(task: Task) -> bool:

@@ -19,10 +19,11 @@ TMPFS = Volume(spec=VolumeSpec(options={"type": "tmpfs", "device": "tmpfs"}))
 HOST_PATH = Mount(type=MOUNT_TYPE_BIND, source="/mnt/data")
 
 
-def ban(mode="replicated", volumes=(), mounts=(), constraints=()):
+def ban(mode="replicated", volumes=(), mounts=(), constraints=(), local=()):
     task = Task(spec=task_spec(constraints=constraints), slot=0 if "global" in mode else 1)
     task.name = "db-0" if mode == "stateful" else ""
     task.spec.containers[0].mounts.extend(mounts)
+    task.status.local_volumes.extend(local)
     service = Service()
     getattr(service.spec, mode).SetInParent()
     return offline_restart_ban(task, service, volumes)
@@ -33,6 +34,7 @@ def ban(mode="replicated", volumes=(), mounts=(), constraints=()):
     [
         {},
         {"volumes": [BOUND]},
+        {"mounts": [Mount(source="undeclared")], "local": ["undeclared"]},
         {"volumes": [PER_NODE, TMPFS]},
         {"mode": "stateful", "volumes": [BOUND]},
         {"mode": "stateful", "constraints": ["node.hostname == a"]},
@@ -55,6 +57,7 @@ def test_tasks_that_may_be_restarted(case):
         ({"mode": "bare"}, "runs to completion"),
         ({"volumes": [BOUND, NFS]}, "share its volume"),
         ({"mode": "global", "volumes": [DRIVER]}, "share its volume"),
+        ({"mounts": [Mount(source="undeclared")]}, "share its volume"),
         ({"mode": "stateful"}, "must not run twice"),
         ({"mode": "stateful", "volumes": [PER_NODE]}, "must not run twice"),
         ({"mounts": [HOST_PATH]}, "share its host path"),
