@@ -68,6 +68,10 @@ class Backend:
             raise InvalidObject.from_causes(obj, causes)
         if (group, obj["kind"]) == DEFINITION:
             _check_definition(obj, objects)
+        if (group, obj["kind"]) == ("", "PersistentVolume") and old is not None:
+            obj, warning = controllers.keep_claim_ref(obj, old, objects)
+            if warning:
+                warn(warning)
         return controllers.admit(
             obj, old, objects, self.resource_of(group, obj["kind"], objects)[0]
         )

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from swarmpy.client.cache import ObjectCache
+from swarmpy.core.model.claims import is_retained
 from swarmpy.core.model.kubernetes_object import LAST_APPLIED, Object
 from swarmpy.core.model.service import is_bare, kind_of
 from swarmpy.core.routes.route_parts import is_further_part
@@ -31,7 +32,7 @@ from swarmpy.kubernetes.machinery.patch import (
 )
 from swarmpy.kubernetes.machinery.schema import get_path
 from swarmpy.manager.auth.namespaces import name_of
-from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE, Part, is_retained, owners_of
+from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE, Part, owners_of
 from swarmpy.pb.objects_pb2 import Service, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_SLOT, ServiceSpec
 from swarmpy.store.view import View
@@ -101,7 +102,8 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
         if is_from_docker or (stack is not None and not name.startswith(f"{stack.name}_")):
             return False
         if table == "volumes":  # a stack's volumes outlive the revisions that defined them
-            return not (is_deployed or is_retained(row) or row.spec.scope == VOLUME_SCOPE_SLOT)
+            is_per_slot = row.service_id or row.spec.scope == VOLUME_SCOPE_SLOT
+            return not (is_deployed or is_retained(row) or is_per_slot)
         if table == "services":
             return not row.cron_job_id and is_pod(row.spec)
         if table == "cron_jobs":

@@ -190,6 +190,7 @@ SCHEMAS: tuple[Schema, ...] = (
             ),
             "stack_id": _STACK,
             "service_id": lambda volume: (volume.service_id,),
+            "made_like": lambda volume: (volume.made_like,) if volume.made_like else (),
             "node_id": lambda volume: tuple(volume.node_ids),
             "candidate_node_id": lambda volume: tuple(volume.candidate_node_ids),
             "has_copies": lambda volume: ("yes",) if volume.copies else (),

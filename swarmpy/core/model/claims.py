@@ -6,18 +6,32 @@ it keeps its name, node and data, and only a claim of the same namespace and nam
 
 from __future__ import annotations
 
-from swarmpy.pb.objects_pb2 import RECLAIM_POLICY_RETAIN, Volume
+from swarmpy.core.model.service import NO_STACK
+from swarmpy.core.model.volumes import names_of
+from swarmpy.pb.objects_pb2 import RECLAIM_POLICY_RETAIN, Stack, Volume
 
 BOUND_LABEL = "swarmpy.io/persistent-volume"
 """On the volume of a claim: the name of the PersistentVolume that it is bound to."""
 RECLAIM_LABEL = "swarmpy.io/reclaim-policy"
 """On the volume of a claim: "Retain" if that was its policy when it was created."""
+LOCAL_PROVISIONER = "swarmpy.io/local"
+PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
+"""The annotation of a PersistentVolume that was created for a claim."""
 
 
 def persistent_volume_name(volume: Volume) -> str:
     """Return the name of a volume's PersistentVolume, or "" if it has none yet."""
     may_have_data = volume.node_ids or volume.candidate_node_ids
     return volume.spec.labels.get(BOUND_LABEL) or (volume.id if may_have_data else "")
+
+
+def claim_of(volume: Volume, stack: Stack | None) -> tuple[str, str]:
+    """Return the namespace and name of a volume's claim. `stack` is None if it was removed."""
+    name = names_of(volume)[-1]
+    if stack is not None:
+        return stack.name, name.removeprefix(f"{stack.name}_")
+    namespace, _, rest = name.rpartition("_")  # the name of a claim has no "_"
+    return (namespace, rest) if namespace and volume.stack_id else (NO_STACK, name)
 
 
 def is_retained(volume: Volume) -> bool:

@@ -66,8 +66,10 @@ def _users(row: KubernetesObject, objects: ObjectSet) -> Iterator[KubernetesObje
         case "", "PersistentVolumeClaim":
             yield from _naming(row.name, _waiting(objects, namespace))
             yield from (one for one in _waiting(objects) if one.kind == row.kind)
+            yield from _with_claim_templates(objects, namespace)
         case ("", "PersistentVolume") | ("storage.k8s.io", "StorageClass"):
             yield from objects.list("", "PersistentVolumeClaim")
+            yield from _with_claim_templates(objects)
             yield from (one for one in _waiting(objects) if b'"claimName"' in one.json)
         case "scheduling.k8s.io", "PriorityClass":
             yield from _naming(row.name, _waiting(objects))
@@ -86,6 +88,12 @@ def _waiting(objects: ObjectSet, namespace: str | None = None) -> Iterator[Kuber
         if namespace in {None, stored.namespace}:
             row = objects.get(stored.group, stored.kind, stored.namespace, stored.name)
             yield from [row] if row else ()
+
+
+def _with_claim_templates(
+    objects: ObjectSet, namespace: str | None = None
+) -> Iterator[KubernetesObject]:
+    return _naming("volumeClaimTemplates", objects.list("apps", "StatefulSet", namespace))
 
 
 def _naming(name: str, rows: Iterable[KubernetesObject]) -> Iterator[KubernetesObject]:

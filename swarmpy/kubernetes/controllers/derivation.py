@@ -6,9 +6,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from swarmpy.kubernetes.controllers.ingress import derive_ingress
+from swarmpy.kubernetes.controllers.persistent_volumes import derive_volume
 from swarmpy.kubernetes.controllers.policies import derive_autoscaler, derive_budget
 from swarmpy.kubernetes.controllers.stored import content, decoded, is_workload
-from swarmpy.kubernetes.controllers.volumes import derive_claim
+from swarmpy.kubernetes.controllers.volumes import derive_claim, with_template_claims
 from swarmpy.kubernetes.controllers.workloads import derive_workload
 from swarmpy.kubernetes.decode.kinds import KINDS
 from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet
@@ -21,6 +22,7 @@ _DECODED = frozenset((kind.versions[0].rpartition("/")[0], name) for name, kind 
 _RESOLVERS: Mapping[str, Callable[[KubernetesObject, ObjectSet], Derivation]] = {
     "HorizontalPodAutoscaler": derive_autoscaler,
     "Ingress": derive_ingress,
+    "PersistentVolume": derive_volume,
     "PersistentVolumeClaim": derive_claim,
     "PodDisruptionBudget": derive_budget,
 }
@@ -39,4 +41,6 @@ def derive(row: KubernetesObject, objects: ObjectSet) -> Derivation:
     loaded = decoded(row)
     resolve = derive_workload if is_workload(row) else _RESOLVERS.get(row.kind)
     result = resolve(row, objects) if resolve else Derivation(loaded.builder.unresolved_request())
+    if row.kind == "StatefulSet":
+        result = with_template_claims(row, result, objects)
     return replace(result, warnings=(*loaded.warnings, *result.warnings))

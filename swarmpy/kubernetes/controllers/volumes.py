@@ -1,4 +1,4 @@
-"""Binds a PersistentVolumeClaim to a PersistentVolume, or provisions a volume for it.
+"""Binds claims to PersistentVolumes, or provisions volumes for them.
 
 A binding is recorded in a label of the native volume and is permanent. A provisioned volume is only
 replaced by a PersistentVolume as long as no pod has used it, so no derivation ever hides data.
@@ -6,161 +6,195 @@ replaced by a PersistentVolume as long as no pod has used it, so no derivation e
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from dataclasses import replace
+from itertools import islice
 
-from swarmpy.core.model.claims import BOUND_LABEL
-from swarmpy.core.model.kubernetes_index import section_at
+from swarmpy.core.model.claims import (
+    BOUND_LABEL,
+    RECLAIM_LABEL,
+    has_external_files,
+    persistent_volume_name,
+)
 from swarmpy.core.model.kubernetes_object import Object, key_of
-from swarmpy.core.model.labels import selects
-from swarmpy.kubernetes.controllers.stored import content, decoded, default_class, native_name
-from swarmpy.kubernetes.decode.classes import NO_PROVISIONER
-from swarmpy.kubernetes.machinery.quantity import parse_quantity
+from swarmpy.kubernetes.controllers.persistent_volumes import state_from_volume
+from swarmpy.kubernetes.controllers.stored import content, decoded, native_name, native_service
+from swarmpy.kubernetes.controllers.volume_matching import (
+    CLAIM,
+    ClaimTemplate,
+    candidates,
+    claim_templates,
+    find_volume,
+    free_volumes,
+    is_settled,
+    match,
+    reserved_for,
+    storage_class_of,
+    why_not_provisioned,
+)
 from swarmpy.kubernetes.machinery.schema import get_path
-from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet
-from swarmpy.pb.objects_pb2 import KubernetesObject, Volume
-from swarmpy.pb.specs_pb2 import VolumeSpec
+from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet, VolumeChanges
+from swarmpy.pb.objects_pb2 import RECLAIM_POLICY_RETAIN, ClaimState, KubernetesObject, Volume
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 
-GROUP = "storage.k8s.io"
-DEFAULT_ANNOTATION = "storageclass.kubernetes.io/is-default-class"
-CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
-RECLAIM_LABEL = "swarmpy.io/reclaim-policy"
-"""On a native volume: "Retain" if the volume outlives its claim."""
-STATIC_CLASSES = frozenset({"", "manual", "local-storage"})
-"""Class names that, by convention, have no provisioner unless a StorageClass defines one."""
+FAILED_BINDING = "FailedBinding"
+NEW_CLAIMS_MAX = 50
+"""Per template and transaction. Creating them causes another derivation."""
 
 
 def derive_claim(row: KubernetesObject, objects: ObjectSet) -> Derivation:
     request = decoded(row).builder.unresolved_request()
-    spec = request.stacks[0].volumes[0]
+    spec, claim = request.stacks[0].volumes[0], content(row)
+    _drop_labels(spec)
+    existing = find_volume(native_name(row), objects)
+    changes, warnings = VolumeChanges(), []
+    if existing is not None and is_settled(existing):
+        wanted = get_path(claim, "spec.volumeName")
+        if existing.claim.released and wanted and wanted != persistent_volume_name(existing):
+            return _wait_for_name(existing)
+        _keep_location(spec, existing.spec)
+        state = _state_from_class(existing, claim, objects)
+        state.released = False
+    elif (volume := match([row], objects)[key_of(row)]) is not None:
+        state = _bind(spec, volume)
+    elif waiting := why_not_provisioned(claim, objects):
+        return Derivation(None, waiting, FAILED_BINDING)
+    else:
+        state = _state_from_class(Volume(), claim, objects)
+        if state.reclaim_policy == RECLAIM_POLICY_RETAIN:
+            spec.labels[RECLAIM_LABEL] = "Retain"
+        name, storage_class = storage_class_of(claim, objects)
+        if name and not storage_class:
+            text = f'no StorageClass "{name}" exists; a local volume is used'
+            warnings.append(f"spec.storageClassName: {text}")
+    changes.set_state(existing or Volume(spec=spec), state)
+    return Derivation(request, warnings=warnings, volumes=changes)
+
+
+def _wait_for_name(released: Volume) -> Derivation:
+    """Return the derivation of a claim that wants another volume than the one its name has."""
+    name = persistent_volume_name(released)
+    message = f'the released persistentvolume "{name}" is kept for a claim of this name'
+    if has_external_files(released) and released.claim.has_claim_ref:
+        # Its files stay, and its claimRef keeps it reserved.
+        return Derivation(None, message, FAILED_BINDING, volumes=VolumeChanges(remove=[released]))
+    remedy = "remove spec.volumeName to use its data, or rename the claim"
+    return Derivation(None, f"{message}; {remedy}", FAILED_BINDING)
+
+
+def _drop_labels(spec: VolumeSpec) -> None:
     for label in (BOUND_LABEL, RECLAIM_LABEL):
         spec.labels.pop(label, None)
-    existing = _native_volume(row, objects)
-    if existing is not None and _is_settled(existing):
-        _keep_location(spec, existing.spec)
-        return Derivation(request)
-    claim = content(row)
-    if (volume := _match(row, objects)) is not None:
-        source = decoded(volume).builder.persistent_volumes[0]
-        spec.options.update(source.options)
-        spec.scope = source.scope
-        spec.labels[BOUND_LABEL] = volume.name
-        if not source.options:
-            spec.labels[RECLAIM_LABEL] = "Retain"  # Its data is in the native volume.
-        return Derivation(request)
-    name, storage_class = _storage_class(claim, objects)
-    if waiting := _why_not_provisioned(claim, name, storage_class):
-        return Derivation(None, waiting, "FailedBinding")
-    if storage_class and storage_class.get("reclaimPolicy") == "Retain":
-        spec.labels[RECLAIM_LABEL] = "Retain"
-    warning = f'spec.storageClassName: no StorageClass "{name}" exists; a local volume is used'
-    return Derivation(request, warnings=(warning,) if name and not storage_class else ())
-
-
-def _native_volume(row: KubernetesObject, objects: ObjectSet) -> Volume | None:
-    rows = objects.view.volumes.by("name", native_name(row))
-    return next((volume for volume in rows if not volume.removing), None)
-
-
-def _is_settled(volume: Volume) -> bool:
-    """Return whether a volume is bound, or may hold data."""
-    is_bound = BOUND_LABEL in volume.spec.labels or bool(volume.spec.options)
-    return is_bound or bool(volume.node_ids or volume.candidate_node_ids)
 
 
 def _keep_location(spec: VolumeSpec, existing: VolumeSpec) -> None:
-    spec.driver, spec.scope = existing.driver, existing.scope
+    spec.name, spec.driver, spec.scope = existing.name, existing.driver, existing.scope
     spec.options.update(existing.options)
     for label in (BOUND_LABEL, RECLAIM_LABEL):
         if label in existing.labels:
             spec.labels[label] = existing.labels[label]
 
 
-def _class_name(obj: Object) -> str | None:
-    annotations = section_at(obj, ("metadata", "annotations"))
-    name: str | None = annotations.get(CLASS_ANNOTATION, get_path(obj, "spec.storageClassName"))
-    return name
+def _bind(spec: VolumeSpec, volume: KubernetesObject) -> ClaimState:
+    """Give a claim's spec the storage of a PersistentVolume, and return the claim's state."""
+    source = decoded(volume).builder.persistent_volumes[0]
+    spec.options.update(source.options)
+    spec.scope = source.scope
+    spec.labels[BOUND_LABEL] = volume.name
+    if not source.options:
+        spec.labels[RECLAIM_LABEL] = "Retain"  # Its data is in the native volume.
+    return state_from_volume(Volume(spec=spec), volume)
 
 
-def _storage_class(claim: Object, objects: ObjectSet) -> tuple[str | None, Object | None]:
-    """Return the name of a claim's class, or None if it has none, and the class if it exists."""
-    name = _class_name(claim)
-    if name is None:
-        default = default_class(objects, GROUP, "StorageClass", DEFAULT_ANNOTATION)
-        return (default["metadata"]["name"] if default else None), default
-    row = objects.get(GROUP, "StorageClass", "", name)
-    return name, None if row is None else content(row)
+def _state_from_class(volume: Volume, claim: Object, objects: ObjectSet) -> ClaimState:
+    """Return a volume's state, completed from its claim's class if it was provisioned.
 
-
-def _why_not_provisioned(claim: Object, name: str | None, storage_class: Object | None) -> str:
-    if wanted := get_path(claim, "spec.volumeName"):
-        return f'persistentvolume "{wanted}" not found, or bound to another claim'
-    if get_path(claim, "spec.selector"):
-        return "no available persistent volume matches the claim's selector"
-    is_static = (
-        storage_class["provisioner"] == NO_PROVISIONER if storage_class else name in STATIC_CLASSES
-    )
-    if is_static:
-        return f'no available persistent volume of storage class "{name}" fits this claim'
-    return ""
-
-
-def _match(row: KubernetesObject, objects: ObjectSet) -> KubernetesObject | None:
-    """Return the PersistentVolume for an unbound claim.
-
-    Unbound claims choose in a fixed order, so that two derivations never pick the same volume.
+    The class may have been created after the claim, or the volume by a release without this state.
     """
-    volumes = [one for one in objects.list("", "PersistentVolume", "") if not one.deleted_at_ms]
-    if next(_candidates(row, volumes, objects), None) is None:
-        return None
-    taken = {one.spec.labels.get(BOUND_LABEL) for one in objects.view.volumes if not one.removing}
-    claims = {key_of(one): one for one in objects.list("", "PersistentVolumeClaim")}
-    claims[key_of(row)] = row
-    for claim in sorted(claims.values(), key=_binding_order):
-        existing = _native_volume(claim, objects)
-        if existing is None or not _is_settled(existing):
-            free = (one for one in volumes if one.name not in taken)
-            best = min(_candidates(claim, list(free), objects), key=_preference, default=None)
-            if claim is row:
-                return best
-            taken.add(best.name if best else None)
-    return None
+    state = ClaimState()
+    state.CopyFrom(volume.claim)
+    if BOUND_LABEL not in volume.spec.labels:
+        name, storage_class = storage_class_of(claim, objects)
+        state.storage_class = state.storage_class or name or ""
+        if not state.reclaim_policy and (storage_class or {}).get("reclaimPolicy") == "Retain":
+            state.reclaim_policy = RECLAIM_POLICY_RETAIN
+    return state
 
 
-def _binding_order(claim: KubernetesObject) -> tuple[bool, str]:
-    return not get_path(content(claim), "spec.volumeName"), key_of(claim)
+def with_template_claims(
+    row: KubernetesObject, result: Derivation, objects: ObjectSet
+) -> Derivation:
+    """Add the claims of a StatefulSet's templates to its derivation.
 
-
-def _preference(row: KubernetesObject) -> tuple[bool, float, str]:
-    """Prefer a volume that is reserved for the claim, then the smallest one."""
-    volume = content(row)
-    size = parse_quantity(get_path(volume, "spec.capacity.storage") or 0)
-    return not get_path(volume, "spec.claimRef"), float(size), row.name
-
-
-def _candidates(
-    row: KubernetesObject, volumes: list[KubernetesObject], objects: ObjectSet
-) -> Iterator[KubernetesObject]:
-    claim = content(row)
-    wanted = get_path(claim, "spec.volumeName")
-    class_name = (_storage_class(claim, objects)[0] or "") if volumes else ""
-    for volume in volumes:
-        reserved = get_path(content(volume), "spec.claimRef") or {}
-        owner = reserved.get("namespace"), reserved.get("name")
-        if (reserved and owner != (row.namespace, row.name)) or wanted not in {None, volume.name}:
+    A task normally gets its slot volume when it is assigned. While a new claim may bind to a
+    PersistentVolume or has to wait for one, tasks wait and their volumes are created here.
+    """
+    changes, problems = VolumeChanges(), []
+    for template in claim_templates(row):
+        claim, declared = content(template.claim), find_volume(template.volume_name, objects)
+        if declared is None and result.request is None:
             continue
-        is_of_class = (_class_name(content(volume)) or "") == class_name
-        if wanted or reserved or (is_of_class and _satisfies(volume, row)):
-            yield volume
+        state = _state_from_class(Volume(), claim, objects)
+        state.awaits_binding = _awaits_binding(template, objects)
+        changes.set_state(declared or Volume(spec=VolumeSpec(name=template.volume_name)), state)
+        if declared is None:
+            continue
+        for volume in objects.view.volumes.by("made_like", template.volume_name):
+            if not volume.removing:
+                changes.set_state(volume, _state_from_class(volume, claim, objects))
+        if state.awaits_binding:
+            problems += _create_claims(template, declared, changes, objects)
+    if problems and not result.waiting:
+        result = replace(result, waiting=problems[0], reason=FAILED_BINDING)
+    return replace(result, volumes=changes)
 
 
-def _satisfies(volume_row: KubernetesObject, claim_row: KubernetesObject) -> bool:
-    """Return whether a volume has the size, access modes and labels that a claim requests."""
-    volume, claim = content(volume_row), content(claim_row)
-    size = parse_quantity(get_path(claim, "spec.resources.requests.storage") or 0)
-    modes = set(get_path(claim, "spec.accessModes") or ())
-    selector = decoded(claim_row).builder.claims[0].selector
-    return (
-        parse_quantity(get_path(volume, "spec.capacity.storage") or 0) >= size
-        and modes <= set(get_path(volume, "spec.accessModes") or ())
-        and selects(selector, section_at(volume, ("metadata", "labels")))
-    )
+def _awaits_binding(template: ClaimTemplate, objects: ObjectSet) -> bool:
+    """Return whether the next claim of a template may get anything but a new local volume."""
+    claim, free = template.claim, free_volumes(objects)
+    if why_not_provisioned(content(claim), objects) or any(candidates(claim, free, objects)):
+        return True
+    prefix = f"{claim.name}-{template.owner.name}-"
+    reserved = filter(None, (reserved_for(content(volume)) for volume in free))
+    if any(
+        namespace == claim.namespace and name.startswith(prefix) for namespace, name in reserved
+    ):
+        return True
+    return any(_is_stored(one, objects) for _, one in template.missing_claims(objects))
+
+
+def _is_stored(claim: KubernetesObject, objects: ObjectSet) -> bool:
+    return objects.get("", CLAIM, claim.namespace, claim.name) is not None
+
+
+def _create_claims(
+    template: ClaimTemplate, declared: Volume, changes: VolumeChanges, objects: ObjectSet
+) -> list[str]:
+    """Add the volumes that a template's slots lack. Return why the other claims wait."""
+    service = native_service(template.owner, objects)
+    if service is None:
+        return []
+    missing = list(islice(template.missing_claims(objects), NEW_CLAIMS_MAX))
+    matches = match([claim for _, claim in missing if not _is_stored(claim, objects)], objects)
+    problems = []
+    for slot, claim in missing:
+        volume = Volume(
+            spec=declared.spec,
+            stack_id=service.stack_id,
+            service_id=service.id,
+            slot=slot,
+            has_sub_paths=declared.has_sub_paths,
+        )
+        volume.spec.name, volume.spec.scope = template.names_for(slot)[1], VOLUME_SCOPE_PINNED
+        _drop_labels(volume.spec)
+        if _is_stored(claim, objects):
+            problems.append(f'persistentvolumeclaim "{claim.name}" is not bound')
+            continue
+        if (matched := matches[key_of(claim)]) is not None:
+            volume.claim.CopyFrom(_bind(volume.spec, matched))
+        elif reason := why_not_provisioned(content(claim), objects):
+            problems.append(f'persistentvolumeclaim "{claim.name}" is not bound: {reason}')
+            continue
+        else:
+            volume.claim.CopyFrom(_state_from_class(volume, content(claim), objects))
+        changes.create.append(volume)
+    return problems

@@ -34,6 +34,7 @@ from swarmpy.kubernetes.controllers.stored import (
     decoded,
     pod_template,
 )
+from swarmpy.kubernetes.controllers.volume_matching import find_volume
 from swarmpy.kubernetes.controllers.volumes import derive_claim
 from swarmpy.kubernetes.decode.context import PriorityClass
 from swarmpy.kubernetes.decode.pod.placement import BUILT_IN_CLASSES, DEFAULT_CLASS
@@ -234,7 +235,8 @@ def _claim_problem(namespace: str, name: str, objects: ObjectSet) -> str:
         if row.deleted_at_ms and not objects.view.volumes.by("name", stored_name):
             return "is being deleted"
         return "is not bound" if derive_claim(row, objects).waiting else ""
-    exists = any(not one.removing for one in objects.view.volumes.by("name", stored_name))
+    volume = find_volume(stored_name, objects)
+    exists = volume is not None and not volume.claim.released
     return "" if exists and not _is_left_over("volume", stored_name, objects) else "not found"
 
 

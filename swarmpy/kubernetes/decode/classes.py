@@ -5,6 +5,7 @@ They become no native object. `swarmpy.kubernetes.controllers` reads them from t
 
 from __future__ import annotations
 
+from swarmpy.core.model.claims import LOCAL_PROVISIONER
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
@@ -13,7 +14,6 @@ from swarmpy.pb.control_pb2 import ObjectName
 
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 """The provisioner of a class whose claims only bind to existing PersistentVolumes."""
-LOCAL_PROVISIONER = "swarmpy.io/local"
 NGINX_CONTROLLER = "k8s.io/ingress-nginx"
 BUILT_IN_CONTROLLERS = frozenset({"swarmpy.io/ingress", NGINX_CONTROLLER})
 """The IngressClass controllers that the built-in router stands in for."""

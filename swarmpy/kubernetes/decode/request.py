@@ -229,6 +229,8 @@ class PersistentVolume:
     storage_class: str
     options: Mapping[str, str]
     scope: VolumeScope.ValueType
+    constraints: tuple[str, ...] = ()
+    """Its nodeAffinity."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,6 @@ from swarmpy.pb.specs_pb2 import (
 )
 
 POD_MANAGEMENT_POLICIES = {"OrderedReady": False, "Parallel": True}
-IGNORED_CLAIM_FIELDS = dict.fromkeys(("selector", "volumeName"), "each pod gets a new volume")
 RETENTIONS = {"Retain": VOLUME_RETENTION_RETAIN, "Delete": VOLUME_RETENTION_DELETE}
 
 
@@ -86,7 +85,5 @@ def _read_claims(
             when_scaled=scaled,
         )
         read_claim_spec(template, context)
-        if (claim_spec := template.section("spec")) is not None:
-            context.ignore(claim_spec, IGNORED_CLAIM_FIELDS)
         volumes[claim.name] = volume
     return volumes

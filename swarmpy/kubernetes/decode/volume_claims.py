@@ -7,8 +7,11 @@ directory.
 
 from __future__ import annotations
 
+from swarmpy.core.scheduler.constraint import parse
+from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selector
+from swarmpy.kubernetes.decode.pod.placement import read_node_selector
 from swarmpy.kubernetes.decode.pod.volumes import (
     EXTERNAL_DISK_TYPES,
     nfs_options,
@@ -18,6 +21,7 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED, LabelSelector, VolumeSpec
 
+POLICY = "persistentVolumeReclaimPolicy"
 IGNORED = {
     "dataSource": "new volumes are empty",
     "dataSourceRef": "new volumes are empty",
@@ -25,8 +29,6 @@ IGNORED = {
 }
 IGNORED_VOLUME_FIELDS = {
     "mountOptions": "the container engine mounts the volume",
-    "nodeAffinity": "pods follow the first pod that used the volume",
-    "persistentVolumeReclaimPolicy": "the files are always retained",
     "volumeAttributesClassName": "volumes are created by each node's container engine",
     "volumeMode": "volumes are mounted as directories",
 }
@@ -71,7 +73,8 @@ def read_volume(
     options, scope = {}, VOLUME_SCOPE_PINNED
     if (share := section.section("nfs")) is not None:
         options, scope = nfs_options(share.text("server"), share.text("path")), VOLUME_SCOPE_NODE
-        share.boolean("readOnly")
+        if share.boolean("readOnly"):
+            options["o"] += ",ro"
         share.done()
     for key in ("hostPath", "local"):
         if (directory := section.section(key)) is not None:
@@ -80,6 +83,12 @@ def read_volume(
             directory.text("fsType")
             directory.done()
     storage_class = section.text("storageClassName")
+    constraints = _read_node_affinity(section)
+    policy = section.choice(
+        POLICY, {name: name for name in ("Retain", "Delete", "Recycle")}, "Retain"
+    )
+    if options or policy == "Recycle":
+        context.ignore(section, {POLICY: "the files are always retained"})
     for key in ("accessModes", "capacity", "claimRef"):
         section.value(key)  # These only decide which claims can bind.
     context.ignore(
@@ -94,9 +103,25 @@ def read_volume(
     )
     section.done()
     builder.persistent_volumes.append(
-        PersistentVolume(metadata.name, storage_class, options, scope)
+        PersistentVolume(metadata.name, storage_class, options, scope, constraints)
     )
     return []
+
+
+def _read_node_affinity(spec: Reader) -> tuple[str, ...]:
+    section = spec.section("nodeAffinity")
+    if section is None:
+        return ()
+    required = section.section("required")
+    section.done()
+    constraints = () if required is None else tuple(read_node_selector(required))
+    for constraint in constraints:
+        try:
+            parse(constraint)
+        except InvalidInput as error:
+            section.error("required", f"is invalid: {error.message}", "node selector terms")
+            return ()
+    return constraints
 
 
 def bind_claims(builder: ApplyRequestBuilder) -> None:

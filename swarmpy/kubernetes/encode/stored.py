@@ -22,7 +22,7 @@ WRITE_ONLY = "swarmpy.io/write-only"
 ASSIGNED: Mapping[str, Sequence[tuple[str, ...]]] = {
     "Deployment": [("metadata", "annotations", REVISION)],
     "Job": [("spec", "selector")],
-    "PersistentVolume": [("spec", "claimRef")],
+    "PersistentVolume": [("spec", "claimRef"), ("spec", "nodeNames")],
     "PersistentVolumeClaim": [("spec", "volumeName")],
     "Pod": [("spec", "nodeName")],
     "Service": [("spec", "clusterIP"), ("spec", "clusterIPs")],
@@ -179,8 +179,8 @@ def _claim_status(obj: Object, _row: KubernetesObject, computed: Object | None) 
     return computed | omit_empty(accessModes=spec.get("accessModes"), capacity=capacity)
 
 
-def _volume_status(_obj: Object, _row: KubernetesObject, computed: Object | None) -> Object:
-    return computed or {"phase": "Available"}
+def _volume_status(obj: Object, _row: KubernetesObject, computed: Object | None) -> Object:
+    return computed or {"phase": "Released" if get_path(obj, "spec.claimRef.uid") else "Available"}
 
 
 def _namespace_status(_obj: Object, row: KubernetesObject, computed: Object | None) -> Object:

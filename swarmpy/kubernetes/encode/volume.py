@@ -4,16 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarmpy.core.model.claims import (
+    BOUND_LABEL,
+    LOCAL_PROVISIONER,
+    PROVISIONED_BY,
+    claim_of,
+    has_external_files,
+    is_retained,
+    persistent_volume_name,
+)
 from swarmpy.core.model.volumes import names_of
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text
 from swarmpy.kubernetes.encode.kind import Column
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
 
-BOUND_LABEL = "swarmpy.io/persistent-volume"
-"""On a native volume: the name of the PersistentVolume that its claim is bound to."""
+EXTERNAL_SOURCES = frozenset({"nfs", "hostPath", "local"})
+"""The sources whose files are never deleted."""
 FORMER_NAME = "swarmpy.io/former-name"
 """On a StatefulSet's claim: the name that the first release gave it, which still finds it."""
 
@@ -23,14 +32,20 @@ def _is_template(volume: Volume) -> bool:
     return volume.spec.scope == VOLUME_SCOPE_SLOT and not volume.service_id
 
 
-def _volume_name(volume: Volume) -> str:
-    """Return the name of the PersistentVolume that a claim is bound to, or ""."""
-    return volume.spec.labels.get(BOUND_LABEL) or (volume.id if volume.node_ids else "")
+def reclaim_policy(volume: Object) -> str:
+    """Return the policy that applies to a PersistentVolume, "Retain" or "Delete"."""
+    spec = volume["spec"]
+    deletes = spec.get("persistentVolumeReclaimPolicy") == "Delete"
+    return "Delete" if deletes and EXTERNAL_SOURCES.isdisjoint(spec) else "Retain"
+
+
+def _class_name(volume: Volume) -> str:
+    return volume.claim.storage_class or volume.spec.driver or "local"
 
 
 def claims(swarm: ClusterView) -> Iterator[Object]:
     for volume in swarm.sources("volumes"):
-        if not _is_template(volume):
+        if not _is_template(volume) and not volume.claim.released:
             yield _claim(swarm, volume)
 
 
@@ -51,37 +66,38 @@ def _claim(swarm: ClusterView, volume: Volume) -> Object:
         "metadata": meta,
         "spec": {
             "accessModes": [_access_mode(volume)],
-            "storageClassName": volume.spec.driver or "local",
-            **omit_empty(volumeName=_volume_name(volume)),
+            "storageClassName": _class_name(volume),
+            **omit_empty(volumeName=persistent_volume_name(volume)),
         },
-        "status": {"phase": "Bound" if _volume_name(volume) else "Pending"},
+        "status": {"phase": "Bound" if persistent_volume_name(volume) else "Pending"},
     }
 
 
 def volumes(swarm: ClusterView) -> Iterator[Object]:
     for volume in swarm.sources("volumes"):
-        if _volume_name(volume) and not _is_template(volume):
+        is_unbound = volume.removing and BOUND_LABEL in volume.spec.labels
+        if persistent_volume_name(volume) and not _is_template(volume) and not is_unbound:
             yield _volume(swarm, volume)
 
 
 def _volume(swarm: ClusterView, volume: Volume) -> Object:
-    namespace, name = (
-        swarm.namespace(volume.stack_id),
-        swarm.name(names_of(volume)[-1], volume.stack_id),
-    )
-    keeps = volume.spec.when_deleted != VOLUME_RETENTION_DELETE
+    namespace, name = claim_of(volume, swarm.find("stacks", volume.stack_id))
+    keeps = is_retained(volume) or has_external_files(volume)
+    meta = metadata(volume, persistent_volume_name(volume))
+    if BOUND_LABEL not in volume.spec.labels:
+        meta["annotations"] = {PROVISIONED_BY: LOCAL_PROVISIONER}
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
-        "metadata": metadata(volume, _volume_name(volume)),
+        "metadata": meta,
         "spec": {
             "accessModes": [_access_mode(volume)],
             "persistentVolumeReclaimPolicy": "Retain" if keeps else "Delete",
-            "storageClassName": volume.spec.driver or "local",
+            "storageClassName": _class_name(volume),
             "claimRef": {"namespace": namespace, "name": name},
             "nodeNames": [swarm.node_name(node_id) for node_id in volume.node_ids],
         },
-        "status": {"phase": "Released" if volume.removing else "Bound"},
+        "status": {"phase": "Released" if volume.removing or volume.claim.released else "Bound"},
     }
 
 
@@ -120,7 +136,7 @@ CLAIM_COLUMNS = (
 VOLUME_COLUMNS = (
     NAME,
     Column("ACCESS MODES", _modes),
-    Column("RECLAIM POLICY", lambda obj, _: obj["spec"]["persistentVolumeReclaimPolicy"]),
+    Column("RECLAIM POLICY", lambda obj, _: reclaim_policy(obj)),
     Column("STATUS", _phase),
     Column("CLAIM", _claimed_by),
     _CLASS,

@@ -63,6 +63,10 @@ _SERVICE_SETTINGS = {
     "PodDisruptionBudget": "disruption budget",
 }
 """Kind -> its `ObjectName.kind`. These are settings of a service, which is not deleted."""
+_DELETE_VOLUME = (
+    "to erase its data, save what you need (swarmpy volume backup), set its "
+    "persistentVolumeReclaimPolicy to Delete (kubectl patch pv) and delete its claim"
+)
 
 
 async def remove(  # noqa: PLR0913  the options of a request
@@ -177,7 +181,10 @@ async def check_removal(
 
 
 def _not_deletable(kind: ResourceType) -> InvalidInput:
-    return InvalidInput(f"{kind.plural} are managed by the swarm and cannot be deleted")
+    remedy = _DELETE_VOLUME if kind.name == "PersistentVolume" else ""
+    return InvalidInput(
+        f"{kind.plural} are managed by the swarm and cannot be deleted", remedy=remedy
+    )
 
 
 def _check_unused(cache: ObjectCache, noun: str, uid: str) -> None:

@@ -150,6 +150,12 @@ class Preparation:
                 remedy=f"write {kind.api_version}",
             )
         schema = schema_for(kind, version)
+        if (kind.group, kind.name) == ("", "PersistentVolume") and get_path(
+            submitted, "spec.nodeNames"
+        ) is not None:
+            # It is served for `get -o wide`, but is not a field of Kubernetes.
+            spec = {key: value for key, value in submitted["spec"].items() if key != "nodeNames"}
+            submitted = submitted | {"spec": spec}
         unknown = find_unknown_fields(submitted, schema)
         if unknown and self.options.unknown_fields is UnknownFields.REJECT:
             fields = ", ".join(f'unknown field "{path}"' for path in unknown)

@@ -53,6 +53,8 @@ RETRY_DELAY_S = 0.02
 ADDRESS_TIMEOUT_S = 2.0
 """How long the reply to a write waits for a Service's cluster IP."""
 GENERATED_NAME_PREFIX_MAX = 58
+STORED_WHEN_CHANGED = frozenset({"Namespace", "PersistentVolume"})
+"""The kinds of views whose changes only take effect as a stored object."""
 
 
 class ConcurrentWrite(Conflict):
@@ -199,7 +201,9 @@ class Writer:
             if swarm.has_no_stack(entry.object):
                 raise _write_only(before, "change it with swarmpy secret")
             after = _with_all_values(before, after)
-        elif kind.name != "Namespace" and not native.is_replaced_by_apply(cache, entry, after):
+        elif kind.name not in STORED_WHEN_CHANGED and not native.is_replaced_by_apply(
+            cache, entry, after
+        ):
             self.warnings += await native.change(
                 self._client, self._resource, entry, after, self._options
             )

@@ -15,7 +15,7 @@ from swarmpy.core.stack.services import FIELDS, apply_service_policies, keep_ser
 from swarmpy.core.validation.stack import validate_network, validate_roles, validate_stack
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound
 from swarmpy.manager.api.stacks import NAME_LABEL, StackChanges
-from swarmpy.manager.api.volumes import find_volume, mark_volume_removing, users_of
+from swarmpy.manager.api.volumes import find_volume, reclaim_volume, users_of
 from swarmpy.manager.auth.service_accounts import account_named
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries.stack_state import Pruning
@@ -59,7 +59,8 @@ FILE_KINDS = frozenset({"config", "secret"})
 def remove_objects(changes: StackChanges, objects: Iterable[ObjectName]) -> list[StackChange]:
     """Remove objects, and report each as "removed" or "missing".
 
-    Removing a stack removes everything in it, including its volumes.
+    Removing a stack removes everything in it, including its volumes. A volume with the reclaim
+    policy Retain is released instead of removed.
 
     Raises:
         InUse: a remaining object needs one of them.
@@ -70,7 +71,7 @@ def remove_objects(changes: StackChanges, objects: Iterable[ObjectName]) -> list
     by_stack: dict[str, set[tuple[str, str]]] = defaultdict(set)
     for key, row in existing.items():
         if key[0] == "stack":
-            changes.remove(row, volumes=True)
+            changes.remove_namespace(row)
         elif row.stack_id not in removed_stack_ids:
             by_stack[row.stack_id].add(key)
     for stack_id, removing in by_stack.items():
@@ -133,7 +134,7 @@ def _remove_volume(tx: Transaction, name: str, removing: Collection[str]) -> Non
             f"volume {name!r} is used by {', '.join(sorted(users))}",
             remedy="remove these first, or in the same command",
         )
-    mark_volume_removing(tx, row)
+    reclaim_volume(tx, row)
 
 
 def find_named(view: View, wanted: ObjectName) -> Any:

@@ -25,7 +25,7 @@ from swarmpy.manager.api.service_changes import (
     set_spec,
     warn_of_takeover,
 )
-from swarmpy.manager.api.volumes import redeclare_volume, remove_stack_volumes
+from swarmpy.manager.api.volumes import reclaim_volume, redeclare_volume, remove_stack_volumes
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries import stack_revisions
@@ -130,6 +130,13 @@ class StackChanges:
         _mark_removing(self.tx, planned)
         if volumes:
             remove_stack_volumes(self.tx, stack.id)
+
+    def remove_namespace(self, stack: Stack) -> None:
+        """Remove a stack and the volumes that are not retained, like a Kubernetes namespace."""
+        self.remove(stack, volumes=False)
+        for row in self.tx.view.volumes.by("stack_id", stack.id):
+            if not row.removing:
+                reclaim_volume(self.tx, row)
 
     def _plan(self, spec: StackSpec, stack_id: str, pruning: Pruning) -> StackPlan:
         current = current_state(self.tx.view, spec, stack_id, pruning, self.created_networks)

@@ -11,6 +11,7 @@ from swarmpy.core.allocator.volume_reattach import (
     reattach,
 )
 from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, require_capability
+from swarmpy.core.model.claims import outlives_claim
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import desired_slots
@@ -115,6 +116,8 @@ class Volumes:
                     binding=row.binding,
                     implicit=row.implicit,
                 )
+                if row.HasField("claim"):
+                    replacement.claim.CopyFrom(row.claim)
                 tx.volumes.create(replacement)
 
         await self._ctx.write(decide)
@@ -198,6 +201,15 @@ def mark_volume_removing(tx: Transaction, row: Volume) -> None:
             if is_waiting and row.spec.name in task.bound_by.split(", "):
                 with tx.tasks.edit(task.id) as stopped:
                     stopped.desired_state = TASK_STATE_SHUTDOWN
+
+
+def reclaim_volume(tx: Transaction, row: Volume) -> None:
+    """Apply the reclaim policy of a volume whose claim is deleted: release it, or remove it."""
+    with tx.volumes.edit(row.id) as volume:
+        if outlives_claim(volume):
+            volume.claim.released = True
+        else:
+            mark_volume_removing(tx, row)
 
 
 def remove_service_volumes(tx: Transaction, service_id: str) -> None:

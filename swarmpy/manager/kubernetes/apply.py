@@ -14,7 +14,7 @@ from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
 from swarmpy.errors import AlreadyExists, InvalidInput
 from swarmpy.manager.api.objects import apply_request
 from swarmpy.manager.api.stacks import StackChanges
-from swarmpy.manager.api.volumes import mark_volume_removing, users_of
+from swarmpy.manager.api.volumes import reclaim_volume, users_of
 from swarmpy.manager.auth.pod_security import task_template
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
@@ -22,7 +22,7 @@ from swarmpy.manager.kubernetes.derived import (
     TABLE_OF_KIND,
     Part,
     has_lost_main_part,
-    is_retained,
+    is_released,
     keep_unchanged_fields,
     mark_applied,
     mergeable_spec,
@@ -34,9 +34,19 @@ from swarmpy.manager.kubernetes.derived import (
     request_to_apply,
     set_parts,
 )
-from swarmpy.manager.kubernetes.interface import Derivation, KubernetesBackend, ObjectSet
+from swarmpy.manager.kubernetes.interface import (
+    Derivation,
+    KubernetesBackend,
+    ObjectSet,
+    VolumeChanges,
+)
+from swarmpy.manager.kubernetes.volumes import (
+    forget_persistent_volume,
+    set_initial_states,
+    write_volume_changes,
+)
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
-from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, KubernetesObject
+from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, ClaimState, Event, KubernetesObject
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -87,6 +97,7 @@ class NativeChanges:
     _dropped: set[Part] = field(default_factory=set)
     _claimed: dict[Part, KubernetesObject] = field(default_factory=dict)
     _deleted: list[KubernetesObject] = field(default_factory=list)
+    _initial_states: dict[str, ClaimState] = field(default_factory=dict)
 
     @property
     def workloads(self) -> list[Part]:
@@ -110,10 +121,17 @@ class NativeChanges:
         row.has_migrated_template &= row.template_hash == derivation.template_hash
         mark_applied(row, derivation)
 
+    def change_volumes(self, row: KubernetesObject, changes: VolumeChanges) -> None:
+        """Add the volume changes of a derivation of the mutable `row`."""
+        tx, ids = self.changes.tx, self.changes.ctx.ids
+        self._initial_states |= write_volume_changes(tx, row, changes, ids)
+
     def delete(self, row: KubernetesObject) -> None:
         """Remove a stored row's native objects, and the row once they are gone."""
         self._dropped.update(owned_parts(row))
         self._deleted.append(row)
+        if (row.group, row.kind) == ("", "PersistentVolume"):
+            forget_persistent_volume(self.changes.tx, row.name)
 
     def write(self) -> None:
         """Write everything to the transaction. Raises as `StackChanges.apply`."""
@@ -122,19 +140,16 @@ class NativeChanges:
         rows = [(part, row) for part in sorted(dropped) for row in native_rows(tx.view, part)]
         stacks = {row.id: row for part, row in rows if part.kind == "stack"}
         for stack in stacks.values():
-            self.changes.remove(stack, volumes=True)
+            self.changes.remove_namespace(stack)
         rows = [(part, row) for part, row in rows if part.kind != "stack"]
         stack_ids = {row.stack_id for _, row in rows} - stacks.keys()
         self._add_services_that_lose_policies(dropped)
         apply_request(self.changes, self._request, dropped, stack_ids)
+        set_initial_states(tx, self._initial_states)
         workloads = {part.name for part in self.workloads}
         for part, row in rows:
-            if (
-                part.kind == "volume"
-                and not is_retained(row)
-                and not users_of(tx.view, row) - workloads
-            ):
-                mark_volume_removing(tx, row)
+            if part.kind == "volume" and not users_of(tx.view, row) - workloads:
+                reclaim_volume(tx, row)
         for deleted in self._deleted:
             self._finish_deletion(deleted)
 
@@ -173,7 +188,7 @@ class NativeChanges:
         rows = (
             tx.table(TABLE_OF_KIND[part.kind]).find(row.id) for row in native_rows(tx.view, part)
         )
-        kept = (row for row in rows if row is not None and not is_retained(row))
+        kept = (row for row in rows if row is not None and not is_released(row))
         return any(not getattr(row, "removing", False) for row in kept)
 
     def _claim(self, row: KubernetesObject, part: Part) -> None:

@@ -47,6 +47,7 @@ from swarmpy.manager.kubernetes.permissions import (
     derivation_permissions,
     rights_of_author,
 )
+from swarmpy.manager.kubernetes.volumes import affected_by_volume, write_volume_changes
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.objects_pb2 import KubernetesAuthor, KubernetesObject
 from swarmpy.rpc.call_warnings import handled_by
@@ -151,6 +152,8 @@ class KubernetesController:
                 yield from rows.by("namespace", native.name)
                 yield from owners_of(view, Part("stack", native.name))
             return
+        if change.table == "volumes":
+            yield from affected_by_volume(view, old, new)
         if old and not is_removed and old.spec == new.spec:
             return
         owners = owners_of(view, Part(KIND_OF_TABLE[change.table], name_of(native)))
@@ -213,6 +216,11 @@ class KubernetesController:
             return True
         if row.deleted_at_ms:
             return not has_finalizers(row)
+        if (
+            row.kind == "PersistentVolume"
+            and self._backend.derive(row, ObjectSet(view)).volumes.is_reclaimed
+        ):
+            return True
         return _has_lost_owners(view, row) or self._has_lost_definition(view, row)
 
     def _has_lost_definition(self, view: View, row: KubernetesObject) -> bool:
@@ -241,7 +249,7 @@ class KubernetesController:
         view = self._ctx.store.view
         derivation = self._backend.derive(row, ObjectSet(view))
         is_reported = row.waiting == derivation.waiting and (row.waiting or _is_current(row))
-        if is_reported and not needs_apply(view, row, derivation):
+        if is_reported and not derivation.volumes and not needs_apply(view, row, derivation):
             return
         with acting_as(_least_privileged(view, row), derivation.request):
             await self._ctx.write(partial(self._if_unchanged, row, self._apply))
@@ -260,12 +268,15 @@ class KubernetesController:
                 with acting_as(author, derivation.request):
                     admit(Transaction(tx.view), partial(self._write_native, copy, derivation))
             self._write_native(row, derivation, tx)
-        elif derivation.request is not None or not derivation.waiting:
-            row.observed_generation = row.generation
+        else:
+            write_volume_changes(tx, row, derivation.volumes, self._ctx.ids)
+            if derivation.request is not None or not derivation.waiting:
+                row.observed_generation = row.generation
         set_waiting(self._ctx, tx, row, derivation.waiting, derivation.reason)
 
     def _write_native(self, row: KubernetesObject, derivation: Derivation, tx: Transaction) -> None:
         native = NativeChanges(StackChanges(self._ctx, tx))
+        native.change_volumes(row, derivation.volumes)
         native.derive(row, derivation)
         native.write()
 

@@ -31,8 +31,6 @@ TABLE_OF_KIND: Final[Mapping[str, str]] = {
 }
 """Autoscalers and disruption budgets are missing: they are stored inside services."""
 MERGED_TABLES: Final = frozenset({"services", "cron_jobs", "load_balancers"})
-RECLAIM_LABEL: Final = "swarmpy.io/reclaim-policy"
-"""On a volume: "Retain" if it outlives its claim."""
 
 
 class Part(NamedTuple):
@@ -82,8 +80,8 @@ def native_rows(view: View, part: Part) -> list[Any]:
     return [row for row in rows if not getattr(row, "removing", False)]
 
 
-def is_retained(native: Any) -> bool:
-    return isinstance(native, Volume) and native.spec.labels.get(RECLAIM_LABEL) == "Retain"
+def is_released(native: Any) -> bool:
+    return isinstance(native, Volume) and native.claim.released
 
 
 def owners_of(view: View, part: Part) -> list[KubernetesObject]:

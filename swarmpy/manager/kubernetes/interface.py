@@ -7,14 +7,14 @@ derived. The backend knows the schemas and the translations, and all its functio
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from swarmpy.core.model.kubernetes_index import index_terms, kind_term
 from swarmpy.core.model.kubernetes_object import Object, key_of, object_key
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
-from swarmpy.pb.objects_pb2 import KubernetesObject, Service
+from swarmpy.pb.objects_pb2 import ClaimState, KubernetesObject, Service, Volume
 from swarmpy.store.view import View
 
 
@@ -61,6 +61,28 @@ class ObjectSet:
         return sorted(rows, key=key_of)
 
 
+@dataclass(slots=True)
+class VolumeChanges:
+    """What a claim, StatefulSet or PersistentVolume changes in volumes that it may not own."""
+
+    states: dict[str, ClaimState] = field(default_factory=dict)
+    """The name of a volume, which the same derivation may create -> its new `claim`."""
+    create: list[Volume] = field(default_factory=list)
+    """The claims of a StatefulSet's slots. Their ids are empty."""
+    remove: list[Volume] = field(default_factory=list)
+    claim_ref: Object | None = None
+    """The new `spec.claimRef` of the PersistentVolume that is derived."""
+    is_reclaimed: bool = False
+    """The PersistentVolume that is derived is to be deleted, because its data was."""
+
+    def set_state(self, volume: Volume, state: ClaimState) -> None:
+        if volume.claim != state:
+            self.states[volume.spec.name] = state
+
+    def __bool__(self) -> bool:
+        return bool(self.states or self.create or self.remove or self.claim_ref)
+
+
 @dataclass(frozen=True, slots=True)
 class Derivation:
     """The native objects that one stored object should have."""
@@ -84,6 +106,8 @@ class Derivation:
     """
     template_hash: str = ""
     """Identifies a workload's pod template. While it is unchanged, the task spec is kept."""
+    volumes: VolumeChanges = field(default_factory=VolumeChanges)
+    """Applied even if `request` is None or unchanged."""
 
 
 class KubernetesBackend(Protocol):

@@ -19,6 +19,7 @@ from swarmpy.manager.kubernetes.authors import add_author, current_author
 from swarmpy.manager.kubernetes.derived import (
     TABLE_OF_KIND,
     Part,
+    is_released,
     mark_applied,
     native_rows,
     owned_parts,
@@ -55,7 +56,7 @@ def reflect_native_changes(backend: KubernetesBackend, tx: Transaction) -> None:
 
 def _desired(row: Any) -> tuple[Any, ...]:
     spec = row.spec if hasattr(row, "spec") else row.labels
-    return spec, getattr(row, "removing", False), getattr(row, "paused", False)
+    return spec, getattr(row, "removing", False), getattr(row, "paused", False), is_released(row)
 
 
 def _reflect(

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -277,6 +278,8 @@ class _Batch:
                 return  # the controller applies it with the permissions of all its authors
         elif self._rights is not None:
             self._rights.require(derivation_permissions(view, row, derivation))
+        # The controller creates a StatefulSet's claims, so that a refused one blocks no update.
+        self._native.change_volumes(row, replace(derivation.volumes, create=[]))
         if not needs_apply(view, row, derivation):
             if derivation.request is not None or not waiting:
                 row.observed_generation = row.generation

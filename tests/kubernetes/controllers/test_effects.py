@@ -72,7 +72,9 @@ async def test_a_storage_class_decides_on_provisioning_and_retention(cluster):
     claims = [k.claim(name, storageClassName=name) for name in ("static", "kept", "plain")]
     await cluster.put(static, storage_class("kept", reclaimPolicy="Retain"), *claims)
     assert list(cluster.waiting()) == ["PersistentVolumeClaim/static"]
-    await cluster.delete(*claims)
+    users = [k.mounting(name, name) for name in ("kept", "plain")]
+    await cluster.put(*users, unused := k.claim("unused", storageClassName="kept"))
+    await cluster.delete(*users, *claims, unused)
     assert [row.spec.name for row in cluster.view.volumes] == ["shop_kept"]
 
 

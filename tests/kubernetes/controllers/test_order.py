@@ -119,7 +119,8 @@ def test_deleting_what_a_workload_refers_to_keeps_its_pods_and_data():
         pods, data = cluster.pods(), cluster.native("volumes", "data")
         await cluster.delete(*REFERENCED)
         assert cluster.pods() == pods
-        assert cluster.native("volumes", "data") == data
+        kept = cluster.native("volumes", "data")
+        assert (kept.id, kept.spec, kept.node_ids) == (data.id, data.spec, data.node_ids)
         web = cluster.native("services", "web").spec
         assert not web.HasField("autoscale")
         assert not web.HasField("disruption")

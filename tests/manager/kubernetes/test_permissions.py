@@ -87,6 +87,27 @@ async def test_an_account_needs_the_permission_for_each_kind_and_namespace(swarm
     assert row(swarm, "ConfigMap", "first") is None
 
 
+@pytest.mark.parametrize("source", ["nfs", "hostPath"])
+async def test_a_claim_from_a_template_is_admitted_for_the_author(swarm, source):
+    storage = {"nfs": {"server": "nas", "path": "/x"}, "hostPath": {"path": "/x"}}
+    await write(
+        swarm.admin, new("v1", "PersistentVolume", "disk", "", spec={source: storage[source]})
+    )
+    db = deployment(container={"volumeMounts": [{"name": "d", "mountPath": "/d"}]})
+    db["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "d"}, "spec": {}}]
+    await write(swarm.ed, db | {"kind": "StatefulSet"})
+
+    def bound():
+        return swarm.store.view.volumes.by("persistent_volume", "disk")
+
+    await until(swarm, lambda: bound() or row(swarm, "StatefulSet", "app").waiting)
+    if source == "nfs":
+        assert [volume.spec.name for volume in bound()] == ["a_d-app-0"]
+    else:
+        assert "mount a host path" in row(swarm, "StatefulSet", "app").waiting
+        assert not bound()
+
+
 async def test_native_deletes_need_their_permission(swarm):
     with pytest.raises(PermissionDenied):
         await write(swarm.ed, native_deletes=[ObjectName(kind="secret", name="b_pw")])

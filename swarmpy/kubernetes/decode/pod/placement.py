@@ -146,20 +146,25 @@ def _read_node_affinity(affinity: Reader, placement: Placement) -> None:
         return
     required = section.section("requiredDuringSchedulingIgnoredDuringExecution")
     if required is not None:
-        terms = [list(_constraints(term)) for term in required.readers("nodeSelectorTerms")]
-        if prod(map(len, terms)) > ALTERNATIVES_MAX:
-            message = "has too many terms with several expressions"
-            required.error("nodeSelectorTerms", message, remedy="give the nodes a common label")
-        else:
-            # (a and b) or c  =  (a or c) and (b or c)
-            placement.constraints.extend(map(OR.join, product(*terms)))
-        required.done()
+        placement.constraints.extend(read_node_selector(required))
     for item in section.readers("preferredDuringSchedulingIgnoredDuringExecution"):
         weight = item.integer("weight", 1, least=1)
         preference = item.section("preference")
         for constraint in _constraints(preference) if preference else ():
             placement.preferences.add(constraint=constraint, weight=weight)
     section.done()
+
+
+def read_node_selector(selector: Reader) -> list[str]:
+    """Return the constraints that are equivalent to a selector's `nodeSelectorTerms`."""
+    terms = [list(_constraints(term)) for term in selector.readers("nodeSelectorTerms")]
+    selector.done()
+    if prod(map(len, terms)) > ALTERNATIVES_MAX:
+        message = "has too many terms with several expressions"
+        selector.error("nodeSelectorTerms", message, remedy="give the nodes a common label")
+        return []
+    # (a and b) or c  =  (a or c) and (b or c)
+    return list(map(OR.join, product(*terms)))
 
 
 def _constraints(term: Reader) -> Iterator[str]:
