@@ -16,6 +16,7 @@ from tests.release.checkout import environment_for, release_tree
 
 SAFE_TO_IGNORE = {
     "ClusterSpec.per_node_volumes": "0.2 binds no plain volume",
+    "Volume.claim": "0.2 reclaims as it always did, and keeps a volume that is already released",
     "VolumeSpec.per_node": "0.2 binds no plain volume",
     "Service.volume_error": "set only for bound plain volumes",
     "Task.preferred_node_ids": "0.2 schedules as it always did",

@@ -9,6 +9,7 @@ from __future__ import annotations
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.model.volumes import names_of
 from swarmpy.pb.objects_pb2 import RECLAIM_POLICY_RETAIN, Stack, Volume
+from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_RETAIN
 
 BOUND_LABEL = "swarmpy.io/persistent-volume"
 """On the volume of a claim: the name of the PersistentVolume that it is bound to."""
@@ -44,6 +45,12 @@ def is_retained(volume: Volume) -> bool:
 def outlives_claim(volume: Volume) -> bool:
     """Return whether deleting its claim releases the volume instead of removing it."""
     return is_retained(volume) and bool(persistent_volume_name(volume))
+
+
+def release(volume: Volume) -> None:
+    """Mark a mutable volume as released. Its StatefulSet's retention policy no longer applies."""
+    volume.claim.released = True
+    volume.spec.when_deleted = volume.spec.when_scaled = VOLUME_RETENTION_RETAIN
 
 
 def has_external_files(volume: Volume) -> bool:

@@ -6,6 +6,7 @@ it deletes the networks, other objects, configs and secrets, and finally the sta
 A volume is only removed on request, or if its retention policy says so:
 
     kept      the default, whatever happens to its tasks, service or stack
+    released  kept in place of a removal, because its reclaim policy is Retain (model/claims.py)
     removing  set by a user, `when_deleted` or `when_scaled`; each of its nodes removes it from the
               engine and confirms that, including a node that was down at the time
     deleted   no node that is still in the swarm has it
@@ -68,7 +69,7 @@ def reap_volume(
         if any(node_id in nodes for node_id in holders):
             return NO_ACTION
         return Decision((DeleteRow("volumes", volume.id),))
-    if not is_slot_volume(volume) or volume.claim.released:
+    if not is_slot_volume(volume):
         return NO_ACTION
     if service is None:
         should_remove = volume.spec.when_deleted == VOLUME_RETENTION_DELETE

@@ -11,7 +11,7 @@ from swarmpy.core.allocator.volume_reattach import (
     reattach,
 )
 from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, require_capability
-from swarmpy.core.model.claims import outlives_claim
+from swarmpy.core.model.claims import outlives_claim, release
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import desired_slots
@@ -207,7 +207,7 @@ def reclaim_volume(tx: Transaction, row: Volume) -> None:
     """Apply the reclaim policy of a volume whose claim is deleted: release it, or remove it."""
     with tx.volumes.edit(row.id) as volume:
         if outlives_claim(volume):
-            volume.claim.released = True
+            release(volume)
         else:
             mark_volume_removing(tx, row)
 

@@ -48,6 +48,7 @@ from swarmpy.core.model.actions import (
     SetVolumeNodes,
     StartAt,
 )
+from swarmpy.core.model.claims import release
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
@@ -356,7 +357,7 @@ def _edit_other(
                 network.vxlan_id = vxlan_id
         case ReleaseVolume(volume_id):
             with tx.volumes.edit(volume_id) as volume:
-                volume.claim.released = True
+                release(volume)
         case RemoveVolume(volume_id):
             with tx.volumes.edit(volume_id) as volume:
                 volume.removing = True

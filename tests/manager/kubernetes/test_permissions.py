@@ -89,6 +89,7 @@ async def test_an_account_needs_the_permission_for_each_kind_and_namespace(swarm
 
 @pytest.mark.parametrize("source", ["nfs", "hostPath"])
 async def test_a_claim_from_a_template_is_admitted_for_the_author(swarm, source):
+    await enforce_baseline(swarm)
     storage = {"nfs": {"server": "nas", "path": "/x"}, "hostPath": {"path": "/x"}}
     await write(
         swarm.admin, new("v1", "PersistentVolume", "disk", "", spec={source: storage[source]})
