@@ -11,6 +11,7 @@ import errno
 import importlib
 import os
 import socket
+import struct
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -21,6 +22,7 @@ _MFD_CLOEXEC: Final = 1
 _MS_BIND, _MNT_DETACH, _UMOUNT_NOFOLLOW = 4096, 2, 8
 _MS_RDONLY, _MS_REMOUNT, _MS_PRIVATE = 1, 32, 1 << 18
 _AT_FDCWD, _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH = -100, 1, 4
+_STATX_BTIME, _STATX_BYTES = 0x800, 256
 _SYSCALL_NUMBERS: Final = {
     "add_key": (248, 217),
     "bpf": (321, 280),
@@ -30,6 +32,7 @@ _SYSCALL_NUMBERS: Final = {
     "io_submit": (209, 2),
     "keyctl": (250, 219),
     "renameat2": (316, 276),
+    "statx": (332, 291),
 }
 """System call numbers on x86_64 and in asm-generic/unistd.h."""
 _COLUMNS: Final = {"x86_64": 0, "aarch64": 1, "riscv64": 1}
@@ -77,6 +80,19 @@ def syscall(name: str, *arguments: object) -> int:
 def pidfd_open(pid: int) -> int:
     """Return a file descriptor that becomes readable when the process exits."""
     return libc("syscall", _PIDFD_OPEN, pid, 0)
+
+
+def birth_time_ns(path: os.PathLike[str]) -> int:
+    """Return when a file was created, or 0 if the kernel or the file system does not record it."""
+    result = ctypes.create_string_buffer(_STATX_BYTES)
+    try:
+        syscall("statx", _AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, result)
+    except OSError as error:
+        if error.errno != errno.ENOSYS:
+            raise
+        os.stat(path)  # noqa: PTH116
+    mask, seconds, nanoseconds = struct.unpack_from("=I76xqI", result)
+    return int(seconds * 10**9 + nanoseconds) if mask & _STATX_BTIME else 0
 
 
 @contextmanager

@@ -210,8 +210,9 @@ class Agent:
             supports_overlays=not self.overlay.unable,
         )
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
-        VolumeMoveHandlers(self.runtime, self.transfers, self.clock, context.images).register()
-        volumes = VolumeSync(context.dependencies, self.runtime, self.clock)
+        due = context.inventory_due
+        VolumeMoveHandlers(self.runtime, self.transfers, self.clock, context.images, due).register()
+        volumes = VolumeSync(context.dependencies, self.runtime, self.clock, due)
         self._worker = worker = Worker(context, routes, volumes)
         components = SessionComponents(
             worker=worker,

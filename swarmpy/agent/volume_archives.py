@@ -4,10 +4,10 @@
              node:           ready     data... end Summary
 
     import   leader:  Start        data... end          go
-             node:           ready              Summary     done
+             node:           ready              Summary     identity
 
-`Start` and `Summary` are protobuf messages, and the other signals are empty frames. The leader
-sends `go` once the volume's tasks have stopped.
+`Start` and `Summary` are protobuf messages, `identity` is that of the restored volume, and the
+other signals are empty frames. The leader sends `go` once the volume's tasks have stopped.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from contextlib import suppress
 import structlog
 
 from swarmpy.core.container.volume_archive import EXPORT, IMPORT, RESTORE_PREFIX
+from swarmpy.core.model.volumes import engine_name
 from swarmpy.errors import AlreadyExists, InUse, SwarmPyError, Unavailable
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.transfer import Transfers, TransferStream
@@ -99,7 +100,7 @@ class VolumeArchives:
         await self._require_replaceable(start)
         await data.commit(volume, start.staging_id)
         log.info("volume_restored", volume=volume.spec.name, entries=result.entries)
-        await stream.send(b"")
+        await stream.send((await self._runtime.volume_identity(engine_name(volume))).encode())
 
     async def _require_replaceable(self, start: VolumeArchiveStart) -> None:
         if await self._runtime.volume_data.has_data(start.volume) and not start.force:

@@ -12,7 +12,9 @@ import structlog
 
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.tasks.dependencies import DependencyCache
+from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.volumes import transfers as kinds
+from swarmpy.core.volumes.identity import is_known
 from swarmpy.errors import AlreadyExists, InUse, SwarmPyError, Unavailable
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.transfer import Transfers, TransferStream
@@ -33,15 +35,22 @@ UNUSED_POLL_S: Final = 0.25
 CONFIRMED: Final = b"confirmed"
 """The source's last frame. In the final pass, it confirms that nothing had the volume mounted."""
 
-Step = Callable[[bytes, Progress], Awaitable[None]]
+Step = Callable[[bytes, Progress], Awaitable[SyncProgress | None]]
+"""Takes the leader's request, and may return fields for the last frame."""
 
 
 class VolumeMoveHandlers:
     """The handlers of a move's streams. They keep no state: the leader repeats a lost step."""
 
     def __init__(
-        self, runtime: Runtime, transfers: Transfers, clock: Clock, images: PushedImages | None
+        self,
+        runtime: Runtime,
+        transfers: Transfers,
+        clock: Clock,
+        images: PushedImages | None,
+        inventory_due: asyncio.Event,
     ) -> None:
+        self._inventory_due = inventory_due
         self._runtime = runtime
         self._images = images
         self._transfers = transfers
@@ -51,6 +60,7 @@ class VolumeMoveHandlers:
 
     def register(self) -> None:
         self._transfers.serve(kinds.IMAGES, partial(self._serve, self._pull_images))
+        self._transfers.serve(kinds.LOCATE, partial(self._serve, self._locate))
         self._transfers.serve(kinds.SYNC, partial(self._serve, self._sync))
         self._transfers.serve(kinds.COMMIT, partial(self._serve, self._commit))
         self._transfers.serve(kinds.CLEAN, partial(self._serve, self._clean))
@@ -81,7 +91,7 @@ class VolumeMoveHandlers:
         try:
             async with self._locks.setdefault(subject, asyncio.Lock()), TaskGroup() as group:
                 helpers = [group.create_task(report()), group.create_task(watch_leader())]
-                await step(request, on_progress)
+                progress.MergeFrom(await step(request, on_progress) or SyncProgress())
                 for helper in helpers:
                     helper.cancel()
         except ExceptionGroup as errors:
@@ -111,6 +121,13 @@ class VolumeMoveHandlers:
                 await self._images.provide(first.task, await self._runtime.describe())
             await self._runtime.ensure_images(first.task, cache.for_task(first.task))
 
+    async def _locate(self, request: bytes, _progress: Progress) -> SyncProgress:
+        volume = Volume.FromString(request)
+        return SyncProgress(
+            identity=await self._runtime.volume_identity(engine_name(volume)),
+            location=await self._runtime.volume_data.location(volume),
+        )
+
     async def _sync(self, request: bytes, progress: Progress) -> None:
         volume = Volume.FromString(request)
         data, move = self._runtime.volume_data, volume.move
@@ -129,20 +146,30 @@ class VolumeMoveHandlers:
             raise AlreadyExists(
                 f"the target node already has data of volume {name!r}, which a move never "
                 "overwrites",
-                remedy=f"remove {name}.{volume.id} there, unless both nodes share one engine",
+                remedy="choose another node; or, if that data is outdated and can be lost, run "
+                f"there: docker volume rm {engine_name(volume)}",
             )
 
-    async def _commit(self, request: bytes, _progress: Progress) -> None:
+    async def _commit(self, request: bytes, _progress: Progress) -> SyncProgress:
         volume = Volume.FromString(request)
-        await self._runtime.volume_data.commit(volume, kinds.staging_id(volume.move.id))
+        staging_id = kinds.staging_id(volume.move.id)
+        await self._runtime.volume_data.commit(volume, staging_id, replace=False)
+        return SyncProgress(identity=await self._runtime.volume_identity(engine_name(volume)))
 
     async def _clean(self, request: bytes, _progress: Progress) -> None:
-        """Remove the one copy that the leader has listed in the volume."""
+        """Remove the one copy that the leader has listed, unless it has the volume's identity."""
         volume = Volume.FromString(request)
         [copy] = volume.copies
         await self._runtime.volume_data.discard(Staging(volume.id, kinds.staging_id(copy.move_id)))
-        if copy.has_volume:
-            await self._runtime.remove_volume(volume)
+        if not copy.has_volume:
+            return
+        found = await self._runtime.volume_identity(engine_name(volume))
+        if found and found != volume.identity:
+            volume.ClearField("identity")
+            await self._runtime.remove_volume(
+                volume, copy.identity if is_known(copy.identity) else ""
+            )
+            self._inventory_due.set()
             log.info("volume_copy_removed", volume=volume.spec.name, id=volume.id)
 
     async def _serve_source(self, stream: TransferStream, subject: str) -> None:
@@ -158,7 +185,7 @@ class VolumeMoveHandlers:
         deadline_s = self._clock.monotonic() + wait_s
         while await self._runtime.volume_data.in_use(volume):
             if self._clock.monotonic() >= deadline_s:
-                name = f"{volume.spec.name}.{volume.id}"
+                name = engine_name(volume)
                 raise InUse(
                     f"a container that is not one of its tasks uses volume {volume.spec.name!r}",
                     remedy=f"stop it on the source node; see docker ps --filter volume={name}",

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 import structlog
 
 from swarmpy.agent.tasks.dependencies import DependencyCache
+from swarmpy.core.model.volumes import has_identity
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory, VolumesRemoved
@@ -26,7 +28,15 @@ INVENTORY_S = 10.0
 class VolumeSync:
     """The volumes of this node."""
 
-    def __init__(self, dependencies: DependencyCache, runtime: Runtime, clock: Clock) -> None:
+    def __init__(
+        self,
+        dependencies: DependencyCache,
+        runtime: Runtime,
+        clock: Clock,
+        inventory_due: asyncio.Event,
+    ) -> None:
+        self._inventory_due = inventory_due
+        self._listed_for: dict[str, str] = {}
         self._dependencies = dependencies
         self._runtime = runtime
         self._clock = clock
@@ -35,8 +45,10 @@ class VolumeSync:
         self._progress = asyncio.Condition()
 
     def refresh(self) -> None:
-        """Schedule a check for volumes to remove."""
+        """Schedule a check for volumes to remove, and a listing if other data is expected now."""
         self._due.set()
+        if self._expected() != self._listed_for:
+            self._inventory_due.set()
 
     async def run(self) -> None:
         """Remove the volumes that are marked for removal, until cancelled."""
@@ -61,14 +73,33 @@ class VolumeSync:
     async def inventory(self, sent: VolumeInventory | None) -> VolumeInventory:
         """Return the volumes whose data this node holds, once they differ from `sent`."""
         while True:
+            self._inventory_due.clear()
             try:
-                held = VolumeInventory(volume_ids=sorted(await self._runtime.volume_ids()))
+                held = await self._list()
             except (SwarmPyError, OSError) as error:
                 log.info("volumes_not_listed", error=str(error))
             else:
                 if held != sent:
                     return held
-            await self._clock.sleep(INVENTORY_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(INVENTORY_S):
+                    await self._inventory_due.wait()
+
+    async def _list(self) -> VolumeInventory:
+        self._listed_for = expected = self._expected()
+        stored = sorted(await self._runtime.stored_volumes(), key=lambda volume: volume.name)
+        return VolumeInventory(
+            volume_ids=sorted(
+                {v.volume_id for v in stored if v.volume_id and not v.used_elsewhere}
+            ),
+            identities={volume.name: volume.identity for volume in stored},
+            used_elsewhere=[volume.name for volume in stored if volume.used_elsewhere],
+            expected=expected,
+        )
+
+    def _expected(self) -> dict[str, str]:
+        assigned = self._dependencies.volumes.values()
+        return {volume.id: volume.identity for volume in assigned if has_identity(volume)}
 
     def _removal_report(self) -> VolumesRemoved | None:
         ids = sorted(volume.id for volume in self._marked_for_removal(removed=True))
@@ -90,4 +121,5 @@ class VolumeSync:
             return False
         log.info("volume_removed", volume=volume.spec.name, id=volume.id)
         self._removed_ids.add(volume.id)
+        self._inventory_due.set()
         return True

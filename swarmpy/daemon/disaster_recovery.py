@@ -15,6 +15,7 @@ from dataclasses import replace
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.core.cluster.capabilities import require_known
+from swarmpy.core.model.volumes import ANY_IDENTITY
 from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.bootstrap import PreparedNode
 from swarmpy.daemon.clock import SystemClock
@@ -123,6 +124,7 @@ def _initial_snapshot(
     ]
     _remove_nodes(tx, managers)
     _keep_volume_copies(tx, store.view)
+    require_volume_data(tx, store.view)
     for node in store.view.nodes:
         if node.id not in managers:
             with tx.nodes.edit(node.id) as kept:
@@ -172,6 +174,17 @@ def _keep_volume_copies(tx: Transaction, view: View) -> None:
                     copy.has_volume = False
                     if copy.state == COPY_STATE_KEPT:
                         copy.state = COPY_STATE_OBSOLETE
+
+
+def require_volume_data(tx: Transaction, view: View) -> None:
+    """Keep nodes from creating volumes again that may have moved away after the backup.
+
+    A volume has no identity if release 0.2 wrote the backup, or ran its node.
+    """
+    for row in view.volumes:
+        if row.node_ids and not row.identity:
+            with tx.volumes.edit(row.id) as volume:
+                volume.identity = ANY_IDENTITY
 
 
 def _entry(tx: Transaction) -> bytes:

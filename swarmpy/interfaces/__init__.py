@@ -13,7 +13,7 @@ from swarmpy.interfaces.gossip import GossipMembership, GossipSnapshot, MemberSt
 from swarmpy.interfaces.ingress import Ingress
 from swarmpy.interfaces.overlay import Bridge, Overlay
 from swarmpy.interfaces.registry import ImageResolver
-from swarmpy.interfaces.runtime import Dependencies, DiskSpace, Runtime, Usage
+from swarmpy.interfaces.runtime import Dependencies, DiskSpace, Runtime, StoredVolume, Usage
 from swarmpy.interfaces.transport import RpcServer, Transport
 
 __all__ = [
@@ -43,6 +43,7 @@ __all__ = [
     "RpcServer",
     "Runtime",
     "StateMachine",
+    "StoredVolume",
     "Transport",
     "Usage",
 ]

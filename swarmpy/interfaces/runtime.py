@@ -28,6 +28,20 @@ from swarmpy.pb.types_pb2 import FileReference
 
 
 @dataclass(frozen=True, slots=True)
+class StoredVolume:
+    """A named volume on a node."""
+
+    name: str
+    identity: str
+    """Stays the same while the volume exists, except that a commit may change it. A volume that is
+    created again gets another one."""
+    volume_id: str = ""
+    """The swarm volume that it was created for, if that is known."""
+    used_elsewhere: bool = False
+    """A running container of another node, or of no node, uses it."""
+
+
+@dataclass(frozen=True, slots=True)
 class Dependencies:
     """The objects that a task's spec refers to, by id."""
 
@@ -209,18 +223,25 @@ class Runtime(Protocol):
     def remove_files(self, task_id: str) -> None:
         """Remove the configs and secrets of a task whose containers will not run again."""
 
-    async def volume_ids(self) -> frozenset[str]:
-        """Return the ids of the pinned and slot volumes whose data is here, whichever node created
-        them. A volume that a running container of another node uses is left out.
+    async def stored_volumes(self) -> list[StoredVolume]:
+        """Return the named volumes that are here, whoever created them.
 
         Raises:
             EngineUnavailable: the engine does not answer.
         """
 
-    async def remove_volume(self, volume: Volume) -> None:
+    async def volume_identity(self, name: str) -> str:
+        """Return the identity of the volume with this engine name, or "" if there is none.
+
+        Raises:
+            EngineUnavailable: the engine does not answer.
+        """
+
+    async def remove_volume(self, volume: Volume, identity: str = "") -> None:
         """Remove a volume and its data, and any exited containers that still use it.
 
-        Does nothing if the volume does not exist on this node.
+        With `identity`, only a volume that has it is removed. Otherwise `is_removed_with` decides
+        (core/volumes/identity.py). Does nothing if the volume does not exist on this node.
 
         Raises:
             WrongState: a running container uses the volume.

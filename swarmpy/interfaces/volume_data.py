@@ -39,8 +39,8 @@ class Staging:
 class VolumeData(Protocol):
     """Reads and replaces the data of this node's volumes.
 
-    New data is written to a staging copy, which tasks and `Runtime.volume_ids` do not see. A
-    staging copy survives restarts and stays until `discard`, also after an error or a `commit`.
+    New data is written to a staging copy, which tasks and `Runtime.stored_volumes` do not see.
+    A staging copy survives restarts and stays until `discard`, also after an error or a `commit`.
     Calls for the same staging copy run one at a time.
 
     No call ends its stream, so the caller can exchange its own frames before and after it.
@@ -53,6 +53,12 @@ class VolumeData(Protocol):
 
     async def has_data(self, volume: Volume) -> bool:
         """Return whether the volume exists on this node and is not empty."""
+
+    async def location(self, volume: Volume) -> bytes:
+        """Return a value that two nodes have in common only if they share the volume's data.
+
+        It is empty if the volume does not exist on this node.
+        """
 
     async def in_use(self, volume: Volume) -> bool:
         """Return whether any running container, task or not, mounts the volume."""
@@ -102,7 +108,7 @@ class VolumeData(Protocol):
             WrongState: the copy is already committed, or both nodes share the volume's directory.
         """
 
-    async def commit(self, volume: Volume, staging_id: str) -> None:
+    async def commit(self, volume: Volume, staging_id: str, *, replace: bool = True) -> None:
         """Atomically replace the volume's data with a staging copy, creating the volume if needed.
 
         Until `discard`, which frees the replaced data, repeating the call changes nothing. After a
@@ -112,6 +118,7 @@ class VolumeData(Protocol):
             NotFound: there is no such staging copy.
             WrongState: the last import or pass did not finish.
             InUse: a running container mounts the volume.
+            AlreadyExists: the volume has data, and `replace` is False.
         """
 
     async def discard(self, staging: Staging) -> None:

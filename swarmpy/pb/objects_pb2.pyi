@@ -1113,6 +1113,26 @@ class TaskStatus(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class VolumeIdentitiesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     STATE_FIELD_NUMBER: _builtins.int
     SINCE_MS_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
@@ -1128,6 +1148,8 @@ class TaskStatus(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     ACCEPTED_AT_MS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    VOLUME_IDENTITIES_FIELD_NUMBER: _builtins.int
+    VOLUME_ERROR_FIELD_NUMBER: _builtins.int
     HAS_ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
     LOCAL_VOLUMES_FIELD_NUMBER: _builtins.int
     OFFLINE_RESTARTS_FIELD_NUMBER: _builtins.int
@@ -1149,6 +1171,8 @@ class TaskStatus(_message.Message):
     """time of the last readiness change; 0: unchanged since it started"""
     accepted_at_ms: _builtins.int
     """when its node accepted it; only for pods with an active deadline"""
+    volume_error: _builtins.str
+    """why a container cannot start on the data that it needs"""
     has_anonymous_volumes: _builtins.bool
     """its replacement finds their data only on the same node"""
     @_builtins.property
@@ -1164,6 +1188,10 @@ class TaskStatus(_message.Message):
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """from the engine, when it created the containers"""
+
+    @_builtins.property
+    def volume_identities(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """engine name -> identity, of its bound volumes"""
 
     @_builtins.property
     def local_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -1191,13 +1219,15 @@ class TaskStatus(_message.Message):
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         accepted_at_ms: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        volume_identities: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        volume_error: _builtins.str = ...,
         has_anonymous_volumes: _builtins.bool = ...,
         local_volumes: _abc.Iterable[_builtins.str] | None = ...,
         offline_restarts: Global___OfflineRestarts | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "image_digests", b"image_digests", "local_volumes", b"local_volumes", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "image_digests", b"image_digests", "local_volumes", b"local_volumes", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2230,6 +2260,26 @@ class Volume(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class FoundIdentitiesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -2252,6 +2302,8 @@ class Volume(_message.Message):
     IMPLICIT_FIELD_NUMBER: _builtins.int
     IDENTITY_FIELD_NUMBER: _builtins.int
     MISSING_FIELD_NUMBER: _builtins.int
+    FOUND_IDENTITIES_FIELD_NUMBER: _builtins.int
+    DISCARDED_IDENTITIES_FIELD_NUMBER: _builtins.int
     CLAIM_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
@@ -2298,6 +2350,16 @@ class Volume(_message.Message):
     @_builtins.property
     def copies(self) -> _containers.RepeatedCompositeFieldContainer[_volume_move_pb2.VolumeCopy]: ...
     @_builtins.property
+    def found_identities(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Node id -> identity of what that node has under the volume's name: for the candidates, and
+        for its own node if that has other data.
+        """
+
+    @_builtins.property
+    def discarded_identities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Only in assignments: the identities of volumes with this engine name that are being removed."""
+
+    @_builtins.property
     def claim(self) -> Global___ClaimState: ...
     def __init__(
         self,
@@ -2324,11 +2386,13 @@ class Volume(_message.Message):
         implicit: _builtins.bool = ...,
         identity: _builtins.str = ...,
         missing: _builtins.str = ...,
+        found_identities: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        discarded_identities: _abc.Iterable[_builtins.str] | None = ...,
         claim: Global___ClaimState | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "hold", b"hold", "move", b"move", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "created_at_ms", b"created_at_ms", "engine_name", b"engine_name", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "identity", b"identity", "implicit", b"implicit", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "identity", b"identity", "implicit", b"implicit", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

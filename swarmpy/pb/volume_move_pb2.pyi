@@ -226,6 +226,8 @@ class VolumeCopy(_message.Message):
     MOVE_ID_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     HAS_VOLUME_FIELD_NUMBER: _builtins.int
+    IDENTITY_FIELD_NUMBER: _builtins.int
+    IN_PLACE_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     hostname: _builtins.str
     """identifies the host if it joins again as a new node"""
@@ -233,6 +235,10 @@ class VolumeCopy(_message.Message):
     state: Global___CopyState.ValueType
     has_volume: _builtins.bool
     """the node may have it as a volume, and not only as a staging copy"""
+    identity: _builtins.str
+    """of that volume, if it is known"""
+    in_place: _builtins.bool
+    """nothing is copied: both nodes share the volume, or it does not exist yet"""
     def __init__(
         self,
         *,
@@ -241,10 +247,12 @@ class VolumeCopy(_message.Message):
         move_id: _builtins.str = ...,
         state: Global___CopyState.ValueType = ...,
         has_volume: _builtins.bool = ...,
+        identity: _builtins.str = ...,
+        in_place: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_volume", b"has_volume", "hostname", b"hostname", "move_id", b"move_id", "node_id", b"node_id", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_volume", b"has_volume", "hostname", b"hostname", "identity", b"identity", "in_place", b"in_place", "move_id", b"move_id", "node_id", b"node_id", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -312,20 +320,28 @@ class SyncProgress(_message.Message):
     DATA_BYTES_FIELD_NUMBER: _builtins.int
     SENT_BYTES_FIELD_NUMBER: _builtins.int
     COMPLETE_FIELD_NUMBER: _builtins.int
+    IDENTITY_FIELD_NUMBER: _builtins.int
+    LOCATION_FIELD_NUMBER: _builtins.int
     data_bytes: _builtins.int
     sent_bytes: _builtins.int
     complete: _builtins.bool
     """the last frame: the step has succeeded"""
+    identity: _builtins.str
+    """of the node's volume; empty if there is none"""
+    location: _builtins.bytes
+    """equal for two nodes only if they share the volume"""
     def __init__(
         self,
         *,
         data_bytes: _builtins.int = ...,
         sent_bytes: _builtins.int = ...,
         complete: _builtins.bool = ...,
+        identity: _builtins.str = ...,
+        location: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete", b"complete", "data_bytes", b"data_bytes", "sent_bytes", b"sent_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete", b"complete", "data_bytes", b"data_bytes", "identity", b"identity", "location", b"location", "sent_bytes", b"sent_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,14 +8,17 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import replace
 
 from swarmpy.core.container.images import images_of
 from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.slots import SlotId, slot_id
+from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.volumes.identity import is_removed_with
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
-from swarmpy.interfaces import Clock, Dependencies, DiskSpace, Usage
+from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.storage_pb2 import NodeStorage, StoredImage
@@ -23,7 +26,7 @@ from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.testing.fake_container import SIGKILL_CODE, SIGTERM_CODE, FakeContainer
 from swarmpy.testing.fake_exec import run_fake
 from swarmpy.testing.fake_ports import FakePorts
-from swarmpy.testing.fake_volume_data import FakeVolumeData
+from swarmpy.testing.fake_volume_data import FakeVolumeData, mounted_names
 
 GIBIBYTE = 1024**3
 QUESTIONS = ("ready", "alive")  # probe commands that fake_container.py implements
@@ -48,10 +51,11 @@ class FakeRuntime:
         self.missing_images: set[str] = set()
         """`ensure_images` takes `pull_s`, and fails for these images."""
         self.volumes: dict[str, str] = {}
-        """Id -> name of each volume that was created for a container and not removed."""
+        """Id -> name of each volume that was created for a container and not removed. An
+        undeclared volume has its name as its id."""
         self.anonymous_slots: set[SlotId] = set()
         """The slots that have anonymous volumes here."""
-        self.volume_data = FakeVolumeData(self, self._check_available)
+        self.volume_data = FakeVolumeData(self, self._check_available, node_id)
         self.space = DiskSpace("/var/lib/fake", 50 * GIBIBYTE, 100 * GIBIBYTE)
         self.images: dict[str, StoredImage] = {}
         """By id. Tests add them; the fake pulls none."""
@@ -156,7 +160,7 @@ class FakeRuntime:
                 raise TaskRefused(fake.label("refuse"))
         self._containers.update({(task.id, fake.name): fake for fake in created})
         self.prepared[task.id] = needs
-        self.volumes.update((fake.id, fake.spec.name) for fake in needs.volumes.values())
+        self.volume_data.create_for(task, needs.volumes)
         self.made[task.id] = task
         if any(fake.has_anonymous_volumes for fake in created) and not task.spec.HasField("pod"):
             self.anonymous_slots.add(slot_id(task))
@@ -262,19 +266,39 @@ class FakeRuntime:
         self.files.discard(task_id)
 
     async def volume_ids(self) -> frozenset[str]:
+        """Return the keys of `volumes`, for tests."""
         self._check_available()
         return frozenset(self.volumes)
 
-    async def remove_volume(self, volume: Volume) -> None:
+    async def stored_volumes(self) -> list[StoredVolume]:
         self._check_available()
-        for task_id, needs in list(self.prepared.items()):
-            if all(fake.id != volume.id for fake in needs.volumes.values()):
-                continue
-            if task_id in self.running():
-                raise WrongState(f"volume {volume.spec.name} is used by task {task_id}")
+        data = self.volume_data
+        return [
+            replace(found, used_elsewhere=any(user is not self for user in data.users(found.name)))
+            for found in data.stored().values()
+        ]
+
+    async def volume_identity(self, name: str) -> str:
+        self._check_available()
+        stored = self.volume_data.stored().values()
+        return next((found.identity for found in stored if found.name == name), "")
+
+    async def remove_volume(self, volume: Volume, identity: str = "") -> None:
+        self._check_available()
+        data, name = self.volume_data, engine_name(volume)
+        found = data.stored().get(data.key_of(name))
+        if found is None or not (
+            found.identity == identity
+            if identity
+            else is_removed_with(volume, found.identity, found.volume_id)
+        ):
+            return
+        users = [task_id for task_id in self.prepared if name in mounted_names(self, task_id)]
+        if data.users(name):
+            raise WrongState(f"volume {volume.spec.name} is used by a running task")
+        for task_id in users:
             await self.remove(task_id)
-        self.volumes.pop(volume.id, None)
-        self.volume_data.copies.pop(volume.id, None)
+        data.delete(name)
 
     async def remove_all(self) -> None:
         """Remove every container."""

@@ -6,12 +6,15 @@ import hashlib
 import io
 import json
 import tarfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from swarmpy.core.container.volume_archive import MARKER, VERSION, ArchiveVerifier, trailer
+from swarmpy.core.model.volumes import engine_name, mounted_volumes
+from swarmpy.core.volumes.identity import EXTERNAL
 from swarmpy.errors import (
+    AlreadyExists,
     InUse,
     InvalidInput,
     NotFound,
@@ -20,9 +23,10 @@ from swarmpy.errors import (
     Unavailable,
     WrongState,
 )
+from swarmpy.interfaces import StoredVolume
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
 from swarmpy.interfaces.volume_data import CopyResult, Progress, Staging
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import Task, Volume
 
 if TYPE_CHECKING:
     from swarmpy.testing.fake_runtime import FakeRuntime
@@ -40,9 +44,18 @@ class StagedFiles:
 class FakeVolumeData:
     """Implements `interfaces.VolumeData` for a `FakeRuntime`. Its state survives a daemon crash."""
 
-    def __init__(self, runtime: FakeRuntime, check_available: Callable[[], None]) -> None:
+    def __init__(
+        self, runtime: FakeRuntime, check_available: Callable[[], None], node_id: str = ""
+    ) -> None:
         self.copies: dict[str, Files] = {}
-        """By volume id. A volume that exists but is not listed here is empty."""
+        """By the keys of `FakeRuntime.volumes`. A volume that is not listed here is empty."""
+        self._stored: dict[str, StoredVolume] = {}
+        """By the same keys. A volume that is not listed here has the engine name NAME.ID."""
+        self._names: dict[str, str] = {}
+        """Volume id -> engine name, of the volumes that this node has used."""
+        self._engine_id = node_id
+        self._peers = [runtime]
+        """The runtimes that share this engine."""
         self.staging: dict[Staging, StagedFiles] = {}
         self.capacity_bytes: int | None = None
         """A staging copy that grows beyond this raises StorageFull."""
@@ -53,30 +66,78 @@ class FakeVolumeData:
 
     def files(self, volume_id: str) -> Files:
         """Return the node's current files of a volume, which the caller may change."""
-        return self.copies.setdefault(volume_id, {}) if volume_id in self._runtime.volumes else {}
+        name = self._names.get(volume_id, "")
+        return self._files(volume_id if volume_id in self._runtime.volumes else self.key_of(name))
+
+    def create_external(self, name: str, creator: str = "") -> Files:
+        """Create a volume outside the swarm unless it exists, and return its files."""
+        identity = f"{EXTERNAL}{self._engine_id}/{creator}"
+        return self._files(self._create(name, name, StoredVolume(name, identity)))
+
+    def delete(self, name: str) -> None:
+        """Delete the volume with this engine name, as `docker volume prune` does."""
+        key = self.key_of(name)
+        for entries in (self._runtime.volumes, self.copies, self._stored):
+            entries.pop(key, None)
+
+    def share_engine(self, other: FakeVolumeData) -> None:
+        """Use the volumes of another node from now on, as in `swarmpy dev`."""
+        self._runtime.volumes, self.copies = other._runtime.volumes, other.copies
+        self._stored, self._engine_id, self._peers = other._stored, other._engine_id, other._peers
+        self._peers.append(self._runtime)
 
     def append(self, task_id: str, path: str, data: bytes) -> bool:
         """Append to a file in each volume of a task. Return False if the task is not running."""
         if task_id not in self._runtime.running():
             return False
-        for volume in self._runtime.prepared[task_id].volumes.values():
-            files = self.files(volume.id)
+        for name in mounted_names(self._runtime, task_id):
+            files = self._files(self.key_of(name))
             files[path] = files.get(path, b"") + data
         return True
+
+    # --- for FakeRuntime
+
+    def stored(self) -> dict[str, StoredVolume]:
+        """Return the volumes by their keys in `FakeRuntime.volumes`."""
+        return {
+            key: self._stored.get(key)
+            or StoredVolume(f"{name}.{key}", f"{self._engine_id}/{key}", key)
+            for key, name in self._runtime.volumes.items()
+        }
+
+    def key_of(self, name: str) -> str:
+        """Return the key of the volume with this engine name, or "" if there is none."""
+        return next((key for key, found in self.stored().items() if found.name == name), "")
+
+    def create_for(self, task: Task, volumes: Mapping[str, Volume]) -> None:
+        """Create the volumes of a task that do not exist."""
+        for volume in volumes.values():
+            self._create_declared(volume, task.id)
+        for source in mounted_volumes(task.spec):
+            if source not in volumes:
+                self.create_external(source, task.id)
+
+    def users(self, name: str) -> list[FakeRuntime]:
+        """Return the runtimes with a running task that mounts the volume."""
+        return [
+            peer
+            for peer in self._peers
+            if any(name in mounted_names(peer, task_id) for task_id in peer.running())
+        ]
 
     # --- VolumeData
 
     async def has_data(self, volume: Volume) -> bool:
         self._check_available()
-        return bool(self.files(volume.id))
+        return bool(self._files(self.key_of(engine_name(volume))))
+
+    async def location(self, volume: Volume) -> bytes:
+        self._check_available()
+        return self._engine_id.encode() if self.key_of(engine_name(volume)) else b""
 
     async def in_use(self, volume: Volume) -> bool:
         self._check_available()
-        return any(
-            used.id == volume.id
-            for task_id in self._runtime.running()
-            for used in self._runtime.prepared[task_id].volumes.values()
-        )
+        return bool(self.users(engine_name(volume)))
 
     async def export_archive(self, volume: Volume, stream: TransferStream) -> CopyResult:
         files, buffer = dict(self._existing(volume)), io.BytesIO()
@@ -147,7 +208,7 @@ class FakeVolumeData:
         await _send_message(stream, None)
         return _result(copy.files, sent_bytes)
 
-    async def commit(self, volume: Volume, staging_id: str) -> None:
+    async def commit(self, volume: Volume, staging_id: str, *, replace: bool = True) -> None:
         self._check_available()
         copy, name = self.staging.get(Staging(volume.id, staging_id)), volume.spec.name
         if copy is None:
@@ -156,10 +217,12 @@ class FakeVolumeData:
             return
         if not copy.is_ready:
             raise WrongState(f"the staging copy of volume {name!r} is incomplete")
+        if not replace and await self.has_data(volume):
+            raise AlreadyExists(f"the node already has data of volume {name!r}")
         if await self.in_use(volume):
             raise InUse(f"a running container uses volume {name!r}")
-        self._runtime.volumes[volume.id] = name
-        self.copies[volume.id], copy.is_committed = dict(copy.files), True
+        key = self._create_declared(volume, staging_id)
+        self.copies[key], copy.is_committed = dict(copy.files), True
 
     async def discard(self, staging: Staging) -> None:
         self._check_available()
@@ -171,9 +234,25 @@ class FakeVolumeData:
 
     def _existing(self, volume: Volume) -> Files:
         self._check_available()
-        if volume.id not in self._runtime.volumes:
+        if not (key := self.key_of(engine_name(volume))):
             raise NotFound(f"volume {volume.spec.name!r} has no data on this node")
-        return self.files(volume.id)
+        return self._files(key)
+
+    def _files(self, key: str) -> Files:
+        return self.copies.setdefault(key, {}) if key else {}
+
+    def _create_declared(self, volume: Volume, creator: str) -> str:
+        self._names[volume.id] = name = engine_name(volume)
+        stored = StoredVolume(name, f"{volume.id}:{creator}", volume.id)
+        return self._create(volume.id, volume.spec.name, stored)
+
+    def _create(self, key: str, name: str, stored: StoredVolume) -> str:
+        """Return the key of the volume with that engine name, which is created if necessary."""
+        if existing := self.key_of(stored.name):
+            return existing
+        self._runtime.volumes[key], self._stored[key] = name, stored
+        self.copies.pop(key, None)
+        return key
 
     def _begin(self, volume: Volume, staging_id: str) -> StagedFiles:
         self._check_available()
@@ -187,6 +266,13 @@ class FakeVolumeData:
         if self.capacity_bytes is not None and _size(copy.files) > self.capacity_bytes:
             copy.files.clear()
             raise StorageFull(f"cannot write volume {volume.spec.name!r}: No space left on device")
+
+
+def mounted_names(runtime: FakeRuntime, task_id: str) -> list[str]:
+    """Return the engine names of a prepared task's volumes."""
+    declared = runtime.prepared[task_id].volumes
+    sources = dict.fromkeys((*declared, *mounted_volumes(runtime.made[task_id].spec)))
+    return [engine_name(declared[source]) if source in declared else source for source in sources]
 
 
 def _size(files: Files) -> int:

@@ -104,16 +104,16 @@ class TaskObserver:
             self.update(engine_unreachable=self.observed.retry_at_ms > now_ms)
 
     async def _inspect_container(self) -> None:
-        container = await self._call_engine("inspect", self._runtime.inspect(self._task_id))
+        container = await self.call_engine("inspect", self._runtime.inspect(self._task_id))
         self.update(container=container)
 
     async def _inspect_pod(self) -> None:
-        found = await self._call_engine("inspect", self._runtime.inspect_pod(self._task_id))
+        found = await self.call_engine("inspect", self._runtime.inspect_pod(self._task_id))
         self.update(pod=replace(self.observed.pod, containers=found or {}))
 
     async def check_mounts(self, check: Coroutine[Any, Any, str]) -> None:
         """Record why the task must wait before it starts; nothing if the engine fails."""
-        reason = await self._call_engine("check mounts", check)
+        reason = await self.call_engine("check mounts", check)
         if reason is None:
             return
         if reason and reason != self.observed.status.message:
@@ -132,10 +132,10 @@ class TaskObserver:
         self, operation: str, work: Coroutine[Any, Any, Any], *, may_refuse: bool = False
     ) -> None:
         """Run an operation that changes the container, then invalidate its state in any case."""
-        await self._call_engine(operation, work, may_refuse=may_refuse)
+        await self.call_engine(operation, work, may_refuse=may_refuse)
         self.invalidate()
 
-    async def _call_engine(
+    async def call_engine(
         self, operation: str, work: Coroutine[Any, Any, Any], *, may_refuse: bool = False
     ) -> Any:
         """Return the result of an engine call. On failure, record the error and return None."""

@@ -159,7 +159,7 @@ def status_of(
     if tuple(status.ports) != ports:
         del status.ports[:]
         status.ports.extend(ports)
-    status.message = _status_message(task, statuses)
+    status.message = before.volume_error or _status_message(task, statuses)
     return status
 
 

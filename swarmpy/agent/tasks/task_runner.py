@@ -17,6 +17,7 @@ from swarmpy.agent.tasks.observer import TaskObserver, watch_container
 from swarmpy.agent.tasks.pod_executor import PodExecutor
 from swarmpy.agent.tasks.start_gate import StartGate
 from swarmpy.agent.tasks.task_step import next_step
+from swarmpy.agent.tasks.volume_guard import GUARDED_STEPS, VolumeGuard
 from swarmpy.core.container.step import (
     AwaitExit,
     CheckMounts,
@@ -77,6 +78,8 @@ class RunnerContext:
     """The address at which this node's port bindings are reachable."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a task's status or assignment has changed."""
+    inventory_due: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when the node's volumes should be listed and reported now."""
     gate: StartGate = field(default_factory=StartGate)
     contact: LeaderContact = field(default_factory=LeaderContact)
     images: PushedImages | None = None
@@ -176,6 +179,8 @@ class TaskRunner:
             while True:
                 self._wakeup.clear()
                 step = await self._next_step()
+                if self._task.volumes and isinstance(step, GUARDED_STEPS):
+                    step = await self._check_volumes(step)
                 if step == Idle():
                     self._remove_files_if_terminated()
                 if self._unassigned and step == Idle():
@@ -206,6 +211,13 @@ class TaskRunner:
         await self._observer.refresh(self._task, has_dependencies=has_dependencies)
         self._observer.update(offline_since_ms=self._context.contact.lost_at_ms)
         return next_step(self._task, self._observer.observed, self._context.time.now_ms())
+
+    async def _check_volumes(self, step: Step) -> Step:
+        context, observer = self._context, self._observer
+        guard = VolumeGuard(context.runtime, context.dependencies.volumes, context.inventory_due)
+        check = guard.check(step, self._task, self.status, context.time.now_ms())
+        checked: Step | None = await observer.call_engine("check volumes", check)
+        return checked or Wait(observer.observed.retry_at_ms)
 
     async def _execute(self, step: Step, group: TaskGroup) -> None:
         runtime, observer, task_id = self._context.runtime, self._observer, self._task.id

@@ -218,6 +218,7 @@ def _report(
         started_at_ms=before.started_at_ms,
         image_digests=before.image_digests,
         has_anonymous_volumes=before.has_anonymous_volumes,
+        volume_identities=before.volume_identities,
         warnings=before.warnings or (container.warnings if container else ()),
     )
     if before.HasField("offline_restarts"):

@@ -51,6 +51,8 @@ class _Row:
     def nodes(self) -> str:
         ids = self.summary.volume.node_ids
         names = ", ".join(self.hostnames.get(node_id, f"{node_id} (removed)") for node_id in ids)
+        if self.summary.volume.missing:
+            return f"{names} (missing)"
         move = self.summary.volume.move
         return f"{names} (moving to {move.target_hostname})" if is_before_switch(move) else names
 

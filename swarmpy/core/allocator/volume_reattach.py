@@ -9,6 +9,7 @@ A volume is reattached automatically only when all of these are true:
 - The candidate joined after the owner was last known to have the current data. A node that was a
   member before that has an older copy, or only shares the owner's engine.
 - A move has not left an outdated copy on the candidate's host.
+- If the volume has a plain name, the candidate's volume does not have another identity.
 
 Otherwise an operator decides, with `swarmpy volume reattach`.
 """
@@ -27,7 +28,13 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
-from swarmpy.core.model.volumes import follows_tasks, is_kept, is_slot_volume
+from swarmpy.core.model.volumes import (
+    ANY_IDENTITY,
+    follows_tasks,
+    has_plain_name,
+    is_kept,
+    is_slot_volume,
+)
 from swarmpy.errors import InUse, WrongState
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
@@ -84,6 +91,7 @@ def reconcile(
         is_only_copy
         and holders[0].created_at_ms > current_since_ms
         and holders[0].description.hostname not in outdated_on
+        and not _has_other_data(volume, holders[0])
     ):
         if is_ready(holders[0]):
             yield from reattach(volume, holders[0], nodes, tasks, now_ms)
@@ -93,6 +101,11 @@ def reconcile(
             f"current data: swarmpy volume reattach {volume.spec.name} NODE"
         )
         yield events.volume_event(volume, "VolumeStranded", message, warning=True)
+
+
+def _has_other_data(volume: Volume, node: Node) -> bool:
+    found = volume.found_identities.get(node.id, "")
+    return has_plain_name(volume) and volume.identity not in {"", ANY_IDENTITY, found}
 
 
 def reattach(
@@ -109,7 +122,9 @@ def reattach(
     )
     if is_kept(volume, node.id) and owner_id(volume) in members:
         others += (owner_id(volume),)  # a move is being undone, and its target keeps its data
-    yield SetVolumeNodes(volume.id, node.id, others, now_ms)
+    kept = next((copy.identity for copy in volume.copies if copy.node_id == node.id), "")
+    identity = volume.found_identities.get(node.id) or kept or ANY_IDENTITY
+    yield SetVolumeNodes(volume.id, node.id, others, now_ms, identity)
     if volume.copies:
         yield SetVolumeCopies(volume.id, tuple(_copies_after_reattach(volume, node)))
     all_tasks = list(tasks)

@@ -239,6 +239,19 @@ class SetVolumeNodes:
     node_id: str
     candidate_node_ids: tuple[str, ...]
     confirmed_at_ms: int
+    identity: str | None = None
+    """Of the data on that node. None keeps the identity, unless the node changes."""
+
+
+@dataclass(frozen=True, slots=True)
+class SetVolumeIdentity:
+    """Record which data a bound volume has, and whether its node has lost that."""
+
+    volume_id: str
+    identity: str
+    missing: str = ""
+    found: str = ""
+    """The identity of the volume that its node has instead, if any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -326,6 +339,7 @@ Action: TypeAlias = (
     | RemoveVolume
     | ReleaseVolume
     | SetVolumeNodes
+    | SetVolumeIdentity
     | BindVolume
     | SetVolumeError
     | SetVolumeHold

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from swarmpy.core.model.events import RecordEvent, node_event, node_name, task_event
 from swarmpy.core.model.task import is_live, occupies_slot
@@ -43,6 +43,8 @@ from swarmpy.pb.volume_move_pb2 import (
 
 VolumeLookup: TypeAlias = Callable[[str], Volume | None]
 """Looks up a volume by name, ignoring volumes that are being removed."""
+ANY_IDENTITY: Final = "any"
+"""`Volume.identity` of data that must exist, but whose identity is unknown."""
 VolumeById: TypeAlias = Callable[[str], Volume | None]
 
 
@@ -111,6 +113,25 @@ def engine_name(volume: Volume) -> str:
         return volume.engine_name
     is_plain = volume.spec.scope == VOLUME_SCOPE_NODE
     return volume.spec.name if is_plain else f"{volume.spec.name}.{volume.id}"
+
+
+def has_plain_name(volume: Volume) -> bool:
+    """Return whether the engine name lacks the id, so that unrelated data can have it too."""
+    return engine_name(volume) == volume.spec.name
+
+
+def has_identity(volume: Volume) -> bool:
+    """Return whether the volume's data is checked before a task starts (volumes/identity.py)."""
+    return is_bound(volume) and not has_external_storage(volume)
+
+
+def missing_reason(name: str, missing: str) -> str:
+    """Return why the tasks of a missing volume wait, with the remedies from the safest on."""
+    return (
+        f"volume {name} is missing: {missing}; restore a backup: swarmpy volume restore {name} "
+        f"FILE; or use the data that a node has: swarmpy volume reattach {name} NODE; or, as the "
+        f"last resort, give up the data and start empty: swarmpy volume rm --force {name}"
+    )
 
 
 def has_external_storage(volume: Volume) -> bool:
@@ -314,6 +335,8 @@ def _unavailable_reason(use: VolumeUse) -> str:
             f"volume {use.name} is held for a {use.volume.hold.purpose}; the task starts when "
             "that has finished"
         )
+    if use.volume is not None and use.volume.missing:
+        return missing_reason(use.name, use.volume.missing)
     if use.volume is not None and use.volume.candidate_node_ids and not use.volume.node_ids:
         return (
             f"volume {use.name} has no node, but its data exists (swarmpy volume ls): "

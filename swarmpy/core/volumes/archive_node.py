@@ -6,7 +6,13 @@ from collections.abc import Iterable, Mapping
 
 from swarmpy.core.model.events import node_name, removal_commands
 from swarmpy.core.model.node import is_ready, is_schedulable
-from swarmpy.core.model.volumes import is_bound, is_per_node, is_slot_volume, nonlocal_data_reason
+from swarmpy.core.model.volumes import (
+    has_plain_name,
+    is_bound,
+    is_per_node,
+    is_slot_volume,
+    nonlocal_data_reason,
+)
 from swarmpy.errors import Ambiguous, WrongState
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
@@ -18,6 +24,11 @@ Nodes = Mapping[str, Node]
 def backup_node(volume: Volume, nodes: Nodes, requested: Node | None) -> Node:
     """Return the node to back up. Raises WrongState or Ambiguous."""
     _check_volume(volume, "back up")
+    if volume.missing:
+        raise WrongState(
+            f"cannot back up volume {volume.spec.name!r}: {volume.missing}",
+            remedy="see swarmpy volume ls; if a node has the data: swarmpy volume reattach",
+        )
     node = _holder(volume, nodes, requested)
     if node is None and is_per_node(volume):
         node = requested  # the engine's volume can be older than the declaration
@@ -45,7 +56,11 @@ def restore_node(
     if node is not None:
         return _ready(volume, node)
     others = [nodes[node_id] for node_id in volume.candidate_node_ids if node_id in nodes]
-    if others and (requested is None or requested.id not in volume.candidate_node_ids):
+    # Data under a plain name may be unrelated, so the operator can choose a node without it.
+    is_chosen = requested is not None and (
+        has_plain_name(volume) or requested.id in volume.candidate_node_ids
+    )
+    if others and not is_chosen:
         raise WrongState(
             f"volume {name!r} has no node, but its data exists on {_names(others)}",
             remedy=f"use that data (swarmpy volume reattach {name} NODE), or replace it with "

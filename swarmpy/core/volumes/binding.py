@@ -24,6 +24,7 @@ from swarmpy.core.model.service import REPLICATED_JOB, desired_replicas, mode_of
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.volumes import (
+    ANY_IDENTITY,
     engine_name,
     follows_tasks,
     is_moving,
@@ -221,6 +222,8 @@ def _keep_one_node(volume: Volume, users: VolumeUsers, now_ms: int) -> None:
     latest = [max(placed, key=oldest_first).node_id] if placed else []
     volume.node_ids[:] = users.node_ids() or latest or (copies if len(copies) == 1 else [])
     volume.candidate_node_ids[:] = [key for key in copies if key not in volume.node_ids]
+    has_run = any(task.status.started_at_ms for task in placed if task.node_id in volume.node_ids)
+    volume.identity = ANY_IDENTITY if has_run else volume.identity
     if volume.candidate_node_ids:
         volume.confirmed_at_ms = now_ms  # so that none is reattached automatically
 
@@ -228,7 +231,14 @@ def _keep_one_node(volume: Volume, users: VolumeUsers, now_ms: int) -> None:
 def _unbound(volume: Volume) -> Volume:
     changed = _copy(volume)
     changed.node_ids.extend(volume.candidate_node_ids)
-    for name in ("binding", "candidate_node_ids", "confirmed_at_ms", "identity", "missing"):
+    for name in (
+        "binding",
+        "candidate_node_ids",
+        "confirmed_at_ms",
+        "identity",
+        "missing",
+        "found_identities",
+    ):
         changed.ClearField(name)
     return changed
 

@@ -49,11 +49,20 @@ def changed_copy(
     return changed
 
 
+def incoming_copy(volume: Volume) -> VolumeCopy:
+    """Return the record of the copy on the target of the volume's move."""
+    key = (volume.move.id, volume.move.target_node_id)
+    return next((c for c in volume.copies if (c.move_id, c.node_id) == key), VolumeCopy())
+
+
 def may_remove(volume: Volume, copy: VolumeCopy, find_node: Callable[[str], Node | None]) -> bool:
     """Return whether a node may now remove an obsolete copy.
 
-    While the volume's own node is away, even an outdated or partial copy may be all that is left.
+    While the volume's own node is away or has lost it, even an outdated or partial copy may be all
+    that is left.
     """
+    if volume.missing and not volume.removing:
+        return False
     needed = [copy.node_id] if volume.removing else [copy.node_id, owner_id(volume)]
     nodes = map(find_node, needed)
     return copy in volume.copies and all(node is not None and is_ready(node) for node in nodes)

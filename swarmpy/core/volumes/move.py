@@ -11,6 +11,8 @@ The switch from COMMITTING to STARTING is one transaction, which also ends the h
 failure ends the hold and the tasks start on the source. After it, nothing switches back, because a
 task may have written to the target.
 
+Nothing is copied or removed if both nodes share the volume's engine, or no task has created it yet.
+
 The leader's copier (manager/volumes/copier.py) has the nodes do a phase's work and then sets
 `phase_complete`. That work can be repeated, so a new leader starts the current phase again.
 """
@@ -32,9 +34,9 @@ from swarmpy.core.model.actions import (
 from swarmpy.core.model.events import task_name, termination_reason, volume_event
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.task import has_failed, occupies_slot, since_ms
-from swarmpy.core.model.volumes import is_before_switch, is_kept
+from swarmpy.core.model.volumes import ANY_IDENTITY, is_before_switch, is_kept
 from swarmpy.core.orchestrator.stop_first import stop_deadline_ms
-from swarmpy.core.volumes.copies import changed_copy
+from swarmpy.core.volumes.copies import changed_copy, incoming_copy
 from swarmpy.core.volumes.hold import writers
 from swarmpy.core.volumes.move_plan import ClusterState, MovePlan, check_unchanged, mounts
 from swarmpy.errors import SwarmPyError, TimedOut, Unavailable, Unhealthy, WrongState, wire_name
@@ -201,7 +203,9 @@ def _advance(volumes: Sequence[Volume], move: VolumeMove, state: ClusterState) -
     elif move.phase == MOVE_PHASE_SYNCING:
         for volume in volumes:
             copies = (
-                changed_copy(copy, has_volume=True) if copy.move_id == move.id else copy
+                changed_copy(copy, has_volume=not copy.in_place)
+                if copy.move_id == move.id
+                else copy
                 for copy in volume.copies
             )
             yield SetVolumeCopies(volume.id, tuple(copies))
@@ -223,6 +227,8 @@ def _switch(
         source = _copy_on(move.source_node_id, move)
         is_used = any(mounts(task, volume, state) for task in tasks)
         source.state, source.has_volume = COPY_STATE_KEPT if is_used else COPY_STATE_OBSOLETE, True
+        source.identity = volume.identity
+        incoming = incoming_copy(volume)
         # On the target, only the emptied staging copy is left to remove.
         copies = (
             changed_copy(copy, state=COPY_STATE_OBSOLETE, has_volume=False)
@@ -230,9 +236,10 @@ def _switch(
             else copy
             for copy in volume.copies
         )
-        yield SetVolumeCopies(volume.id, (*copies, source))
+        yield SetVolumeCopies(volume.id, (*copies, *([] if incoming.in_place else [source])))
         candidates = tuple(id_ for id_ in volume.candidate_node_ids if id_ != move.target_node_id)
-        yield SetVolumeNodes(volume.id, move.target_node_id, candidates, state.now_ms)
+        identity = volume.identity if incoming.in_place else incoming.identity or ANY_IDENTITY
+        yield SetVolumeNodes(volume.id, move.target_node_id, candidates, state.now_ms, identity)
     yield from _release(volumes, move)
     message = f"switched to {move.target_hostname}"
     yield from _record(volumes, starting, "VolumeMoveSwitched", message)

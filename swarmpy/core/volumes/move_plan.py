@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.allocator.volume_reattach import can_be_reattached, owner_id
+from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, require_capability
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready, is_schedulable
@@ -40,6 +41,7 @@ from swarmpy.core.scheduler.topology import TopologyIndex
 from swarmpy.core.volumes.hold import TaskLookup, check_available
 from swarmpy.errors import AlreadyExists, CannotBePlaced, SwarmPyError, WrongState
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 from swarmpy.pb.volume_move_pb2 import VolumeMove
 
@@ -109,6 +111,7 @@ def plan_move(
     errors: list[SwarmPyError] = []
     for target in sorted(targets, key=lambda node: _rank(infos[node.id])):
         try:
+            _check_versions(group, source, target)
             _check_no_data(group, target, state)
             _check_placement(group, infos[target.id], infos, state)
         except SwarmPyError as error:
@@ -150,6 +153,11 @@ def check_movable(volume: Volume) -> None:
         raise WrongState(
             f"volume {name!r} is not on a node yet, so there is no data to move",
             remedy="its first task decides the node; give that service a placement constraint",
+        )
+    if volume.missing:
+        raise WrongState(
+            f"volume {name!r} cannot be moved: {volume.missing}",
+            remedy="first use swarmpy volume restore, or swarmpy volume reattach",
         )
     if has_external_storage(volume):
         storage = f"device {spec.options['device']}" if "device" in spec.options else "its driver"
@@ -259,6 +267,13 @@ def _check_users(group: _Group, state: ClusterState, *, force: bool) -> None:
             )
 
 
+def _check_versions(group: _Group, source: Node, target: Node) -> None:
+    """A node of release 0.2 would look for each volume under the name NAME.ID."""
+    for volume in group.volumes:
+        if volume.spec.scope == VOLUME_SCOPE_NODE or volume.engine_name:
+            require_capability((source, target), BOUND_VOLUMES, f"move volume {volume.spec.name!r}")
+
+
 def _check_no_data(group: _Group, target: Node, state: ClusterState) -> None:
     where = state.name_of(target.id)
     for volume in group.volumes:
@@ -270,12 +285,20 @@ def _check_no_data(group: _Group, target: Node, state: ClusterState) -> None:
                 remedy="repair the task first, or return to that copy and lose later writes: "
                 f"swarmpy volume reattach {name} {where}",
             )
-        if target.id in volume.candidate_node_ids:
-            raise AlreadyExists(
-                f"node {where} already has data of volume {name!r}, which a move never overwrites",
-                remedy="use that data with swarmpy volume reattach; or, if it is outdated and "
-                f"can be lost, run on {where}: docker volume rm {engine_name(volume)}",
-            )
+        # With the same identity, the nodes probably share an engine. The copier verifies that.
+        is_same = volume.found_identities.get(target.id) == volume.identity
+        if target.id in volume.candidate_node_ids and not is_same:
+            raise existing_data(volume, where)
+
+
+def existing_data(volume: Volume, where: str) -> AlreadyExists:
+    """Return the error for a target that has a volume of this name."""
+    return AlreadyExists(
+        f"node {where} already has data of volume {volume.spec.name!r}, which a move never "
+        "overwrites",
+        remedy="use that data with swarmpy volume reattach; or, if it is outdated and "
+        f"can be lost, run on {where}: docker volume rm {engine_name(volume)}",
+    )
 
 
 def _node_infos(group: _Group, state: ClusterState) -> dict[str, NodeInfo]:

@@ -1,6 +1,7 @@
 """The transfer streams of a move.
 
     leader ── IMAGES ──> target                        the images of one task are pulled
+    leader ── LOCATE ──> either node                   which volume of that name it has
     leader ── SYNC ──> target ── SOURCE ──> source     one pass into the staging copy
     leader ── COMMIT ──> target                        the staging copy becomes the volume
     leader ── CLEAN ──> either node                    an obsolete copy is removed
@@ -13,11 +14,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from swarmpy.core.model.volumes import engine_name
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING
 
 IMAGES: Final = "volume.sync.images"
+LOCATE: Final = "volume.sync.locate"
 SYNC: Final = "volume.sync"
 SOURCE: Final = "volume.sync.source"
 COMMIT: Final = "volume.sync.commit"
@@ -35,14 +38,17 @@ def source_subject(volume: Volume) -> str:
 
     It has everything that the source needs, so the source trusts only what the leader authorized.
     """
-    return f"{volume.id}/{_PASSES[volume.move.phase]}/{volume.spec.name}"
+    subject = f"{volume.id}/{_PASSES[volume.move.phase]}/{volume.spec.name}"
+    is_implied = engine_name(volume) == f"{volume.spec.name}.{volume.id}"
+    return subject if is_implied else f"{subject}/{engine_name(volume)}"
 
 
 def parse_source_subject(subject: str) -> tuple[Volume, bool]:
     """Return the volume of a SOURCE stream, and whether this is the final pass."""
-    volume_id, kind, name = subject.split("/", 2)
+    volume_id, kind, name, *in_engine = subject.split("/", 3)
     spec = VolumeSpec(name=name, scope=VOLUME_SCOPE_PINNED)
-    return Volume(id=volume_id, spec=spec), kind == _PASSES[MOVE_PHASE_SYNCING]
+    volume = Volume(id=volume_id, spec=spec, engine_name="".join(in_engine))
+    return volume, kind == _PASSES[MOVE_PHASE_SYNCING]
 
 
 def may_read(volume: Volume | None, caller_id: str, serving_id: str, subject: str) -> bool:

@@ -26,6 +26,7 @@ from swarmpy.core.stack.volumes import reject_immutable_change
 from swarmpy.core.validation.files import validate_volume
 from swarmpy.core.volumes.binding import redeclared
 from swarmpy.core.volumes.hold import check_available
+from swarmpy.core.volumes.identity import accept_found, replacement_for
 from swarmpy.errors import AlreadyExists, InUse, WrongState
 from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.context import ManagerContext
@@ -108,23 +109,15 @@ class Volumes:
                 _raise_in_use(summary)
             mark_volume_removing(tx, row)
             if summary.users and not is_slot_volume(row):
-                replacement = Volume(
-                    id=self._ctx.ids.new_id(),
-                    spec=row.spec,
-                    stack_id=row.stack_id,
-                    has_sub_paths=row.has_sub_paths,
-                    binding=row.binding,
-                    implicit=row.implicit,
-                )
-                if row.HasField("claim"):
-                    replacement.claim.CopyFrom(row.claim)
-                tx.volumes.create(replacement)
+                tx.volumes.create(replacement_for(row, self._ctx.ids.new_id()))
 
         await self._ctx.write(decide)
         return RemoveVolumeResponse()
 
     async def reattach_volume(self, request: ReattachVolumeRequest) -> Volume:
         """Bind a volume to another node that holds its data. Repeating the call changes nothing.
+
+        For a missing volume, the node can be its own, if that has another volume of its name.
 
         Raises:
             WrongState: the volume is not on a single node, or the node does not report its data.
@@ -141,7 +134,9 @@ class Volumes:
                     remedy="choose one that has a NODE in swarmpy volume ls",
                 )
             node, owner = _find_holder(view, row, request.node), owner_id(row)
-            if node.id != owner:
+            if node.id == owner and row.missing:
+                apply_actions(tx, accept_found(row, node), self._ctx.ids, self._ctx.now_ms)
+            elif node.id != owner:
                 if is_before_switch(row.move) or row.HasField("hold"):
                     check_available(row)
                 tasks = view.tasks.by("node_id", owner) if owner else []

@@ -44,6 +44,7 @@ from swarmpy.core.model.actions import (
     SetVolumeCopies,
     SetVolumeError,
     SetVolumeHold,
+    SetVolumeIdentity,
     SetVolumeMove,
     SetVolumeNodes,
     StartAt,
@@ -56,6 +57,7 @@ from swarmpy.core.model.service import NO_STACK, resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import (
     VolumeLookup,
+    VolumeUse,
     empty_copy_warning,
     is_held,
     is_per_node,
@@ -91,14 +93,14 @@ def volume_finder(view: View) -> VolumeLookup:
 
 
 def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> bool:
-    """Bind a task's volumes to a node. Return False if one is held or bound elsewhere.
+    """Bind a task's volumes to a node. Return False if one is held, missing or bound elsewhere.
 
     `task` is the object being written, and the ids of its volumes are recorded in it.
     """
     used = volume_uses(task, volume_finder(tx.view)) if tx.view.volumes else ()
     if not used:
         return True
-    if any(use.volume is not None and is_held(use.volume) for use in used):
+    if any(map(_must_wait, used)):
         return False
     if not set(node_affinity_of(used)) <= set(task.volume_constraints):
         return False  # a claim got its PersistentVolume after the task was allocated
@@ -127,6 +129,10 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
     return True
 
 
+def _must_wait(use: VolumeUse) -> bool:
+    return use.volume is not None and (is_held(use.volume) or bool(use.volume.missing))
+
+
 def _is_service_removing(tx: Transaction, task: Task) -> bool:
     """A slot volume that was just removed with its service must not be created again."""
     tx.services.check(task.service_id)
@@ -152,6 +158,7 @@ def _bind_volume(tx: Transaction, row: Volume, source: str, task: Task, node_id:
             volume.node_ids.append(node_id)
         if node_id in volume.candidate_node_ids:
             volume.candidate_node_ids.remove(node_id)
+            volume.found_identities.pop(node_id, None)
         if is_per_slot:
             volume.service_id, volume.slot = task.service_id, task.slot
 
@@ -180,7 +187,7 @@ def apply_actions(tx: Transaction, actions: Iterable[Action], ids: IdSource, now
                 _create(tx, action, ids)
             case RecordSchedule():
                 _record_schedule(tx, action)
-            case SetVolumeHold() | SetVolumeMove() | SetVolumeCopies():
+            case SetVolumeHold() | SetVolumeMove() | SetVolumeCopies() | SetVolumeIdentity():
                 _edit_volume(tx, action)
             case DeleteTask() | DeleteRow():
                 _delete(tx, action)
@@ -299,7 +306,9 @@ def _record_schedule(tx: Transaction, action: RecordSchedule) -> None:
         cron_job.last_scheduled_at_ms = action.started_ms or cron_job.last_scheduled_at_ms
 
 
-def _edit_volume(tx: Transaction, action: SetVolumeHold | SetVolumeMove | SetVolumeCopies) -> None:
+def _edit_volume(
+    tx: Transaction, action: SetVolumeHold | SetVolumeMove | SetVolumeCopies | SetVolumeIdentity
+) -> None:
     with tx.volumes.edit(action.volume_id) as volume:
         match action:
             case SetVolumeHold(_, hold):
@@ -311,6 +320,23 @@ def _edit_volume(tx: Transaction, action: SetVolumeHold | SetVolumeMove | SetVol
             case SetVolumeCopies(_, copies):
                 del volume.copies[:]
                 volume.copies.extend(copies)
+            case SetVolumeIdentity(_, identity, missing, found):
+                volume.identity, volume.missing = identity, missing
+                for node_id in volume.node_ids:
+                    volume.found_identities.pop(node_id, None)
+                    if found:
+                        volume.found_identities[node_id] = found
+
+
+def _set_volume_nodes(volume: Volume, action: SetVolumeNodes) -> None:
+    if action.identity is not None or volume.node_ids != [action.node_id]:
+        volume.identity, volume.missing = action.identity or "", ""
+    volume.node_ids[:] = [action.node_id]
+    volume.candidate_node_ids[:] = action.candidate_node_ids
+    volume.confirmed_at_ms = action.confirmed_at_ms
+    holders = {*action.candidate_node_ids, *(volume.node_ids if volume.missing else ())}
+    for node_id in set(volume.found_identities) - holders:
+        del volume.found_identities[node_id]
 
 
 def _store_binding(tx: Transaction, action: BindVolume, ids: IdSource) -> None:
@@ -361,12 +387,10 @@ def _edit_other(
         case RemoveVolume(volume_id):
             with tx.volumes.edit(volume_id) as volume:
                 volume.removing = True
-        case SetVolumeNodes(volume_id, node_id, candidate_node_ids, confirmed_at_ms):
+        case SetVolumeNodes(volume_id, node_id):
             tx.nodes.check(node_id)
             with tx.volumes.edit(volume_id) as volume:
-                volume.node_ids[:] = [node_id]
-                volume.candidate_node_ids[:] = candidate_node_ids
-                volume.confirmed_at_ms = confirmed_at_ms
+                _set_volume_nodes(volume, action)
         case SetRevisionOutcome(revision_id, outcome, message):
             with tx.stack_revisions.edit(revision_id) as revision:
                 revision.outcome, revision.outcome_message = outcome, message
@@ -486,7 +510,7 @@ def _empty_copy_warning(tx: Transaction, task: Task, node_id: str) -> RecordEven
 def _replace_if_held(tx: Transaction, task: Task, ids: IdSource) -> None:
     """Give a task that was allocated before a hold began a replacement that waits for its end."""
     used = volume_uses(task, volume_finder(tx.view))
-    if any(use.volume is not None and is_held(use.volume) for use in used):
+    if any(map(_must_wait, used)):
         siblings = tx.view.tasks.by("service_id", task.service_id)
         node_id = "" if task.bound_by else task.node_id
         _create(tx, CreateTask(replacement_of(task, siblings, node_id)), ids)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
 
 import structlog
 
@@ -11,7 +12,7 @@ from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.events import node_display_name, port_name
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY, subnet_conflicts
 from swarmpy.core.orchestrator.reaper import is_slot_removed
-from swarmpy.errors import InvalidInput, TimedOut
+from swarmpy.errors import Conflict, InvalidInput, StorageFull, TimedOut
 from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.permission import require_node
 from swarmpy.manager.cancel_scope import run_until_first_done
@@ -163,6 +164,10 @@ class SessionHandler:
             case "heartbeat":
                 leader_state.liveness.table_hashes[session.node_id] = message.heartbeat.table_hash
                 await leader_state.clock_skew.check(session.node_id, message.heartbeat.sent_at_ms)
+                await self._record_inventory(leader_state, session)
+            case "volume_inventory":
+                session.inventory = message.volume_inventory
+                await self._record_inventory(leader_state, session)
             case "description":
                 await self._update_description(session.node_id, message.description)
             case "volumes_removed":
@@ -177,17 +182,13 @@ class SessionHandler:
                 await self._update_engine_state(session.node_id, message.engine.silence)
             case _:
                 _record_source(message, source)
-                await self._handle_other(leader_state, session.node_id, message)
+                _route_response(leader_state, session.node_id, message)
 
-    async def _handle_other(
-        self, leader_state: LeaderState, node_id: str, message: AgentMessage
-    ) -> None:
-        if message.HasField("volume_inventory"):
-            await record_inventory(
-                self._ctx, leader_state.sessions, node_id, message.volume_inventory
-            )
-        else:
-            _route_response(leader_state, node_id, message)
+    async def _record_inventory(self, leader_state: LeaderState, session: Session) -> None:
+        if session.inventory is not None:
+            with suppress(Conflict, StorageFull):  # the next heartbeat tries again
+                sessions = leader_state.sessions
+                await record_inventory(self._ctx, sessions, session.node_id, session.inventory)
 
     async def _update_description(self, node_id: str, description: NodeDescription) -> None:
         def decide(tx: Transaction) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias, TypeVar
 
+from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, has_capability
 from swarmpy.core.container.images import images_of, registry_of
 from swarmpy.core.container.offline_restart import offline_restart_ban
 from swarmpy.core.model.file_versions import (
@@ -18,7 +19,9 @@ from swarmpy.core.model.file_versions import (
     newest_of,
     secret_references,
 )
+from swarmpy.core.model.volumes import engine_name, has_identity
 from swarmpy.core.routes.role import is_ingress_node
+from swarmpy.core.volumes.identity import named_by_scope, with_discarded
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
@@ -79,7 +82,7 @@ def assignments_for(
 
     A task is included from ASSIGNED until it is deleted, so that finished tasks keep their logs. A
     secret is included only while a task on the node may need it. A volume is included while a task
-    needs it, and afterwards only to have the node remove it.
+    needs it, while it is bound to the node, and to have the node remove it.
     """
     assignments: Assignments = {}
     for task in view.tasks.by("node_id", node_id):
@@ -89,8 +92,8 @@ def assignments_for(
         if task.status.state <= TASK_STATE_RUNNING:
             assignments.update(_dependencies_of(task, view))
     for volume in view.volumes.by("node_id", node_id):
-        if volume.removing:
-            assignments["volumes", volume.id] = volume
+        if volume.removing or has_identity(volume):
+            assignments.update(_volume(volume, node_id, view))
     assignments.update(_reachable_endpoints(assignments, balancers))
     assignments.update(_policies_for(assignments, balancers))
     node = view.nodes.find(node_id)
@@ -262,7 +265,22 @@ def image_assignments(task: Task, view: View) -> AssignmentSet:
 def _volumes_of(task: Task, view: View) -> Iterator[tuple[tuple[str, str], Item]]:
     for volume_id in task.volumes.values():
         if (volume := view.volumes.find(volume_id)) is not None:
-            yield ("volumes", volume.id), volume
+            yield from _volume(volume, task.node_id, view)
+
+
+def _volume(volume: Volume, node_id: str, view: View) -> Iterator[tuple[tuple[str, str], Item]]:
+    """Yield a volume, unless the node has yet to remove an earlier one with its engine name.
+
+    Its tasks then wait, so they neither see the old data nor lose theirs to that removal.
+    """
+    named = () if volume.removing else view.volumes.by("name", volume.spec.name)
+    earlier = [old for old in named if old.removing and engine_name(old) == engine_name(volume)]
+    if any(node_id in (*old.node_ids, *(copy.node_id for copy in old.copies)) for old in earlier):
+        return
+    node = view.nodes.find(node_id) if volume.engine_name else None
+    if node is not None and not has_capability(node, BOUND_VOLUMES):
+        volume = named_by_scope(volume)
+    yield ("volumes", volume.id), with_discarded(volume, earlier)
 
 
 def _file(reference: FileReference, table: Table[R]) -> Iterator[tuple[tuple[str, str], Item]]:

@@ -34,6 +34,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     ManagerMessage,
     Managers,
     StatusAck,
+    VolumeInventory,
 )
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import (
@@ -59,6 +60,8 @@ class Session:
         self.node_id = node_id
         self._tokens = tokens
         self.scope = CancelScope()
+        self.inventory: VolumeInventory | None = None
+        """The latest one that the agent has sent."""
         self._sent_role = role
         self._sent_managers = Managers()
         self._sent_gossip = GossipAccess()

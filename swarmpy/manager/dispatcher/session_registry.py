@@ -139,7 +139,7 @@ class SessionRegistry:
                 woken.add(node_id)
                 self._sessions[node_id].task_changed(change.id)
         for change in changes_of(commits, "nodes", "volumes"):
-            for node_id in _nodes_of(change) & self._sessions.keys():
+            for node_id in _nodes_of(change, self._ctx.store.view) & self._sessions.keys():
                 woken.add(node_id)
                 self._sessions[node_id].refresh()
         routers = set[str]()
@@ -207,11 +207,14 @@ def _has_new_referenced_config(view: View, families: Collection[str]) -> bool:
     return any(len(view.configs.by("family", name)) == 1 for name in named)
 
 
-def _nodes_of(change: RowChange) -> set[str]:
+def _nodes_of(change: RowChange, view: View) -> set[str]:
     """Return the ids of the nodes that a node or volume change affects."""
     if change.table == "nodes":
         return {change.id}
-    return {node_id for row in filter(None, (change.old, change.new)) for node_id in row.node_ids}
+    rows = list(filter(None, (change.old, change.new)))
+    if rows[-1].removing:  # a later volume of its name may be waiting for the removal
+        rows += view.volumes.by("name", rows[-1].spec.name)
+    return {node_id for row in rows for node_id in row.node_ids}
 
 
 def _managers_changed(old: Node | None, new: Node | None) -> bool:

@@ -20,6 +20,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.base import FULL_DISK_RETRY_S
 from swarmpy.manager.dispatcher.session import Session
+from swarmpy.manager.dispatcher.volume_inventory import adopt_identities
 from swarmpy.manager.queries.image_pins import pin_reported_digests
 from swarmpy.pb.dispatcher_pb2 import TaskReport
 from swarmpy.pb.objects_pb2 import TaskStatus
@@ -118,4 +119,6 @@ def write_status(ctx: ManagerContext, tx: Transaction, task_id: str, status: Tas
         tx.reserve(status.ByteSize())
         if status.image_digests:
             pin_reported_digests(tx, edited)
+        if status.volume_identities:
+            apply_actions(tx, adopt_identities(tx.view, task, status), ctx.ids, ctx.now_ms)
         apply_actions(tx, pod_events(task, status), ctx.ids, ctx.now_ms)

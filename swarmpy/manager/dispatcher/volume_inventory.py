@@ -1,40 +1,122 @@
-"""Records which nodes hold the data of volumes that are bound to another node."""
+"""Records what nodes report about volumes: their identities, and who else holds their data."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import partial
+
 from swarmpy.core.allocator.volume_reattach import can_be_reattached, owner_id, replaces
+from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, has_capability
+from swarmpy.core.model.actions import Action, SetDesiredState, SetVolumeIdentity
+from swarmpy.core.model.volumes import engine_name, has_identity, has_plain_name
+from swarmpy.core.volumes.identity import is_known, observe
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory
+from swarmpy.pb.objects_pb2 import Task, TaskStatus, Volume
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 
 async def record_inventory(
     ctx: ManagerContext, sessions: SessionRegistry, node_id: str, inventory: VolumeInventory
 ) -> None:
-    """Make a node a candidate of exactly the volumes that it reports and does not own."""
-    held = frozenset(inventory.volume_ids)
+    """Check a node's own volumes, and make it a candidate of exactly the others that it reports.
+
+    The result also depends on the stored volumes, so this is repeated with the same inventory.
+    """
 
     def decide(tx: Transaction) -> None:
-        for row in tx.view.volumes.by("candidate_node_id", node_id):
-            if row.id not in held:
-                with tx.volumes.edit(row.id) as volume:
+        apply_actions(tx, _checks(tx.view, node_id, inventory), ctx.ids, ctx.now_ms)
+        for row, identity in _candidate_changes(tx.view, node_id, inventory):
+            with tx.volumes.edit(row.id) as volume:
+                volume.found_identities.pop(node_id, None)
+                if identity:
+                    volume.found_identities[node_id] = identity
+                if identity is None:
                     volume.candidate_node_ids.remove(node_id)
-        for volume_id in sorted(held):
-            _add_candidate(tx, volume_id)
+                elif node_id not in row.candidate_node_ids:
+                    _add_candidate(tx.view, volume)
 
-    def _add_candidate(tx: Transaction, volume_id: str) -> None:
-        row = tx.view.volumes.find(volume_id)
-        if row is None or not can_be_reattached(row):
-            return
-        left_by_moves = (copy.node_id for copy in row.copies if copy.has_volume)
-        if node_id in (*row.node_ids, *row.candidate_node_ids, *left_by_moves):
-            return
-        node, owner = tx.view.nodes.get(node_id), tx.view.nodes.find(owner_id(row))
-        with tx.volumes.edit(row.id) as volume:
-            volume.candidate_node_ids.append(node_id)
-            if owner is not None and owner.id in sessions and not replaces(node, owner):
-                volume.confirmed_at_ms = ctx.now_ms
+    def _add_candidate(view: View, volume: Volume) -> None:
+        node, owner = view.nodes.get(node_id), view.nodes.find(owner_id(volume))
+        volume.candidate_node_ids.append(node_id)
+        if owner is not None and owner.id in sessions and not replaces(node, owner):
+            volume.confirmed_at_ms = ctx.now_ms
 
-    if held or ctx.store.view.volumes.by("candidate_node_id", node_id):
+    view = ctx.store.view
+    if any(_checks(view, node_id, inventory)) or any(_candidate_changes(view, node_id, inventory)):
         await ctx.write(decide)
+
+
+def _checks(view: View, node_id: str, inventory: VolumeInventory) -> Iterator[Action]:
+    on_node, of_service = partial(view.tasks.by, "node_id"), partial(view.tasks.by, "service_id")
+    replaced: set[str] = set()
+
+    def not_replaced(key: str) -> Iterator[Task]:
+        return (task for task in on_node(key) if task.id not in replaced)
+
+    for volume_id, expected in sorted(inventory.expected.items()):
+        row = view.volumes.find(volume_id)
+        # An inventory that expected another identity is older than a move or a restore.
+        if row is None or not _is_checked_on(row, node_id) or row.identity != expected:
+            continue
+        if row.hold.purpose == "restore":
+            continue  # it records the identity itself
+        found = inventory.identities.get(engine_name(row), "")
+        named = view.volumes.by("name", row.spec.name)
+        if not is_known(expected) and any(old.removing and old.identity == found for old in named):
+            continue  # a shared engine still has the data of its predecessor
+        for action in observe(row, view.nodes.get(node_id), found, not_replaced, of_service):
+            if isinstance(action, SetDesiredState):
+                replaced.add(action.task_id)  # a task can have several missing volumes
+            yield action
+
+
+def _candidate_changes(
+    view: View, node_id: str, inventory: VolumeInventory
+) -> Iterator[tuple[Volume, str | None]]:
+    """Yield a volume with the identity that the node now has, or with None if it has no data."""
+    held = {row.id: row for row in _held(view, inventory)}
+    for row in view.volumes.by("candidate_node_id", node_id):
+        # A node of release 0.2 does not report plain names.
+        is_reported = not has_plain_name(row) or has_capability(
+            view.nodes.get(node_id), BOUND_VOLUMES
+        )
+        if is_reported and row.id not in held:
+            yield row, None
+    for row in held.values():
+        left_by_moves = (copy.node_id for copy in row.copies if copy.has_volume)
+        if not can_be_reattached(row) or node_id in (*row.node_ids, *left_by_moves):
+            continue
+        identity = inventory.identities.get(engine_name(row), "")
+        if node_id not in row.candidate_node_ids or identity != row.found_identities.get(
+            node_id, ""
+        ):
+            yield row, identity
+
+
+def _held(view: View, inventory: VolumeInventory) -> Iterator[Volume]:
+    """Yield the volumes that were created with their id, or whose plain name the node has.
+
+    The name does not count for an unused volume, whose first task would otherwise wait.
+    """
+    yield from filter(None, map(view.volumes.find, inventory.volume_ids))
+    for name in sorted(set(inventory.identities).difference(inventory.used_elsewhere)):
+        for row in view.volumes.by("name", name):
+            if (row.node_ids or row.candidate_node_ids) and engine_name(row) == name:
+                yield row
+
+
+def adopt_identities(view: View, task: Task, status: TaskStatus) -> Iterator[Action]:
+    """Yield the actions that record the identities which a task reports for the first time."""
+    for row in filter(None, map(view.volumes.find, sorted(task.volumes.values()))):
+        name = engine_name(row)
+        is_new = name in status.volume_identities and name not in task.status.volume_identities
+        if is_new and _is_checked_on(row, task.node_id) and not is_known(row.identity):
+            yield SetVolumeIdentity(row.id, status.volume_identities[name])
+
+
+def _is_checked_on(volume: Volume, node_id: str) -> bool:
+    return has_identity(volume) and owner_id(volume) == node_id and not volume.removing

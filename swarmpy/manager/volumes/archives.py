@@ -12,12 +12,15 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 
 from swarmpy.core.allocator.volume_reattach import reattach
+from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, has_capability
 from swarmpy.core.container.volume_archive import EXPORT, IMPORT, RESTORE_PREFIX
+from swarmpy.core.model.actions import SetVolumeIdentity
 from swarmpy.core.model.events import node_display_name, task_name, volume_event
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.volumes import is_per_node, mounted_volumes
+from swarmpy.core.model.volumes import ANY_IDENTITY, is_per_node, mounted_volumes
 from swarmpy.core.volumes.archive_node import backup_node, restore_node
 from swarmpy.core.volumes.hold import writers
+from swarmpy.core.volumes.identity import named_by_scope
 from swarmpy.errors import (
     InvalidInput,
     NotFound,
@@ -157,6 +160,7 @@ class _Session:
     ) -> None:
         self._ctx = ctx
         self._row = row
+        self._sent_row = row if has_capability(node, BOUND_VOLUMES) else named_by_scope(row)
         self._node = node
         self._hold = hold
         self._stream = stream
@@ -166,7 +170,7 @@ class _Session:
         )
 
     async def backup(self, *, live: bool) -> None:
-        await self._ask(VolumeArchiveStart(volume=self._row, live=live).SerializeToString())
+        await self._ask(VolumeArchiveStart(volume=self._sent_row, live=live).SerializeToString())
         if not live:
             await self._stop_tasks()
         await self._send(VolumeArchiveEvent(phase=VOLUME_ARCHIVE_PHASE_COPYING))
@@ -184,7 +188,7 @@ class _Session:
 
     async def restore(self, upload: _Upload, *, force: bool) -> None:
         staging_id = f"{RESTORE_PREFIX}{self._hold.owner_id}"
-        start = VolumeArchiveStart(volume=self._row, force=force, staging_id=staging_id)
+        start = VolumeArchiveStart(volume=self._sent_row, force=force, staging_id=staging_id)
         await self._ask(start.SerializeToString())
         # Tasks keep running on existing data, but none may fill an empty volume meanwhile.
         stops_first = not force or self._node.id not in self._row.node_ids
@@ -196,8 +200,8 @@ class _Session:
             await self._stop_tasks()
         await self._hold.check()
         try:
-            await self._ask(b"")
-            await self._ctx.write(self._record_restore)
+            identity = (await self._ask(b"")).decode() or ANY_IDENTITY
+            await self._ctx.write(partial(self._record_restore, identity))
         except Unavailable as error:
             raise OutcomeUnknown(
                 f"the restore of volume {self._row.spec.name!r} was interrupted at its last step, "
@@ -224,21 +228,22 @@ class _Session:
             await self._send(VolumeArchiveEvent(phase=VOLUME_ARCHIVE_PHASE_STOPPING, tasks=names))
         await self._hold.wait_until_stopped()
 
-    def _record_restore(self, tx: Transaction) -> None:
+    def _record_restore(self, identity: str, tx: Transaction) -> None:
         """Bind the volume to its node only now, so that no task can start on it empty."""
         ctx, node, row = self._ctx, self._node, tx.view.volumes.get(self._row.id)
         message = f"its data on {self.summary.hostname} was restored from an archive"
         apply_actions(tx, [volume_event(row, "VolumeRestored", message)], ctx.ids, ctx.now_ms)
-        if node.id in row.node_ids:
-            return
         if is_per_node(row):
-            with tx.volumes.edit(row.id) as volume:
-                volume.node_ids.append(node.id)
+            if node.id not in row.node_ids:
+                with tx.volumes.edit(row.id) as volume:
+                    volume.node_ids.append(node.id)
             return
-        self.require_same_node(self._row)
-        tasks = [task for old in row.node_ids for task in tx.view.tasks.by("node_id", old)]
-        actions = reattach(row, node, _members(tx.view), tasks, ctx.now_ms)
-        apply_actions(tx, actions, ctx.ids, ctx.now_ms)
+        if node.id not in row.node_ids:
+            self.require_same_node(self._row)
+            tasks = [task for old in row.node_ids for task in tx.view.tasks.by("node_id", old)]
+            actions = reattach(row, node, _members(tx.view), tasks, ctx.now_ms)
+            apply_actions(tx, actions, ctx.ids, ctx.now_ms)
+        apply_actions(tx, [SetVolumeIdentity(row.id, identity)], ctx.ids, ctx.now_ms)
 
     async def _ask(self, frame: bytes) -> bytes:
         await self._stream.send(frame)

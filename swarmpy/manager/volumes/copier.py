@@ -14,13 +14,17 @@ from typing import Any, Final, TypeAlias
 
 import structlog
 
+from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, has_capability
 from swarmpy.core.model.events import task_name, volume_event
 from swarmpy.core.model.task import is_running
 from swarmpy.core.volumes import transfers as kinds
-from swarmpy.core.volumes.copies import may_remove
+from swarmpy.core.volumes.copies import incoming_copy, may_remove
 from swarmpy.core.volumes.hold import writers
+from swarmpy.core.volumes.identity import is_known, mismatch
 from swarmpy.core.volumes.move import fail
+from swarmpy.core.volumes.move_plan import existing_data
 from swarmpy.errors import (
+    AlreadyExists,
     CannotBePlaced,
     StorageCorrupt,
     StorageFull,
@@ -28,6 +32,7 @@ from swarmpy.errors import (
     TaskRefused,
     TimedOut,
     Unavailable,
+    WrongState,
 )
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
@@ -96,7 +101,8 @@ class VolumeCopier:
 
     async def _clean(self, volume: Volume, copy: VolumeCopy) -> None:
         """Have a node remove a copy, however long the node is away."""
-        request = Volume(id=volume.id, spec=volume.spec, copies=[copy])
+        request = _request(volume)
+        request.copies.append(copy)
         # A leader of the first release ignores copies, and may have reattached the volume there.
         request.copies[0].has_volume &= copy.node_id not in volume.node_ids
 
@@ -117,6 +123,9 @@ class VolumeCopier:
         delay_s = RETRY_S
         while True:
             await self._ctx.store.until(is_due, ("nodes", "volumes"))
+            # Through a shared engine, the node can have the volume's current data under that name.
+            row = self._ctx.store.view.volumes.find(volume.id) or volume
+            request.identity = "" if row.removing else row.identity
             try:
                 await _run_step(self._transfers, copy.node_id, kinds.CLEAN, volume.id, request)
                 await self._ctx.write(forget)
@@ -162,14 +171,68 @@ class _PhaseJob:
             await self._pull_images()
         for volume in volumes_of(store.view, self._move):
             if self._move.phase == MOVE_PHASE_COMMITTING:
-                await _run_step(
-                    self._transfers, self._move.target_node_id, kinds.COMMIT, volume.id, volume
-                )
+                await self._commit(volume)
+                continue
+            if await self._is_in_place(volume):
                 continue
             for _ in range(MAX_LIVE_PASSES):
                 is_small = await self._sync(volume) < SMALL_PASS_BYTES
                 if is_small or not writers(volume, partial(store.view.tasks.by, "node_id")):
                     break
+
+    async def _is_in_place(self, volume: Volume) -> bool:
+        """Find out and record whether there is nothing to copy.
+
+        Raises:
+            WrongState: the source has lost the volume's data.
+            AlreadyExists: the volume does not exist yet, and the target has one of its name.
+        """
+        move, nodes = self._move, self._ctx.store.view.nodes
+        ends = [nodes.find(node_id) for node_id in (move.source_node_id, move.target_node_id)]
+        if not all(node is not None and has_capability(node, BOUND_VOLUMES) for node in ends):
+            return False
+        request = _request(volume, move)
+        source, target = [
+            await _run_step(self._transfers, node_id, kinds.LOCATE, volume.id, request)
+            for node_id in (move.source_node_id, move.target_node_id)
+        ]
+        if problem := mismatch(volume.identity, source.identity):
+            raise WrongState(
+                f"the data of volume {volume.spec.name!r} on {move.source_hostname} {problem}",
+                remedy="first use swarmpy volume restore, or swarmpy volume reattach",
+            )
+        if target.identity and not source.identity:
+            raise existing_data(volume, move.target_hostname)
+        in_place = source.location == target.location
+
+        def change(row: Volume) -> None:
+            incoming_copy(row).in_place = in_place
+            row.identity = row.identity if is_known(row.identity) else source.identity
+
+        await self._edit(volume, change)
+        return in_place
+
+    async def _commit(self, volume: Volume) -> None:
+        if incoming_copy(volume).in_place:
+            return
+        target_id = self._move.target_node_id
+        try:
+            result = await _run_step(self._transfers, target_id, kinds.COMMIT, volume.id, volume)
+        except AlreadyExists:  # what the target has is not a copy, and must not be removed as one
+            await self._edit(volume, lambda row: incoming_copy(row).ClearField("has_volume"))
+            raise
+        committed = VolumeCopy(identity=result.identity)
+        await self._edit(volume, lambda row: incoming_copy(row).MergeFrom(committed))
+
+    async def _edit(self, volume: Volume, change: Callable[[Volume], None]) -> None:
+        """Change a volume, unless the phase has ended in the meantime."""
+
+        def decide(tx: Transaction) -> None:
+            if any(row.id == volume.id for row in self._current(tx.view)):
+                with tx.volumes.edit(volume.id) as row:
+                    change(row)
+
+        await self._ctx.write(decide)
 
     async def _pull_images(self) -> None:
         """Have the target pull the running tasks' images, so that it can start them at once."""
@@ -217,7 +280,7 @@ class _PhaseJob:
             with suppress(SwarmPyError):
                 await self._record()
 
-        request = Volume(id=volume.id, spec=volume.spec, move=self._move)
+        request = _request(volume, self._move)
         target_id = self._move.target_node_id
         await _run_step(self._transfers, target_id, kinds.SYNC, volume.id, request, on_progress)
         return self._sent_bytes - before
@@ -261,6 +324,17 @@ class _PhaseJob:
         await self._ctx.write(decide)
 
 
+def _request(volume: Volume, move: VolumeMove | None = None) -> Volume:
+    """Return what a node needs to know of a volume."""
+    return Volume(
+        id=volume.id,
+        spec=volume.spec,
+        binding=volume.binding,
+        engine_name=volume.engine_name,
+        move=move,
+    )
+
+
 async def _run_step(
     transfers: TransferBroker,
     node_id: str,
@@ -268,8 +342,8 @@ async def _run_step(
     subject: str,
     request: Volume | AssignmentSet,
     on_progress: Callable[[SyncProgress], Awaitable[None]] | None = None,
-) -> None:
-    """Have a node do one step, and return once it has confirmed it. Raises the node's error."""
+) -> SyncProgress:
+    """Have a node do one step, and return its confirmation. Raises the node's error."""
     async with transfers.open(node_id, kind, subject) as stream:
         await stream.send(request.SerializeToString())
         while (frame := await stream.receive()) is not None:
@@ -277,5 +351,5 @@ async def _run_step(
             if on_progress is not None:
                 await on_progress(progress)
             if progress.complete:
-                return
+                return progress
     raise Unavailable("the node ended the transfer without a result")

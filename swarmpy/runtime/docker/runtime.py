@@ -24,7 +24,7 @@ from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.slots import SlotId
 from swarmpy.errors import EngineUnavailable, WrongState
-from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, Usage
+from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.storage_pb2 import NodeStorage
@@ -43,7 +43,13 @@ from swarmpy.runtime.docker.state import container_of, read_usage
 from swarmpy.runtime.docker.storage import EngineStorage
 from swarmpy.runtime.docker.usage import UsageSampler
 from swarmpy.runtime.docker.volume_directories import EngineVolumeDirectories
-from swarmpy.runtime.docker.volumes import remove_volume, stopped_tasks_using, volume_ids
+from swarmpy.runtime.docker.volumes import (
+    is_removable,
+    remove_volume,
+    stopped_tasks_using,
+    stored_volumes,
+    volume_identity,
+)
 from swarmpy.runtime.host_resources import host_generic_resources
 from swarmpy.runtime.volume_data.local import LocalVolumeData
 
@@ -258,10 +264,15 @@ class DockerRuntime:
     def remove_files(self, task_id: str) -> None:
         self._containers.remove_files(task_id)
 
-    async def volume_ids(self) -> frozenset[str]:
-        return await volume_ids(self._engine, self._node_id)
+    async def stored_volumes(self) -> list[StoredVolume]:
+        return await stored_volumes(self._engine, self._node_id)
 
-    async def remove_volume(self, volume: Volume) -> None:
+    async def volume_identity(self, name: str) -> str:
+        return await volume_identity(self._engine, name)
+
+    async def remove_volume(self, volume: Volume, identity: str = "") -> None:
+        if not await is_removable(self._engine, volume, identity):
+            return
         for task_id in await stopped_tasks_using(self._engine, volume, self._node_id):
             if any(
                 member.running and member.name != SANDBOX

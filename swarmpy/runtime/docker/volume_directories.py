@@ -14,18 +14,20 @@ from pathlib import Path
 from docker import APIClient
 from docker.errors import NotFound
 
-from swarmpy.core.model.volumes import nonlocal_data_reason
+from swarmpy.core.model.volumes import engine_name, nonlocal_data_reason
 from swarmpy.errors import WrongState
 from swarmpy.interfaces.volume_data import Staging
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.runtime.docker.client import Engine
-from swarmpy.runtime.docker.config import NODE_LABEL, Json
-from swarmpy.runtime.docker.volumes import LOCAL, STOPPED, VOLUME_LABEL
-from swarmpy.runtime.volume_name import volume_name
-
-STAGING_LABEL = "swarmpy.staging"
-"""The id of the node that owns a staging copy."""
+from swarmpy.runtime.docker.config import Json
+from swarmpy.runtime.docker.volumes import (
+    LOCAL,
+    STAGING_LABEL,
+    STOPPED,
+    inspect_volume,
+    volume_labels,
+)
 
 
 class EngineVolumeDirectories:
@@ -37,22 +39,22 @@ class EngineVolumeDirectories:
 
     async def find(self, volume: Volume) -> Path | None:
         self._require_local(volume.spec)
-        found = await self._inspect(volume_name(volume))
+        found = await inspect_volume(self._engine, engine_name(volume))
         return None if found is None else await self._directory(found)
 
-    async def create(self, volume: Volume) -> Path:
-        labels = {**volume.spec.labels, VOLUME_LABEL: volume.id, NODE_LABEL: self._node_id}
-        return await self.find(volume) or await self._create(volume_name(volume), labels)
+    async def create(self, volume: Volume, identity: str) -> Path:
+        labels = volume_labels(volume, self._node_id, identity)
+        return await self.find(volume) or await self._create(engine_name(volume), labels)
 
     async def in_use(self, volume: Volume) -> bool:
         found = await self._engine.call(
             "list the containers that use a volume",
-            lambda client: client.containers(all=True, filters={"volume": volume_name(volume)}),
+            lambda client: client.containers(all=True, filters={"volume": engine_name(volume)}),
         )
         return any(item["State"] not in STOPPED for item in found)
 
     async def find_staging(self, staging: Staging) -> Path | None:
-        found = await self._inspect(self._staging_name(staging))
+        found = await inspect_volume(self._engine, self._staging_name(staging))
         return None if found is None else await self._directory(found)
 
     async def create_staging(self, staging: Staging) -> Path:
@@ -73,15 +75,6 @@ class EngineVolumeDirectories:
 
     def _staging_name(self, staging: Staging) -> str:
         return f"swarmpy-staging.{self._node_id}.{staging.volume_id}.{staging.id}"
-
-    async def _inspect(self, name: str) -> Json | None:
-        def inspect(client: APIClient) -> Json | None:
-            try:
-                return client.inspect_volume(name)
-            except NotFound:
-                return None
-
-        return await self._engine.call(f"inspect volume {name}", inspect)
 
     async def _create(self, name: str, labels: dict[str, str]) -> Path:
         found = await self._engine.change(

@@ -1,20 +1,34 @@
-"""Manages a node's Docker volumes, which are created with a container and removed on request."""
+"""Manages a node's Docker volumes, which are created with a container and removed on request.
+
+A volume's identity is in its labels, which never change. `CreatedAt` is of no use: before Docker 23
+it changes with the volume's content.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from docker import APIClient
 from docker.errors import NotFound
 
+from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.volumes.identity import EXTERNAL, is_removed_with
 from swarmpy.errors import WrongState
+from swarmpy.interfaces import StoredVolume
+from swarmpy.linux import birth_time_ns
 from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.runtime.docker.anonymous_volumes.records import GENERATED_NAME
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, Json
-from swarmpy.runtime.volume_name import volume_id, volume_name
 
 VOLUME_LABEL = "swarmpy.volume"
+IDENTITY_LABEL = "swarmpy.identity"
+"""The id of the task, move or restore that created the volume."""
+STAGING_LABEL = "swarmpy.staging"
+"""The id of the node that owns a staging copy."""
 LOCAL = "local"
 STOPPED = ("created", "exited", "dead")
 
@@ -25,7 +39,7 @@ def with_volumes(body: Json, volumes: Mapping[str, Volume], node_id: str) -> Jso
     The engine creates missing volumes with the driver, options and labels set here.
     """
     mounts = [
-        _volume_mount(mount, volumes[mount["Source"]], node_id)
+        _volume_mount(mount, volumes[mount["Source"]], node_id, body["Labels"][TASK_LABEL])
         if mount["Type"] == "volume" and mount.get("Source") in volumes
         else mount
         for mount in body["HostConfig"]["Mounts"]
@@ -33,37 +47,87 @@ def with_volumes(body: Json, volumes: Mapping[str, Volume], node_id: str) -> Jso
     return {**body, "HostConfig": {**body["HostConfig"], "Mounts": mounts}}
 
 
-def _volume_mount(mount: Json, volume: Volume, node_id: str) -> Json:
-    labels = {**volume.spec.labels, VOLUME_LABEL: volume.id, NODE_LABEL: node_id}
+def volume_labels(volume: Volume, node_id: str, identity: str) -> dict[str, str]:
+    """Return the labels of a new volume."""
+    own = {VOLUME_LABEL: volume.id, NODE_LABEL: node_id, IDENTITY_LABEL: identity}
+    return {**volume.spec.labels, **own}
+
+
+def _volume_mount(mount: Json, volume: Volume, node_id: str, task_id: str) -> Json:
+    labels = volume_labels(volume, node_id, task_id)
     driver = {"Name": volume.spec.driver or LOCAL, "Options": dict(volume.spec.options)}
     options = {**mount.get("VolumeOptions", {}), "Labels": labels, "DriverConfig": driver}
-    return {**mount, "Source": volume_name(volume), "VolumeOptions": options}
+    return {**mount, "Source": engine_name(volume), "VolumeOptions": options}
 
 
-async def volume_ids(engine: Engine, node_id: str) -> frozenset[str]:
-    """Return the ids of the engine's pinned and slot volumes that no other node uses.
+async def stored_volumes(engine: Engine, node_id: str) -> list[StoredVolume]:
+    """Return the engine's named volumes, without ephemeral volumes and staging copies.
 
     Another user is a node that shares the engine, or a container left over from a previous identity
     of this machine. Reattaching such a volume would give it two writers.
     """
 
-    def find(client: APIClient) -> frozenset[str]:
-        labelled = client.volumes(filters={"label": VOLUME_LABEL})["Volumes"] or ()
-        ids = {
-            item["Name"]: item["Labels"][VOLUME_LABEL]
-            for item in labelled
-            if volume_id(item["Name"]) == item["Labels"][VOLUME_LABEL]
-        }
-        running: list[Any] = client.containers() if ids else []
+    def find(client: APIClient) -> list[StoredVolume]:
+        named = [item for item in client.volumes()["Volumes"] or () if _is_named(item)]
+        running: list[Any] = client.containers() if named else []
         used = {
             mount.get("Name")
             for item in running
             if (item["Labels"] or {}).get(NODE_LABEL) != node_id
-            for mount in item["Mounts"]
+            for mount in item["Mounts"] or ()
         }
-        return frozenset(found for name, found in ids.items() if name not in used)
+        return [
+            StoredVolume(item["Name"], _identity(item), _creator_id(item), item["Name"] in used)
+            for item in named
+        ]
 
     return await engine.call("list its volumes", find)
+
+
+async def inspect_volume(engine: Engine, name: str) -> Json | None:
+    return await engine.call(f"inspect volume {name}", lambda client: _inspect(client, name))
+
+
+async def volume_identity(engine: Engine, name: str) -> str:
+    """Return the identity of a volume, or "" if it does not exist."""
+
+    def identify(client: APIClient) -> str:
+        found = _inspect(client, name)
+        return "" if found is None else _identity(found)
+
+    return await engine.call(f"inspect volume {name}", identify)
+
+
+def _inspect(client: APIClient, name: str) -> Json | None:
+    try:
+        found: Json = client.inspect_volume(name)
+    except NotFound:
+        return None
+    return found
+
+
+def _is_named(item: Json) -> bool:
+    is_temporary = not {TASK_LABEL, STAGING_LABEL}.isdisjoint(item["Labels"] or ())
+    return bool(_creator_id(item)) or not (is_temporary or GENERATED_NAME.fullmatch(item["Name"]))
+
+
+def _creator_id(item: Json) -> str:
+    return str((item["Labels"] or {}).get(VOLUME_LABEL, ""))
+
+
+def _identity(item: Json) -> str:
+    """Release 0.2 set no identity label. A volume without any of the swarm's labels is identified
+    by the birth time of its directory, if the daemon can read that. This blocks.
+    """
+    labels = item["Labels"] or {}
+    if VOLUME_LABEL in labels:
+        creator = labels.get(IDENTITY_LABEL) or labels.get(NODE_LABEL, "")
+        return f"{labels[VOLUME_LABEL]}:{creator}"
+    born_ns = 0
+    if item["Driver"] == LOCAL:
+        with suppress(OSError):
+            born_ns = birth_time_ns(Path(item["Mountpoint"]).parent)
+    return f"{EXTERNAL}{born_ns}"
 
 
 async def stopped_tasks_using(engine: Engine, volume: Volume, node_id: str) -> list[str]:
@@ -72,7 +136,7 @@ async def stopped_tasks_using(engine: Engine, volume: Volume, node_id: str) -> l
     Raises:
         WrongState: a running container uses it.
     """
-    filters = {"volume": volume_name(volume)}
+    filters = {"volume": engine_name(volume)}
     found: list[Any] = await engine.call(
         "list the containers that use a volume",
         lambda client: client.containers(all=True, filters=filters),
@@ -87,18 +151,31 @@ async def stopped_tasks_using(engine: Engine, volume: Volume, node_id: str) -> l
     return [labels[TASK_LABEL] for labels in own_labels if TASK_LABEL in labels]
 
 
+async def is_removable(engine: Engine, volume: Volume, identity: str) -> bool:
+    """Return whether the engine has the volume that `Runtime.remove_volume` is asked to remove."""
+
+    def check(client: APIClient) -> bool:
+        item = _inspect(client, engine_name(volume))
+        if item is None:
+            return False
+        found = _identity(item)
+        return found == identity if identity else is_removed_with(volume, found, _creator_id(item))
+
+    return await engine.call(f"inspect volume {volume.spec.name}", check)
+
+
 async def remove_volume(engine: Engine, volume: Volume) -> None:
-    """Remove a volume if it exists. One without the swarm's label was created manually
-    and is kept.
+    """Remove a volume if it exists, and the stopped task containers that would prevent that.
+
+    Those are of other nodes that share the engine, or of a previous identity of this machine.
     """
-    name = volume_name(volume)
+    filters = {"volume": engine_name(volume), "label": TASK_LABEL, "status": list(STOPPED)}
 
     def remove(client: APIClient) -> None:
-        try:
-            found: Json = client.inspect_volume(name)
-            if VOLUME_LABEL in (found["Labels"] or {}):
-                client.remove_volume(name)
-        except NotFound:
-            return
+        for item in client.containers(all=True, filters=filters):
+            with suppress(NotFound):
+                client.remove_container(item["Id"])
+        with suppress(NotFound):
+            client.remove_volume(engine_name(volume))
 
     await engine.call(f"remove volume {volume.spec.name}", remove)

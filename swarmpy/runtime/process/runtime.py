@@ -26,8 +26,10 @@ from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_so
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.slots import SlotId
+from swarmpy.core.model.volumes import engine_name, mounted_volumes
+from swarmpy.core.volumes.identity import is_removed_with
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
-from swarmpy.interfaces import Clock, Dependencies, DiskSpace, Usage
+from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.storage_pb2 import FileSystemUsage, NodeStorage
@@ -56,10 +58,13 @@ from swarmpy.runtime.process.task_directory import (
     directories_of,
     task_directories,
 )
-from swarmpy.runtime.process.volume_directories import PlainVolumeDirectories
+from swarmpy.runtime.process.volume_directories import (
+    PlainVolumeDirectories,
+    directory_identity,
+    stored_volumes,
+)
 from swarmpy.runtime.task_files import HostFile
 from swarmpy.runtime.volume_data.local import LocalVolumeData
-from swarmpy.runtime.volume_name import volume_id, volume_name
 from swarmpy.runtime.volume_tree import open_sub_path
 
 log = structlog.get_logger()
@@ -88,7 +93,7 @@ def create_volumes(task: Task, needs: Dependencies, root: Path) -> list[HostFile
         if mount.type != MOUNT_TYPE_VOLUME or not mount.source:
             continue
         volume = needs.volumes.get(mount.source)
-        path = root / (mount.source if volume is None else volume_name(volume))
+        path = root / (mount.source if volume is None else engine_name(volume))
         path.mkdir(parents=True, exist_ok=True, mode=0o700)
         if mount.sub_path and (volume is None or volume.has_sub_paths):
             path = _sub_path(path, mount.sub_path)
@@ -104,17 +109,14 @@ def _sub_path(volume: Path, sub_path: str) -> Path:
     return volume / sub_path
 
 
-def volume_ids(root: Path) -> frozenset[str]:
-    """Return the ids of the pinned and slot volumes below `root`."""
-    return frozenset(volume_id(path.name) for path in root.glob("*.*") if path.is_dir())
-
-
 def uses_volume(task: Task, volume: Volume) -> bool:
-    return volume.id in task.volumes.values()
+    """A task that is older than the volume's declaration mounts it by its plain name."""
+    undeclared = (source for source in mounted_volumes(task.spec) if source not in task.volumes)
+    return volume.id in task.volumes.values() or engine_name(volume) in undeclared
 
 
 def remove_volume(volume: Volume, root: Path) -> None:
-    shutil.rmtree(root / volume_name(volume), ignore_errors=True)
+    shutil.rmtree(root / engine_name(volume), ignore_errors=True)
 
 
 def split_containers(task: Task) -> Iterator[tuple[str, Task]]:
@@ -365,10 +367,16 @@ class ProcessRuntime:
         for directory in directories_of(self._root, task_id):
             task_files.remove_trees(self._file_directories(directory)[1])
 
-    async def volume_ids(self) -> frozenset[str]:
-        return await asyncio.to_thread(volume_ids, self._volumes)
+    async def stored_volumes(self) -> list[StoredVolume]:
+        return await asyncio.to_thread(stored_volumes, self._volumes)
 
-    async def remove_volume(self, volume: Volume) -> None:
+    async def volume_identity(self, name: str) -> str:
+        return await asyncio.to_thread(directory_identity, self._volumes / name)
+
+    async def remove_volume(self, volume: Volume, identity: str = "") -> None:
+        found = await self.volume_identity(engine_name(volume))
+        if not (found == identity if identity else is_removed_with(volume, found, None)):
+            return
         for directory in list(task_directories(self._root)):
             if not directory.exists() or not uses_volume(directory.task(), volume):
                 continue

@@ -1,4 +1,4 @@
-"""Locates the directories of the process runtime's volumes."""
+"""Locates and identifies the directories of the process runtime's volumes."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
+from swarmpy.core.model.volumes import engine_name
+from swarmpy.interfaces import StoredVolume
 from swarmpy.interfaces.volume_data import Staging
+from swarmpy.linux import birth_time_ns
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.runtime.volume_name import volume_name
 
 
 class PlainVolumeDirectories:
@@ -21,11 +23,12 @@ class PlainVolumeDirectories:
         self._is_mounted = is_mounted
 
     async def find(self, volume: Volume) -> Path | None:
-        return await _existing(self._volumes / volume_name(volume))
+        return await _existing(self._volumes / engine_name(volume))
 
-    async def create(self, volume: Volume) -> Path:
+    async def create(self, volume: Volume, identity: str) -> Path:
+        del identity
         await asyncio.to_thread(self._volumes.mkdir, parents=True, exist_ok=True)
-        return self._volumes / volume_name(volume)
+        return self._volumes / engine_name(volume)
 
     async def in_use(self, volume: Volume) -> bool:
         return self._is_mounted(volume)
@@ -47,6 +50,23 @@ class PlainVolumeDirectories:
 
     def _path(self, staging: Staging) -> Path:
         return self._staging / f"{staging.volume_id}.{staging.id}"
+
+
+def directory_identity(path: Path) -> str:
+    """Return the identity of a volume, which is its directory's birth time, or "" if it is gone."""
+    try:
+        return f"directory:{birth_time_ns(path)}"
+    except FileNotFoundError:
+        return ""
+
+
+def stored_volumes(root: Path) -> list[StoredVolume]:
+    """Return the volumes below `root`. Only a name of the form NAME.ID tells the volume's id."""
+    return [
+        StoredVolume(path.name, identity, path.suffix[1:])
+        for path in root.glob("*")
+        if (identity := directory_identity(path))
+    ]
 
 
 async def _existing(path: Path) -> Path | None:

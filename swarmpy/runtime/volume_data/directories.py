@@ -19,8 +19,11 @@ class VolumeDirectories(Protocol):
             WrongState: its data is not a local directory.
         """
 
-    async def create(self, volume: Volume) -> Path:
-        """Return where the volume's directory belongs. It may be created, empty."""
+    async def create(self, volume: Volume, identity: str) -> Path:
+        """Return where the volume's directory belongs. It may be created, empty.
+
+        `identity` is a unique value, for a runtime that stores one in a new volume.
+        """
 
     async def in_use(self, volume: Volume) -> bool: ...
 

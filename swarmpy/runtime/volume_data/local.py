@@ -18,7 +18,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
-from swarmpy.errors import InUse, InvalidInput, NotFound, StorageFull, Unavailable, WrongState
+from swarmpy.errors import (
+    AlreadyExists,
+    InUse,
+    InvalidInput,
+    NotFound,
+    StorageFull,
+    Unavailable,
+    WrongState,
+)
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.interfaces.volume_data import CopyResult, Progress, Staging
@@ -44,6 +52,15 @@ class LocalVolumeData:
         with _translated_errors("read", volume.spec.name):
             directory = await self._directories.find(volume)
             return directory is not None and await asyncio.to_thread(_has_entries, directory)
+
+    async def location(self, volume: Volume) -> bytes:
+        from swarmpy.runtime.volume_data.sync import directory_identity
+
+        with _translated_errors("read", volume.spec.name):
+            directory = await self._directories.find(volume)
+            if directory is None:
+                return b""
+            return await asyncio.to_thread(lambda: directory_identity(directory.stat()))
 
     async def in_use(self, volume: Volume) -> bool:
         return await self._directories.in_use(volume)
@@ -104,7 +121,7 @@ class LocalVolumeData:
 
         return await self._stage(volume, staging_id, stream, update)
 
-    async def commit(self, volume: Volume, staging_id: str) -> None:
+    async def commit(self, volume: Volume, staging_id: str, *, replace: bool = True) -> None:
         staging, name = Staging(volume.id, staging_id), volume.spec.name
         async with self._lock(staging):
             with _translated_errors("replace", name):
@@ -116,12 +133,17 @@ class LocalVolumeData:
                     return
                 if not await asyncio.to_thread(copy.is_ready):
                     raise WrongState(f"the staging copy of volume {name!r} is incomplete")
+                if not replace and await self.has_data(volume):
+                    raise AlreadyExists(
+                        f"the node already has data of volume {name!r}",
+                        remedy="choose another node",
+                    )
                 if await self.in_use(volume):
                     raise InUse(
                         f"a running container uses volume {name!r}",
                         remedy="stop it first; docker ps --filter volume=NAME lists it",
                     )
-                destination = await self._directories.create(volume)
+                destination = await self._directories.create(volume, staging_id)
                 await run_blocking(lambda: copy.commit(destination))
 
     async def discard(self, staging: Staging) -> None:

@@ -2,12 +2,77 @@
 
 from __future__ import annotations
 
+from swarmpy.core.model.volumes import engine_name
 from swarmpy.errors import WrongState
-from swarmpy.interfaces import Dependencies
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.interfaces import Dependencies, StoredVolume
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, VolumeSpec
 from swarmpy.testing.conformance.behaviour import Behaviour
 from swarmpy.testing.conformance.runtime import GRACE_S, Bench, Promise, refuses
+
+
+async def stored(bench: Bench, volume: Volume) -> StoredVolume | None:
+    """Return what the node lists under a volume's engine name."""
+    listed = await bench.runtime.stored_volumes()
+    return next((found for found in listed if found.name == engine_name(volume)), None)
+
+
+def bound_plain_volume(bench: Bench, suffix: str = "v") -> Volume:
+    spec = VolumeSpec(name=f"{bench.node_id}data")
+    return Volume(id=f"{bench.node_id}{suffix}", spec=spec, binding=VOLUME_BINDING_BOUND)
+
+
+async def _run_once(bench: Bench, volume: Volume, *, is_declared: bool = True) -> str:
+    """Run a task that mounts a volume, and return the volume's identity afterwards."""
+    task, name = bench.task(Behaviour()), volume.spec.name
+    task.spec.containers[0].mounts.add(source=name, target="/data")
+    declared = {name: volume} if is_declared else {}
+    task.volumes.update(dict.fromkeys(declared, volume.id))
+    await bench.runtime.prepare(task, Dependencies({}, {}, {}, declared))
+    await bench.runtime.start(task.id)
+    assert await bench.runtime.volume_data.in_use(volume)
+    await bench.runtime.stop(task.id, 0)
+    await bench.runtime.remove(task.id)
+    return await bench.runtime.volume_identity(engine_name(volume))
+
+
+async def an_identity_changes_only_when_the_volume_is_created_again(bench: Bench) -> None:
+    volume = bound_plain_volume(bench)
+    assert await bench.runtime.volume_identity(volume.spec.name) == ""
+    first = await _run_once(bench, volume)
+    assert first
+    assert await _run_once(bench, volume) == first
+    listed = await stored(bench, volume)
+    assert listed is not None
+    assert (listed.name, listed.identity) == (volume.spec.name, first)
+    await bench.runtime.remove_volume(volume, first)
+    assert await bench.runtime.volume_identity(volume.spec.name) == ""
+    second = await _run_once(bench, volume)
+    assert second not in {"", first}
+    await bench.runtime.remove_volume(volume, second)
+
+
+async def removing_a_volume_spares_a_later_one_of_its_name(bench: Bench) -> None:
+    old, new = bound_plain_volume(bench, "old"), bound_plain_volume(bench, "new")
+    old.identity = await _run_once(bench, old)
+    await bench.runtime.remove_volume(old)
+    new.identity = await _run_once(bench, new)
+    await bench.runtime.remove_volume(old)
+    await bench.runtime.remove_volume(old, old.identity)
+    assert await bench.runtime.volume_identity(new.spec.name) == new.identity != old.identity
+    await bench.runtime.remove_volume(new)
+    assert await stored(bench, new) is None
+
+
+async def an_undeclared_volume_is_listed_and_adopted(bench: Bench) -> None:
+    volume = bound_plain_volume(bench)
+    identity = await _run_once(bench, volume, is_declared=False)
+    assert await stored(bench, volume) == StoredVolume(volume.spec.name, identity)
+    assert await _run_once(bench, volume) == identity
+    await bench.runtime.remove_volume(volume, identity)
+    again = await _run_once(bench, volume, is_declared=False)
+    assert again not in {"", identity}
+    await bench.runtime.remove_volume(volume, again)
 
 
 async def a_volume_outlives_its_task_and_goes_only_when_asked(bench: Bench) -> None:
@@ -24,10 +89,10 @@ async def a_volume_outlives_its_task_and_goes_only_when_asked(bench: Bench) -> N
     await bench.runtime.remove(tasks[0].id)
     await refuses(WrongState, bench.runtime.remove_volume(volume))
     await bench.runtime.stop(tasks[1].id, GRACE_S)
-    assert volume.id in await bench.runtime.volume_ids()
+    assert volume.id in [found.volume_id for found in await bench.runtime.stored_volumes()]
     for _ in range(2):
         await bench.runtime.remove_volume(volume)
-    assert volume.id not in await bench.runtime.volume_ids()
+    assert await stored(bench, volume) is None
     assert await bench.runtime.inspect(tasks[1].id) is None, "its container must be removed too"
 
 
@@ -71,6 +136,9 @@ async def running_containers_of_the_slot_with_the_same_volume_conflict(bench: Be
 
 
 VOLUME_PROMISES: tuple[Promise, ...] = (
+    an_identity_changes_only_when_the_volume_is_created_again,
+    removing_a_volume_spares_a_later_one_of_its_name,
+    an_undeclared_volume_is_listed_and_adopted,
     a_volume_outlives_its_task_and_goes_only_when_asked,
     removing_a_volume_kills_no_other_container_of_a_pod,
     running_containers_of_the_slot_with_the_same_volume_conflict,

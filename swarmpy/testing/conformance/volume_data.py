@@ -8,7 +8,15 @@ import os
 import tarfile
 from collections.abc import Mapping
 
-from swarmpy.errors import InUse, InvalidInput, NotFound, StorageCorrupt, Unavailable, WrongState
+from swarmpy.errors import (
+    AlreadyExists,
+    InUse,
+    InvalidInput,
+    NotFound,
+    StorageCorrupt,
+    Unavailable,
+    WrongState,
+)
 from swarmpy.interfaces import Dependencies
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES
 from swarmpy.interfaces.volume_data import CopyResult, Staging, VolumeData
@@ -17,6 +25,7 @@ from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.conformance.behaviour import Behaviour
 from swarmpy.testing.conformance.runtime import Bench, Promise, refuses
+from swarmpy.testing.conformance.runtime_volumes import bound_plain_volume, stored
 
 
 class BufferStream:
@@ -127,10 +136,10 @@ async def a_staging_copy_is_invisible_until_it_is_committed(bench: Bench) -> Non
     await data.import_archive(volume, "one", BufferStream(plain_tar({"file": b"1"})))
     assert await data.staged() == [Staging(volume.id, "one")]
     assert await bench.other.volume_data.staged() == []
-    assert volume.id not in await bench.runtime.volume_ids()
+    assert await stored(bench, volume) is None
     assert not await data.has_data(volume)
     await data.commit(volume, "one")
-    assert volume.id in await bench.runtime.volume_ids()
+    assert await stored(bench, volume) is not None
     assert await data.has_data(volume)
     for _ in range(2):
         await data.discard(Staging(volume.id, "one"))
@@ -150,6 +159,23 @@ async def a_commit_replaces_all_data_and_can_be_repeated(bench: Bench) -> None:
     await refuses(WrongState, data.import_archive(volume, "one", BufferStream(plain_tar({}))))
     await data.discard(Staging(volume.id, "one"))
     await bench.runtime.remove_volume(volume)
+
+
+async def a_commit_without_replace_keeps_existing_data(bench: Bench) -> None:
+    data, volume = bench.runtime.volume_data, bound_plain_volume(bench)
+    assert await data.location(volume) == b""
+    for staging_id in ("one", "two"):
+        archive = plain_tar({staging_id: b"1"})
+        await data.import_archive(volume, staging_id, BufferStream(archive))
+    for _ in range(2):
+        await data.commit(volume, "one", replace=False)
+    await refuses(AlreadyExists, data.commit(volume, "two", replace=False))
+    for staging_id in ("one", "two"):
+        await data.discard(Staging(volume.id, staging_id))
+    assert await _files(data, volume) == {"one": b"1"}
+    assert await data.location(volume)
+    await bench.runtime.remove_volume(volume)
+    assert await stored(bench, volume) is None
 
 
 async def only_a_verified_archive_can_be_committed(bench: Bench) -> None:
@@ -207,6 +233,7 @@ async def a_later_pass_sends_only_changes_and_survives_a_cut(bench: Bench) -> No
 VOLUME_DATA_PROMISES: tuple[Promise, ...] = (
     a_staging_copy_is_invisible_until_it_is_committed,
     a_commit_replaces_all_data_and_can_be_repeated,
+    a_commit_without_replace_keeps_existing_data,
     only_a_verified_archive_can_be_committed,
     a_mounted_volume_is_not_replaced,
     a_later_pass_sends_only_changes_and_survives_a_cut,

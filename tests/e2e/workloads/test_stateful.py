@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -138,3 +139,46 @@ def test_an_update_replaces_tasks_from_the_highest_ordinal_to_the_lowest(
     swarm.must("service", "update", "--force", "stateful_db", "--timeout", "60s")
     created_ms = {name: int(task["created_at_ms"]) for name, task in running(swarm).items()}
     assert sorted(NAMES, key=created_ms.__getitem__) == list(reversed(NAMES))
+
+
+PLAIN = """
+services:
+  db:
+    image: swarmpy/hello:1
+    command: [sleep, "9999"]
+    volumes: ["data:/data"]
+    stop_grace_period: 0s
+volumes: {data: {}}
+"""
+
+
+def test_a_plain_volume_moves_within_one_engine_and_is_not_created_twice(
+    swarm: LocalSwarm, tmp_path: Path
+) -> None:
+    def content() -> str:
+        until(lambda: swarm.tasks("plain_db"), SOON_S, "its task runs")
+        [task] = swarm.tasks("plain_db")
+        return exec_shell(swarm, task["id"], "cat /data/*; echo first > /data/mine")
+
+    file, archive = tmp_path / "plain.yaml", str(tmp_path / "data.tar")
+    file.write_text(PLAIN)
+    swarm.must("stack", "deploy", "-c", str(file), "plain", "--timeout", "60s")
+    assert content() == ""
+    [task] = swarm.tasks("plain_db")
+    target = next(node for node in swarm.nodes if node.node_id != task["node_id"])
+    swarm.must("volume", "move", "plain_data", target.node_id)
+    assert content() == "first"
+    assert swarm.tasks("plain_db")[0]["node_id"] == target.node_id
+
+    swarm.must("service", "scale", "plain_db=0", "--timeout", "60s")
+    swarm.must("volume", "backup", "plain_data", archive)
+    for container in docker("ps", "-aq", "--filter", "volume=plain_data"):
+        docker("rm", "-f", container)
+    docker("volume", "rm", "plain_data")
+    swarm.must("service", "scale", "plain_db=1", "--detach")
+    until(lambda: "is missing" in swarm.run("why", "plain_db").stdout, SOON_S, "the task waits")
+    assert "plain_data" not in docker("volume", "ls", "-q")
+    swarm.must("volume", "restore", "plain_data", archive)
+    assert content() == "first"
+    swarm.must("stack", "rm", "--volumes", "plain")
+    until(lambda: "plain_data" not in docker("volume", "ls", "-q"), SOON_S, "the volume is removed")
