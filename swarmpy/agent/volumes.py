@@ -95,6 +95,7 @@ class VolumeSync:
             identities={volume.name: volume.identity for volume in stored},
             used_elsewhere=[volume.name for volume in stored if volume.used_elsewhere],
             expected=expected,
+            external_storage=[volume.name for volume in stored if not volume.is_local],
         )
 
     def _expected(self) -> dict[str, str]:

@@ -39,6 +39,8 @@ class StoredVolume:
     """The swarm volume that it was created for, if that is known."""
     used_elsewhere: bool = False
     """A running container of another node, or of no node, uses it."""
+    is_local: bool = True
+    """Its data is a directory of the engine: it has no driver and no driver options."""
 
 
 @dataclass(frozen=True, slots=True)

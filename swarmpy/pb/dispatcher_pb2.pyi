@@ -312,6 +312,7 @@ class VolumeInventory(_message.Message):
     IDENTITIES_FIELD_NUMBER: _builtins.int
     USED_ELSEWHERE_FIELD_NUMBER: _builtins.int
     EXPECTED_FIELD_NUMBER: _builtins.int
+    EXTERNAL_STORAGE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -326,6 +327,10 @@ class VolumeInventory(_message.Message):
     def expected(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Volume id -> Volume.identity, as assigned to the node before it listed its volumes."""
 
+    @_builtins.property
+    def external_storage(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """engine names that have a driver or driver options"""
+
     def __init__(
         self,
         *,
@@ -333,10 +338,11 @@ class VolumeInventory(_message.Message):
         identities: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         used_elsewhere: _abc.Iterable[_builtins.str] | None = ...,
         expected: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        external_storage: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expected", b"expected", "identities", b"identities", "used_elsewhere", b"used_elsewhere", "volume_ids", b"volume_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expected", b"expected", "external_storage", b"external_storage", "identities", b"identities", "used_elsewhere", b"used_elsewhere", "volume_ids", b"volume_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1151,7 +1151,6 @@ class TaskStatus(_message.Message):
     VOLUME_IDENTITIES_FIELD_NUMBER: _builtins.int
     VOLUME_ERROR_FIELD_NUMBER: _builtins.int
     HAS_ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
-    LOCAL_VOLUMES_FIELD_NUMBER: _builtins.int
     OFFLINE_RESTARTS_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
@@ -1194,10 +1193,6 @@ class TaskStatus(_message.Message):
         """engine name -> identity, of its bound volumes"""
 
     @_builtins.property
-    def local_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """mount sources that no volume declares, and that are plain local volumes on its node"""
-
-    @_builtins.property
     def offline_restarts(self) -> Global___OfflineRestarts:
         """unset unless a container exited without a leader"""
 
@@ -1222,12 +1217,11 @@ class TaskStatus(_message.Message):
         volume_identities: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         volume_error: _builtins.str = ...,
         has_anonymous_volumes: _builtins.bool = ...,
-        local_volumes: _abc.Iterable[_builtins.str] | None = ...,
         offline_restarts: Global___OfflineRestarts | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "image_digests", b"image_digests", "local_volumes", b"local_volumes", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "image_digests", b"image_digests", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1599,6 +1593,7 @@ class Task(_message.Message):
     VOLUME_CONSTRAINTS_FIELD_NUMBER: _builtins.int
     PREFERRED_NODE_IDS_FIELD_NUMBER: _builtins.int
     RESUMES_ON_NODE_FIELD_NUMBER: _builtins.int
+    LOCAL_VOLUMES_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     PUSHED_IMAGES_FIELD_NUMBER: _builtins.int
     SEQUENCE_FIELD_NUMBER: _builtins.int
@@ -1682,6 +1677,10 @@ class Task(_message.Message):
         """nodes that have a copy of its per-node volumes, best first"""
 
     @_builtins.property
+    def local_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """mount sources that no volume declared, and that its node has reported as plain local volumes"""
+
+    @_builtins.property
     def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """image -> digest to run"""
 
@@ -1732,6 +1731,7 @@ class Task(_message.Message):
         volume_constraints: _abc.Iterable[_builtins.str] | None = ...,
         preferred_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         resumes_on_node: _builtins.bool = ...,
+        local_volumes: _abc.Iterable[_builtins.str] | None = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         pushed_images: _abc.Mapping[_builtins.str, _images_pb2.PushedImage] | None = ...,
         sequence: _builtins.int = ...,
@@ -1744,7 +1744,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban", "eviction", b"eviction", "offline_restart_ban", b"offline_restart_ban", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "local_volumes", b"local_volumes", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__offline_restart_ban: _TypeAlias = _typing.Literal["offline_restart_ban"]  # noqa: Y015
     _WhichOneofArgType__offline_restart_ban: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban"]  # noqa: Y015

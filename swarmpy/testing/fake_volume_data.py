@@ -11,8 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from swarmpy.core.container.volume_archive import MARKER, VERSION, ArchiveVerifier, trailer
-from swarmpy.core.model.volumes import engine_name, mounted_volumes
-from swarmpy.core.volumes.identity import EXTERNAL
+from swarmpy.core.model.volumes import EXTERNAL_IDENTITY, engine_name, mounted_volumes
 from swarmpy.errors import (
     AlreadyExists,
     InUse,
@@ -71,7 +70,7 @@ class FakeVolumeData:
 
     def create_external(self, name: str, creator: str = "") -> Files:
         """Create a volume outside the swarm unless it exists, and return its files."""
-        identity = f"{EXTERNAL}{self._engine_id}/{creator}"
+        identity = f"{EXTERNAL_IDENTITY}{self._engine_id}/{creator}"
         return self._files(self._create(name, name, StoredVolume(name, identity)))
 
     def delete(self, name: str) -> None:

@@ -30,7 +30,7 @@ SAFE_TO_IGNORE = {
     "Volume.missing": "the agent checks the volume itself before a start",
     "VolumeCopy.identity": "0.2 removes only copies that are named by the volume's id",
     "VolumeCopy.in_place": "0.2 fails such a move, because it finds no staging copy",
-    "TaskStatus.local_volumes": "0.2 binds no plain volume",
+    "Task.local_volumes": "0.2 binds no plain volume",
     "TaskStatus.has_anonymous_volumes": "0.2 schedules as it always did",
     "TaskStatus.offline_restarts": "0.2 does not count these restarts",
     "PreviousAttempt.attempts_ms": "only agents read it, for restarts without a leader",

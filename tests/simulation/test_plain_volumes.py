@@ -1,5 +1,7 @@
 """Volumes without a scope in a simulated swarm: a task starts on its predecessor's data."""
 
+from dataclasses import replace
+
 import pytest
 
 from swarmpy.core.model.task import is_serving
@@ -21,6 +23,7 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_FAILED
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
+from swarmpy.testing.fake_runtime import FakeRuntime
 from swarmpy.testing.settled import unfinished_work
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
@@ -156,6 +159,30 @@ async def test_a_drain_moves_the_volume_of_a_service_without_tasks(scene):
     await scene.swarm.crash(node)
     await scene.deploy(user())
     assert (scene.nodes(), scene.read()) == ([other(node)], b"row")
+
+
+@simulated
+async def test_a_volume_that_is_only_mounted_is_bound_too_and_can_be_declared_later(scene):
+    await scene.call("CreateService", api.CreateServiceRequest(spec=user()), wait_s=20)
+    node, _ = scene.write()
+    assert (scene.volume.implicit, scene.volume.node_ids) == (True, [node])
+    await scene.set_node(node, t.AVAILABILITY_DRAIN)
+    await scene.call("CreateVolume", api.CreateVolumeRequest(spec=VolumeSpec(name="s_data")))
+    assert (scene.nodes(), scene.read(), scene.volume.implicit) == ([other(node)], b"row", False)
+
+
+def test_a_mounted_name_with_external_storage_is_not_bound(monkeypatch):
+    local = FakeRuntime.stored_volumes
+
+    async def on_nfs(runtime):
+        return [replace(volume, is_local=False) for volume in await local(runtime)]
+
+    async def scenario(scene):
+        await scene.call("CreateService", api.CreateServiceRequest(spec=user()), wait_s=20)
+        assert (len(scene.nodes()), list(scene.view.volumes)) == (1, [])
+
+    monkeypatch.setattr(FakeRuntime, "stored_volumes", on_nfs)
+    simulated(scenario)()
 
 
 @simulated

@@ -9,8 +9,8 @@ from typing import Final
 import structlog
 
 from swarmpy.core.container.step import Prepare, Report, Restart, Start, Step, Wait
-from swarmpy.core.model.volumes import engine_name, has_identity
-from swarmpy.core.volumes.identity import EXTERNAL, is_known, mismatch
+from swarmpy.core.model.volumes import EXTERNAL_IDENTITY, engine_name, has_identity
+from swarmpy.core.volumes.identity import is_known, mismatch
 from swarmpy.interfaces import Runtime
 from swarmpy.pb.objects_pb2 import Task, TaskStatus, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_STARTING
@@ -76,6 +76,6 @@ class VolumeGuard:
         """Remove an earlier volume of this name, whose own node shares the engine and is late."""
         found = await self._runtime.volume_identity(engine_name(volume))
         is_discarded = found in volume.discarded_identities and found != volume.identity
-        if is_discarded and not found.startswith(EXTERNAL):
+        if is_discarded and not found.startswith(EXTERNAL_IDENTITY):
             await self._runtime.remove_volume(volume, found)
             log.info("volume_removed", volume=volume.spec.name)

@@ -8,7 +8,13 @@ from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.volumes import follows_tasks, is_bound, nonlocal_data_reason
+from swarmpy.core.model.volumes import (
+    EXTERNAL_IDENTITY,
+    engine_name,
+    follows_tasks,
+    is_bound,
+    nonlocal_data_reason,
+)
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
@@ -38,6 +44,9 @@ def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:
         ]
         if not places:
             detail = "; no node of the swarm has its data"
+        elif volume.identity.startswith(EXTERNAL_IDENTITY):
+            name = engine_name(volume)
+            detail = f"; a volume {name} that the swarm did not create stays on {', '.join(places)}"
         elif nonlocal_data_reason(volume.spec):
             detail = f" from {', '.join(places)}; its driver decides what happens to the data"
         else:

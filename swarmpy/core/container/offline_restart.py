@@ -57,7 +57,7 @@ def _may_be_shared(volume: Volume) -> bool:
 def _has_unknown_volume(task: Task) -> bool:
     """A name that no volume declares can be a volume of a driver that was created on the hosts."""
     return any(
-        source not in task.volumes and source not in task.status.local_volumes
+        source not in task.volumes and source not in task.local_volumes
         for source in mounted_volumes(task.spec)
     )
 

@@ -43,6 +43,8 @@ from swarmpy.pb.volume_move_pb2 import (
 
 VolumeLookup: TypeAlias = Callable[[str], Volume | None]
 """Looks up a volume by name, ignoring volumes that are being removed."""
+EXTERNAL_IDENTITY = "external:"
+"""Starts the identity of a volume that the swarm did not create, and that `volume rm` keeps."""
 ANY_IDENTITY: Final = "any"
 """`Volume.identity` of data that must exist, but whose identity is unknown."""
 VolumeById: TypeAlias = Callable[[str], Volume | None]

@@ -168,7 +168,7 @@ def undeclared_volume(users: VolumeUsers) -> Volume | None:
     Until then it may be a volume of a driver that someone has created on the hosts.
     """
     tasks = [task for task in users.tasks() if has_node(task)]
-    if not any(users.name in task.status.local_volumes for task in tasks):
+    if not any(users.name in task.local_volumes for task in tasks):
         return None
     node_ids = sorted({task.node_id for task in tasks})
     return Volume(spec=VolumeSpec(name=users.name), implicit=True, node_ids=node_ids)

@@ -14,13 +14,13 @@ The agent checks this before each container starts (agent/tasks/volume_guard.py)
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
 
 from swarmpy.core.model.actions import Action, CreateTask, SetDesiredState, SetVolumeIdentity
 from swarmpy.core.model.events import node_name, volume_event
 from swarmpy.core.model.task import should_run
 from swarmpy.core.model.volumes import (
     ANY_IDENTITY,
+    EXTERNAL_IDENTITY,
     engine_name,
     has_plain_name,
     is_per_node,
@@ -31,9 +31,6 @@ from swarmpy.errors import WrongState
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, TASK_STATE_STARTING
-
-EXTERNAL: Final = "external:"
-"""Starts the identity of a volume that the swarm did not create, and that `volume rm` keeps."""
 
 
 def is_known(identity: str) -> bool:
@@ -97,7 +94,7 @@ def is_removed_with(volume: Volume, found: str, creator_id: str | None) -> bool:
     `found` is its identity. `creator_id` is the volume that it was created for, if the runtime
     records that. A plain name may by now hold the data of a later volume.
     """
-    if found.startswith(EXTERNAL):
+    if found.startswith(EXTERNAL_IDENTITY):
         return False
     if is_per_node(volume) or not has_plain_name(volume) or creator_id == volume.id:
         return True
@@ -118,7 +115,7 @@ def replacement_for(volume: Volume, volume_id: str) -> Volume:
         implicit=volume.implicit,
         claim=volume.claim if volume.HasField("claim") else None,
     )
-    is_kept = volume.identity.startswith(EXTERNAL) and not volume.missing
+    is_kept = volume.identity.startswith(EXTERNAL_IDENTITY) and not volume.missing
     holders = {*volume.candidate_node_ids, *volume.found_identities}
     has_others = any(volume.found_identities.get(key) != volume.identity for key in holders)
     if (is_kept or has_others) and has_plain_name(replacement) and not is_per_node(volume):

@@ -8,7 +8,8 @@ from functools import partial
 from swarmpy.core.allocator.volume_reattach import can_be_reattached, owner_id, replaces
 from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, has_capability
 from swarmpy.core.model.actions import Action, SetDesiredState, SetVolumeIdentity
-from swarmpy.core.model.volumes import engine_name, has_identity, has_plain_name
+from swarmpy.core.model.task import has_node
+from swarmpy.core.model.volumes import engine_name, has_identity, has_plain_name, mounted_volumes
 from swarmpy.core.volumes.identity import is_known, observe
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
@@ -29,6 +30,9 @@ async def record_inventory(
 
     def decide(tx: Transaction) -> None:
         apply_actions(tx, _checks(tx.view, node_id, inventory), ctx.ids, ctx.now_ms)
+        for task_id, name in _undeclared_mounts(tx.view, node_id, inventory):
+            with tx.tasks.edit(task_id) as task:
+                task.local_volumes.append(name)
         for row, identity in _candidate_changes(tx.view, node_id, inventory):
             with tx.volumes.edit(row.id) as volume:
                 volume.found_identities.pop(node_id, None)
@@ -46,7 +50,8 @@ async def record_inventory(
             volume.confirmed_at_ms = ctx.now_ms
 
     view = ctx.store.view
-    if any(_checks(view, node_id, inventory)) or any(_candidate_changes(view, node_id, inventory)):
+    searches = (_checks, _candidate_changes, _undeclared_mounts)
+    if any(any(search(view, node_id, inventory)) for search in searches):
         await ctx.write(decide)
 
 
@@ -72,6 +77,17 @@ def _checks(view: View, node_id: str, inventory: VolumeInventory) -> Iterator[Ac
             if isinstance(action, SetDesiredState):
                 replaced.add(action.task_id)  # a task can have several missing volumes
             yield action
+
+
+def _undeclared_mounts(
+    view: View, node_id: str, inventory: VolumeInventory
+) -> Iterator[tuple[str, str]]:
+    """Yield (task id, name) for the mounts that are newly known to be plain local volumes."""
+    for name in sorted(set(inventory.identities).difference(inventory.external_storage)):
+        if view.services.by("volume", name) and not view.volumes.by("name", name):
+            for task in filter(has_node, view.tasks.by("node_id", node_id)):
+                if name not in task.local_volumes and name in mounted_volumes(task.spec):
+                    yield task.id, name
 
 
 def _candidate_changes(

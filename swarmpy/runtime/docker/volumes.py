@@ -14,8 +14,8 @@ from typing import Any
 from docker import APIClient
 from docker.errors import NotFound
 
-from swarmpy.core.model.volumes import engine_name
-from swarmpy.core.volumes.identity import EXTERNAL, is_removed_with
+from swarmpy.core.model.volumes import EXTERNAL_IDENTITY, engine_name
+from swarmpy.core.volumes.identity import is_removed_with
 from swarmpy.errors import WrongState
 from swarmpy.interfaces import StoredVolume
 from swarmpy.linux import birth_time_ns
@@ -77,7 +77,13 @@ async def stored_volumes(engine: Engine, node_id: str) -> list[StoredVolume]:
             for mount in item["Mounts"] or ()
         }
         return [
-            StoredVolume(item["Name"], _identity(item), _creator_id(item), item["Name"] in used)
+            StoredVolume(
+                item["Name"],
+                _identity(item),
+                _creator_id(item),
+                item["Name"] in used,
+                is_local=item["Driver"] == LOCAL and not item["Options"],
+            )
             for item in named
         ]
 
@@ -127,7 +133,7 @@ def _identity(item: Json) -> str:
     if item["Driver"] == LOCAL:
         with suppress(OSError):
             born_ns = birth_time_ns(Path(item["Mountpoint"]).parent)
-    return f"{EXTERNAL}{born_ns}"
+    return f"{EXTERNAL_IDENTITY}{born_ns}"
 
 
 async def stopped_tasks_using(engine: Engine, volume: Volume, node_id: str) -> list[str]:

@@ -23,7 +23,7 @@ def ban(mode="replicated", volumes=(), mounts=(), constraints=(), local=()):
     task = Task(spec=task_spec(constraints=constraints), slot=0 if "global" in mode else 1)
     task.name = "db-0" if mode == "stateful" else ""
     task.spec.containers[0].mounts.extend(mounts)
-    task.status.local_volumes.extend(local)
+    task.local_volumes.extend(local)
     service = Service()
     getattr(service.spec, mode).SetInParent()
     return offline_restart_ban(task, service, volumes)
