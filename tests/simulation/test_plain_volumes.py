@@ -14,6 +14,7 @@ from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL
 from swarmpy.pb.specs_pb2 import (
+    VOLUME_RETENTION_DELETE,
     VOLUME_SCOPE_PINNED,
     VOLUME_SCOPE_SLOT,
     ClusterSpec,
@@ -359,3 +360,13 @@ async def test_a_volume_in_use_on_several_nodes_cannot_be_pinned(scene):
     await scene.deploy(user(replicas=2))
     with pytest.raises(StateConflict, match="separate copies of it on 2 nodes"):
         await scene.deploy(user(replicas=2), scope=VOLUME_SCOPE_PINNED)
+
+
+@simulated
+async def test_a_changed_retention_protects_the_existing_volumes_of_a_template(scene):
+    def stateful(replicas):
+        return stateful_spec("s_db", replicas=replicas, task=user().task)
+
+    await scene.deploy(stateful(1), scope=VOLUME_SCOPE_SLOT, when_scaled=VOLUME_RETENTION_DELETE)
+    await scene.deploy(stateful(0), scope=VOLUME_SCOPE_SLOT)
+    assert [row.spec.name for row in scene.view.volumes] == ["s_data", "s_data-s_db-0"]

@@ -174,13 +174,23 @@ def find_volume(view: View, reference: str) -> Volume:
 
 
 def redeclare_volume(tx: Transaction, row: Volume, spec: VolumeSpec, now_ms: int) -> None:
-    """Give a volume a new spec. Raises as `binding.redeclared`."""
+    """Give a volume a new spec. A template's retention also applies to its existing volumes.
+
+    Raises as `binding.redeclared`.
+    """
     changed = redeclared(row, spec, volume_users(tx.view, spec.name), now_ms)
     if changed.engine_name != row.engine_name:  # an older agent would derive it from the scope
         holders = filter(None, map(tx.view.nodes.find, row.node_ids))
         require_capability(holders, BOUND_VOLUMES, f"change the scope of volume {spec.name!r}")
     with tx.volumes.edit(row.id) as volume:
         volume.CopyFrom(changed)
+    if (spec.when_deleted, spec.when_scaled) != (row.spec.when_deleted, row.spec.when_scaled):
+        for made in (other for other in tx.view.volumes if other.made_like == spec.name):
+            with tx.volumes.edit(made.id) as volume:
+                volume.spec.when_deleted, volume.spec.when_scaled = (
+                    spec.when_deleted,
+                    spec.when_scaled,
+                )
 
 
 def mark_volume_removing(tx: Transaction, row: Volume) -> None:
