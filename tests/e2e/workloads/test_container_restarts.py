@@ -33,6 +33,10 @@ services:
 """
 
 
+def volumes():
+    return set(docker("volume", "ls", "-q"))
+
+
 def journal(label):
     """Return what the only running container with a label has in its two volumes."""
     found = docker("ps", "-q", "--filter", f"label={label}")
@@ -48,7 +52,7 @@ def test_anonymous_volumes_keep_their_data_as_under_compose(tmp_path):
     [container] = docker("create", "swarmpy/hello:1")
     docker("commit", "-c", "VOLUME /data", container, IMAGE)
     docker("rm", container)
-    volumes_before, file = set(docker("volume", "ls", "-q")), tmp_path / "compose.yaml"
+    file = tmp_path / "compose.yaml"
 
     def compose(*argv):
         command = [program, "-p", "journal", "-f", str(file), *argv]
@@ -69,14 +73,16 @@ def test_anonymous_volumes_keep_their_data_as_under_compose(tmp_path):
     expected = crash_and_update(lambda: compose("up", "-d"), "com.docker.compose.project=journal")
     compose("down", "--volumes")
     assert expected == ["1", "1", "2"] * 2
+    before = volumes()
     with local_swarm(workers=0) as swarm:
         found = crash_and_update(
             lambda: swarm.must("stack", "deploy", "-c", str(file), "journal"),
             "swarmpy.service=journal_db",
         )
         assert found == expected
+        assert len(volumes() - before) == 2
         swarm.must("stack", "rm", "journal")
-        until(lambda: set(docker("volume", "ls", "-q")) <= volumes_before, TIMEOUT_S, "no volume")
+        until(lambda: volumes() == before, TIMEOUT_S, "its volumes are removed")
     docker("rmi", IMAGE)
 
 
