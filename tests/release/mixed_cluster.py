@@ -1,4 +1,4 @@
-"""A swarm on test hosts whose nodes run either the release or today's code."""
+"""A swarm on test hosts whose nodes run either a release or today's code."""
 
 import os
 import signal
@@ -9,19 +9,20 @@ from swarmpy import SyncClient
 from swarmpy.pb.transaction_pb2 import StoreSnapshot
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
-from tests.release.checkout import environment_for, release_tree
+from tests.release.checkout import LATEST, environment_for, release_tree
 
 WAIT_S = 90
 
 
 @dataclass
 class MixedCluster(Cluster):
-    """Every host has the release installed, command line included, until `upgrade`."""
+    """Every host has `release` installed, command line included, until `upgrade`."""
 
+    release: str = LATEST
     upgraded: set[Host] = field(default_factory=set)
 
     def environment(self, host):
-        return {} if host in self.upgraded else environment_for(release_tree())
+        return {} if host in self.upgraded else environment_for(release_tree(self.release))
 
     def swarmpy(self, host, *argv, environment=None, **options):
         environment = {**self.environment(host), **(environment or {})}
@@ -36,6 +37,12 @@ class MixedCluster(Cluster):
         with self.client(host) as client:
             return StoreSnapshot.FromString(client.backup().state).rows
 
+    def leader(self, host):
+        with self.client(host) as client:
+            swarm = client.nodes()
+        [address] = [node.status.address for node in swarm.nodes if node.id == swarm.leader_id]
+        return next(one for one in self.hosts if one.address == address)
+
     def stop(self, host):
         pid = int((self.state_dir(host) / "daemon.pid").read_text())
         os.kill(pid, signal.SIGTERM)
@@ -45,7 +52,7 @@ class MixedCluster(Cluster):
         self.swarmpy(host, "start", "--state-dir", str(self.state_dir(host)))
         # The test proves nothing if the daemon imports the other version.
         environ = Path(f"/proc/{self.node_pids(host)[-1]}/environ").read_bytes()
-        assert (os.fsencode(release_tree()) in environ) == (host not in self.upgraded)
+        assert (os.fsencode(release_tree(self.release)) in environ) == (host not in self.upgraded)
 
     def upgrade(self, host):
         self.stop(host)

@@ -10,7 +10,7 @@ from tests import packets
 from tests.e2e.cluster import until
 from tests.e2e.hosts import FABRIC, NET, run
 from tests.privileges import assert_unprivileged
-from tests.release.checkout import release_tree
+from tests.release.checkout import FIRST, release_tree
 from tests.release.mixed_cluster import WAIT_S, MixedCluster, containers
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
@@ -97,7 +97,7 @@ for first in range(1, 65536, 900):
 def cluster(make_hosts, tmp_path_factory):
     """Three nodes of the release. The third has the mesh data plane, the others nftables."""
     release_tree()
-    cluster = MixedCluster(make_hosts(3))
+    cluster = MixedCluster(make_hosts(3), release=FIRST)
     first, second, third = cluster.hosts
     cluster.init(first)
     cluster.join(second, "worker")

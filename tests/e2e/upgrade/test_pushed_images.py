@@ -1,17 +1,17 @@
-"""Pushed images in a swarm that has nodes of the release."""
+"""Pushed images in a swarm that has nodes of release 0.1, as after `upgrade --force`."""
 
 import pytest
 
 from tests.e2e.cluster import Cluster, until
-from tests.release.checkout import release_tree
+from tests.release.checkout import FIRST, release_tree
 from tests.release.mixed_cluster import WAIT_S, MixedCluster
 
 pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(300)]
 
 
 def test_nodes_of_the_release_refuse_pushed_images_clearly(make_hosts, tmp_path):
-    release_tree()
-    cluster = MixedCluster(make_hosts(2))
+    release_tree(FIRST)
+    cluster = MixedCluster(make_hosts(2), release=FIRST)
     manager, worker = cluster.hosts
     cluster.init(manager)
     (tmp_path / "Dockerfile").write_text("FROM swarmpy/hello:1\nENV MADE=here\n")

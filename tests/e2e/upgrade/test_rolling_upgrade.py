@@ -1,10 +1,15 @@
-"""Three hosts are upgraded with `swarmpy restart`: from the release, and to the next version."""
+"""Three managers are upgraded from the latest release with `swarmpy restart`, under load.
+
+Old and new nodes replicate and serve at each step. The tests share one swarm and run in order.
+"""
 
 import contextlib
 import itertools
 import json
+import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import threading
@@ -13,13 +18,14 @@ from pathlib import Path
 import pytest
 
 import swarmpy
+from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.errors import SwarmPyError
 from tests.e2e.cluster import until
 from tests.e2e.hosts import FABRIC, run
-from tests.release.checkout import environment_for, release_tree
+from tests.release.checkout import LATEST, environment_for, release_tree
 from tests.release.mixed_cluster import WAIT_S, MixedCluster, containers
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
 STACK = """
 services:
@@ -31,8 +37,9 @@ services:
     x-swarmpy: {ingress: {host: shop.example}}
     deploy: {replicas: 3}
 networks:
-  front: {driver: overlay}
+  front: {driver: overlay}  # encrypted, so traffic between nodes uses the tunnel
 """
+LEASE = "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: %s}}"
 NEXT_VERSION = "99.0.0"
 # Only SwarmPy's DNS server knows this name. The engine's own would answer for "web".
 CONTAINER_LOAD = """
@@ -48,7 +55,7 @@ NUMBERS = itertools.count()
 @pytest.fixture(scope="module")
 def cluster(make_hosts, tmp_path_factory):
     """Three managers of the release with the default heartbeat, each with one task."""
-    release_tree()
+    release_tree(LATEST)
     cluster = MixedCluster(make_hosts(3))
     first, *others = cluster.hosts
     cluster.init(first)
@@ -76,6 +83,11 @@ def restart(cluster, host, environment=None):
     cluster.upgraded.add(host)
     state_dir = str(cluster.state_dir(host))
     cluster.swarmpy(host, "restart", "--state-dir", state_dir, environment=environment)
+
+
+def restart_with_release(cluster, host):
+    cluster.upgraded.discard(host)
+    cluster.swarmpy(host, "restart", "--state-dir", str(cluster.state_dir(host)))
 
 
 def upgrade_remaining(cluster):
@@ -163,6 +175,11 @@ def no_request_fails(cluster):
     ]
     try:
         yield
+    except BaseException:
+        for client in clients:  # they would load the swarm during the remaining tests
+            client.kill()
+            client.communicate()
+        raise
     finally:
         for argv in execs:
             run(*argv, "touch", "/tmp/stop")
@@ -174,27 +191,115 @@ def no_request_fails(cluster):
         assert output.count("hello from") >= 10
 
 
-def test_an_upgrade_from_the_release_restarts_no_container_and_loses_no_write(cluster):
+def check_versions(cluster):
+    """Each node is described by the version that it runs, whichever version the leader has."""
+    for node in cluster.rows(cluster.hosts[0]).node:
+        is_new = node.status.address in {host.address for host in cluster.upgraded}
+        expected = (swarmpy.__version__, sorted(CAPABILITIES)) if is_new else (LATEST, [])
+        assert (node.description.swarmpy_version, node.description.capabilities) == expected
+
+
+def check_replication(cluster, managers):
+    """Write through each manager and read through each."""
+    written = set()
+    for host in managers:
+        with cluster.client(host) as client:
+            for _ in range(20):
+                written.add(client.create_config(f"config-{next(NUMBERS)}", b"x").id)
+    for host in managers:
+        assert written <= {row.id for row in cluster.rows(host).config}
+
+
+def check_mixed_swarm(cluster, old, new):
+    """Tasks reach each other, and both command lines work with the agents and managers of both."""
+    check_versions(cluster)
+    tasks = [task for task in cluster.rows(old).task if task.addresses]
+    addresses = [task.addresses[0].address.partition("/")[0] for task in tasks]
+    script = " && ".join(f"timeout 15 wget -qO- http://{one}/" for one in addresses)
+    for host in cluster.hosts:
+        pages = host.docker("exec", host.docker("ps", "-q").strip(), "sh", "-c", script)
+        assert pages.count("hello from") == len(cluster.hosts)
+    name = f"job-{next(NUMBERS)}"
+    job = ("--name", name, "--mode", "global-job", "swarmpy/hello:1", "echo", "finished")
+    cluster.swarmpy(new, "service", "create", *job)
+    assert cluster.swarmpy(old, "service", "logs", name).stdout.count("finished") == 3
+    cluster.swarmpy(new, "apply", "-f", "-", stdin=LEASE % name)
+    assert name in cluster.swarmpy(old, "kubectl", "get", "leases").stdout
+
+
+@contextlib.contextmanager
+def nothing_is_disturbed(cluster):
     before = workload(cluster)
-    leader = cluster.leader(cluster.hosts[0])
-    follower = next(host for host in cluster.hosts if host != leader)
-    with writes_are_kept(cluster):
-        restart(cluster, follower)  # under a leader that knows no announcements
-        restart(cluster, leader)
-        upgrade_remaining(cluster)
-    nodes = cluster.json(leader, "node", "ls")
-    assert [node["description"]["swarmpy_version"] for node in nodes] == [swarmpy.__version__] * 3
-    assert all(node["description"]["protocols"] for node in nodes)
+    with no_request_fails(cluster), writes_are_kept(cluster):
+        yield
     assert "NodeDown" not in events(cluster)
     assert workload(cluster) == before
 
 
+def check_quorum_of_two_versions(cluster):
+    """Stop the follower that has the leader's version, so that each write needs both versions."""
+    leader = cluster.leader(cluster.hosts[0])
+    [same] = [
+        host
+        for host in cluster.hosts
+        if host != leader and (host in cluster.upgraded) == (leader in cluster.upgraded)
+    ]
+    pid = int((cluster.state_dir(same) / "daemon.pid").read_text())
+    with cluster.client(leader) as client:
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            client.create_config(f"config-{next(NUMBERS)}", b"x")
+        finally:
+            os.kill(pid, signal.SIGCONT)
+
+
+def test_a_released_leader_leads_a_new_manager(cluster):
+    leader = cluster.leader(cluster.hosts[0])
+    follower = next(host for host in cluster.hosts if host != leader)
+    with nothing_is_disturbed(cluster):
+        restart(cluster, follower)
+    assert cluster.leader(leader) == leader
+    check_mixed_swarm(cluster, leader, follower)
+    check_quorum_of_two_versions(cluster)
+
+
+def test_a_new_leader_leads_a_released_manager(cluster):
+    old = cluster.leader(cluster.hosts[0])
+    with nothing_is_disturbed(cluster):
+        for host in cluster.hosts:
+            if host != old and host not in cluster.upgraded:
+                restart(cluster, host)
+        restart_with_release(cluster, old)  # it hands over the leadership
+    leader = cluster.leader(old)
+    assert leader in cluster.upgraded
+    check_mixed_swarm(cluster, old, leader)
+    check_quorum_of_two_versions(cluster)
+
+
+@pytest.mark.long
+def test_a_downgraded_manager_loses_its_capabilities(cluster):
+    upgrade_remaining(cluster)
+    with nothing_is_disturbed(cluster):
+        restart_with_release(cluster, cluster.leader(cluster.hosts[0]))
+    check_versions(cluster)
+
+
+def test_the_upgrade_ends_with_no_container_restarted(cluster):
+    before = workload(cluster)
+    upgrade_remaining(cluster)
+    check_versions(cluster)
+    check_replication(cluster, cluster.hosts)
+    assert "NodeDown" not in events(cluster)
+    assert workload(cluster) == before
+
+
+@pytest.mark.long
 def test_an_upgrade_to_the_next_version_fails_no_request(cluster, next_version):
     upgrade_remaining(cluster)
-    before, announced = workload(cluster), events(cluster).count("NodeRestarting")
+    announced = events(cluster).count("NodeRestarting")
     old = {host: swarmpy_processes(host).keys() for host in cluster.hosts}
     leader = cluster.leader(cluster.hosts[0])
-    with no_request_fails(cluster), writes_are_kept(cluster):
+    with nothing_is_disturbed(cluster):
         for host in sorted(cluster.hosts, key=lambda host: host != leader):
             restart(cluster, host, next_version)
         until(
@@ -204,9 +309,7 @@ def test_an_upgrade_to_the_next_version_fails_no_request(cluster, next_version):
         )
     nodes = cluster.json(leader, "node", "ls")
     assert [node["description"]["swarmpy_version"] for node in nodes] == [NEXT_VERSION] * 3
-    assert "NodeDown" not in events(cluster)
     assert events(cluster).count("NodeRestarting") == announced + 3
-    assert workload(cluster) == before
 
 
 def test_a_restart_of_the_engine_fails_no_request_on_other_nodes(cluster):

@@ -1,4 +1,8 @@
-"""Today's code opens a swarm that the release created, from its files and from its backup."""
+"""Today's code opens a swarm that a release has stored, from its files and from its backups.
+
+Release 0.1 fills the swarm. Release 0.2 then migrates it and adds what only 0.2 stores; the long
+tier also opens the files of 0.1 directly.
+"""
 
 import json
 import re
@@ -6,16 +10,30 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+import yaml
 from google.protobuf.json_format import MessageToDict
 from prometheus_client.parser import text_string_to_metric_families
 
+from swarmpy import __version__
+from swarmpy.core.cluster.capabilities import CAPABILITIES
+from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.pb.transaction_pb2 import Changes
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from tests.e2e.cluster import until
-from tests.release.checkout import ROOT, release_tree
+from tests.release.checkout import FIRST, LATEST, RELEASES, ROOT, release_tree
 from tests.release.compare import breaking_changes
+from tests.release.migrated_kinds import (
+    CHANGES,
+    MANIFEST,
+    OBJECTS,
+    SCALABLE,
+    changed_kinds,
+    native_name,
+    native_specs,
+)
 from tests.release.mixed_cluster import WAIT_S, MixedCluster, containers
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
 STACK = ROOT / "tests/release/every_kind.yaml"
 MANIFESTS = ROOT / "tests/release/every_kind_kubernetes.yaml"
@@ -25,71 +43,167 @@ MIGRATED = {
     "team/Deployment/api", "team/NetworkPolicy/other", "team/PodDisruptionBudget/api",
     "team/Role/read-pods", "team/RoleBinding/read-pods", "team/Service/api",
     "team/ServiceAccount/viewer",
+    *(
+        f"{obj['metadata'].get('namespace', '')}/{kind}/{obj['metadata']['name']}"
+        for kind, obj in OBJECTS.items()
+    ),
+    "team/ServiceAccount/admin", "/ClusterRoleBinding/admin",
 }  # fmt: skip
+ADMINISTRATOR = """
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: admin, namespace: team}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: admin}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
+subjects: [{kind: ServiceAccount, name: admin, namespace: team}]
+"""
+LEASE = "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: lock}}"
 METRICS_PORT = 9100
-RELEASED_TABLES = {
+FIRST_TABLES = {
     "account", "certificate", "cluster", "config", "cron_job", "event", "join_token",
     "load_balancer", "network", "network_policy", "node", "registry_credential", "revision", "role",
     "role_binding", "route", "secret", "service", "stack", "stack_revision", "task", "volume",
 }  # fmt: skip
+TABLES = {"0.1.0": FIRST_TABLES, "0.2.0": {*FIRST_TABLES, "kubernetes_object", "pushed_image"}}
 
 
 @dataclass
-class Before:
-    """What the release had and served just before the upgrade."""
+class Recording:
+    """What a release had and served just before it was replaced."""
 
     rows: Changes
     containers: set[str]
     routes: dict
     metrics: dict
-    identity: Path
-    join_token: str
     backup: Path
     recovery_key: str
 
 
-@pytest.fixture(scope="module")
-def cluster(make_hosts):
-    release_tree()
-    return MixedCluster(make_hosts(4))
+@dataclass
+class History:
+    """A recording for each release that has run the swarm, and credentials from the first."""
+
+    recordings: dict[str, Recording]
+    viewer: Path
+    admin: Path
+    join_token: str
+
+
+@pytest.fixture(scope="module", params=[LATEST, pytest.param(FIRST, marks=pytest.mark.long)])
+def last_release(request):
+    """The release that today's code takes over from."""
+    for version in RELEASES:
+        release_tree(version)
+    return request.param
 
 
 @pytest.fixture(scope="module")
-def before(cluster, tmp_path_factory):
-    """Fill a one-node swarm with the release, record it, and upgrade the node."""
+def cluster(make_hosts, last_release):
+    return MixedCluster(make_hosts(2), release=FIRST)
+
+
+@pytest.fixture(scope="module")
+def history(cluster, last_release, tmp_path_factory):
+    """Fill a one-node swarm with the releases, record it, and upgrade the node."""
     host, directory = cluster.hosts[0], tmp_path_factory.mktemp("upgrade")
+    history = fill_with_first_release(cluster, host, directory)
+    history.recordings[FIRST] = record(cluster, host, history.viewer, directory / FIRST)
+    if last_release != FIRST:
+        cluster.stop(host)
+        cluster.release = last_release
+        cluster.start(host)
+        wait_for_migration(cluster, host, last_release)
+        cluster.swarmpy(host, "apply", "-f", "-", stdin=LEASE)
+        cluster.swarmpy(host, "image", "push", "swarmpy/hello:2")
+        backup = directory / last_release
+        history.recordings[last_release] = record(cluster, host, history.viewer, backup)
+    cluster.upgrade(host)
+    cluster.release = LATEST
+    wait_for_migration(cluster, host, __version__)
+    until(lambda: serves(cluster, host), WAIT_S, "today's code serves")
+    return history
+
+
+@pytest.fixture(scope="module")
+def before(history, last_release):
+    return history.recordings[last_release]
+
+
+@pytest.fixture(scope="module")
+def api(cluster, history):
+    """Return a function that sends an administrator's request for an object of `OBJECTS`."""
+    host = cluster.hosts[0]
+
+    def send(method, kind, body=None, subresource=""):
+        version, metadata = OBJECTS[kind]["apiVersion"], OBJECTS[kind]["metadata"]
+        path = f"apis/{version}" if "/" in version else "api/v1"
+        path += "/namespaces/apps" if "namespace" in metadata else ""
+        path += f"/{find_kind(kind).plural}/{metadata['name']}{subresource}"
+        data = ("-H", "Content-Type: application/merge-patch+json", "-d", json.dumps(body))
+        request = ("-X", method, *(data if body else ()), f"https://{host.address}:6443/{path}")
+        response = json.loads(host.exec("curl", "-sk", "--cert", str(history.admin), *request))
+        assert response.get("status") != "Failure", response
+
+    return send
+
+
+def fill_with_first_release(cluster, host, directory):
     cluster.init(host, "--metrics-port", str(METRICS_PORT))
     deploy(cluster, host, "first")
     deploy(cluster, host, "second")
-    cluster.swarmpy(host, "apply", "-f", str(MANIFESTS))
-    cluster.swarmpy(host, "rollout", "status", "deployment/api", "-n", "team")
-    cluster.swarmpy(host, "apply", "-f", str(STATEFUL))
-    cluster.swarmpy(host, "rollout", "status", "statefulset/db", "-n", "data")
+    files = [word for file in (MANIFESTS, STATEFUL, MANIFEST, "-") for word in ("-f", str(file))]
+    cluster.swarmpy(host, "apply", *files, stdin=ADMINISTRATOR)
+    wait_for_tasks(cluster, host, {"team_api": 1, "data_db": 1, "apps_web": 1})
     in_database(cluster, host, "echo rows > /state/file; echo photo > /uploads/file")
     with cluster.client(host) as client:
         client.login_registry("registry.example", "user", "password")
     token = cluster.swarmpy(host, "token", "create", "--role", "worker", "-q").stdout.strip()
-    identity = directory / "viewer.pem"
-    identity.write_text(cluster.swarmpy(host, "create", "token", "viewer", "-n", "team").stdout)
+    for name in ("viewer", "admin"):
+        created = cluster.swarmpy(host, "create", "token", name, "-n", "team")
+        (directory / name).write_text(created.stdout)
+    return History({}, directory / "viewer", directory / "admin", token)
+
+
+def record(cluster, host, identity, backup):
     until(lambda: serves(cluster, host), WAIT_S, "the release serves")
-    until(lambda: is_settled(cluster.rows(host)), WAIT_S, "replaced tasks have ended")
-    rows, backup = cluster.rows(host), directory / "backup"
-    recovery_key = cluster.swarmpy(host, "backup", str(backup)).stdout.split()[-1]
-    recorded = Before(
-        rows,
-        containers(host),
-        rest_routes(host, identity),
-        metrics(host),
-        identity,
-        token,
-        backup,
-        recovery_key,
+    until(lambda: is_settled(cluster.rows(host)), WAIT_S, "replaced tasks and jobs have ended")
+    rows = cluster.rows(host)
+    key = cluster.swarmpy(host, "backup", str(backup)).stdout.split()[-1]
+    return Recording(
+        rows, containers(host), rest_routes(host, identity), metrics(host), backup, key
     )
-    cluster.upgrade(host)
-    until(lambda: is_described_by_new_agent(cluster, host), WAIT_S, "the new agent has connected")
-    until(lambda: serves(cluster, host), WAIT_S, "today's code serves")
-    until(lambda: stored_objects(cluster.rows(host)) == MIGRATED, WAIT_S, "objects are migrated")
-    return recorded
+
+
+def wait_for_migration(cluster, host, version):
+    def is_migrated():
+        rows = cluster.rows(host)
+        return rows.node[0].description.swarmpy_version == version and (
+            stored_objects(rows) - {"default/Lease/lock"} == MIGRATED
+        )
+
+    until(is_migrated, WAIT_S, f"the agent of {version} has connected and objects are migrated")
+
+
+def wait_for_tasks(cluster, host, counts):
+    """Wait until these services have as many running tasks, all of their current specs."""
+
+    def running():
+        rows = cluster.rows(host)
+        return {
+            service.spec.name: [
+                task.spec_version == service.spec_version
+                for task in rows.task
+                if task.service_id == service.id and task.status.state == TASK_STATE_RUNNING
+            ]
+            for service in rows.service
+            if service.spec.name in counts
+        }
+
+    expected = {name: [True] * count for name, count in counts.items()}
+    until(lambda: running() == expected, WAIT_S, f"these tasks run: {counts}")
 
 
 def stored_objects(rows):
@@ -113,12 +227,8 @@ def is_settled(rows):
     return all(task["desiredState"] == "TASK_STATE_RUNNING" for task in running)
 
 
-def is_described_by_new_agent(cluster, host):
-    return cluster.all_ready(host) and all(n.description.protocols for n in cluster.rows(host).node)
-
-
 def curl(host, *arguments):
-    return host.exec("curl", "-skf", "--max-time", "10", *arguments, check=False)
+    return host.exec("curl", "-skf", "--max-time", "60", *arguments, check=False)
 
 
 def serves(cluster, host):
@@ -176,14 +286,20 @@ def lost_from_store(before, after, *, may_change):
     return [one for one in changes if not re.match(f"{bookkeeping}|rows\\.({may_change})", one)]
 
 
-def test_the_swarm_held_every_kind_of_object(before):
-    assert {field.name for field, _ in before.rows.ListFields()} == RELEASED_TABLES
+def test_the_swarm_held_every_kind_of_object(history):
+    for version, recording in history.recordings.items():
+        assert {field.name for field, _ in recording.rows.ListFields()} == TABLES[version]
 
 
 def test_every_row_is_intact_after_the_upgrade(cluster, before):
     after = cluster.rows(cluster.hosts[0])
     may_change = r"node\.\w+\.(status\.since_ms|description\.swarmpy_version)"
     assert lost_from_store(before.rows, after, may_change=may_change) == []
+
+
+def test_node_inspect_shows_the_capabilities(cluster, before):
+    result = cluster.swarmpy(cluster.hosts[0], "node", "inspect", before.rows.node[0].id)
+    assert yaml.safe_load(result.stdout)["description"]["capabilities"] == sorted(CAPABILITIES)
 
 
 def test_a_secret_from_the_release_stays_write_only(cluster, before):
@@ -200,8 +316,7 @@ def test_running_containers_are_adopted_even_if_the_same_files_are_deployed_agai
     deploy(cluster, host, "second")
     cluster.swarmpy(host, "kubectl", "label", "statefulset/db", "-n", "data", "tier=storage")
     cluster.swarmpy(host, "apply", "-f", str(MANIFESTS), "-f", str(STATEFUL))
-    cluster.swarmpy(host, "rollout", "status", "deployment/api", "-n", "team")
-    cluster.swarmpy(host, "rollout", "status", "statefulset/db", "-n", "data")
+    wait_for_tasks(cluster, host, {"team_api": 1, "data_db": 1})
     assert containers(host) == before.containers
     assert {task.id for task in cluster.rows(host).task} == {task.id for task in before.rows.task}
     secret = cluster.swarmpy(host, "task", "exec", "shop_web.1", "cat", "/run/secrets/password")
@@ -214,7 +329,7 @@ def test_volumes_keep_their_names_and_data_when_a_migrated_pod_is_replaced(
     host, changed = cluster.hosts[0], tmp_path / "changed.yaml"
     changed.write_text(STATEFUL.read_text().replace('version: "1"', 'version: "2"'))
     cluster.swarmpy(host, "apply", "-f", str(changed))
-    cluster.swarmpy(host, "rollout", "status", "statefulset/db", "-n", "data")
+    wait_for_tasks(cluster, host, {"data_db": 1})
     assert len(before.containers - containers(host)) >= 1
     script = "cat /state/file /uploads/file /config/mode; echo; echo $ADDRESS"
     assert in_database(cluster, host, script).split() == ["rows", "photo", "fast", "db:swordfish"]
@@ -224,31 +339,67 @@ def test_volumes_keep_their_names_and_data_when_a_migrated_pod_is_replaced(
         cluster.swarmpy(host, "kubectl", "get", "pvc", claim, "-n", "data")
 
 
-def test_a_backup_carries_the_stored_objects(cluster, before, tmp_path):
-    host, empty, backup = cluster.hosts[0], cluster.hosts[3], tmp_path / "backup"
-    key = cluster.swarmpy(host, "backup", str(backup)).stdout.split()[-1]
-    cluster.upgraded.add(empty)
-    cluster.swarmpy(empty, "restore", str(backup), *cluster._flags(empty), stdin=key)
-    saved, restored = (
-        {row.id: row.json for row in cluster.rows(one).kubernetes_object} for one in (host, empty)
-    )
-    cluster.stop(empty)
-    assert len(saved) > len(MIGRATED)
-    assert restored == saved
+def test_released_rest_routes_and_metrics_are_still_served(cluster, history):
+    routes, families = rest_routes(cluster.hosts[0], history.viewer), metrics(cluster.hosts[0])
+    for recording in history.recordings.values():
+        assert "/apis/apps/v1/deployments/scale" in recording.routes
+        assert breaking_changes(recording.routes, routes) == []
+        assert recording.metrics["swarmpy_ingress_requests"]["labels"] == ["code", "service"]
+        assert breaking_changes(recording.metrics, families) == []
 
 
-def test_released_rest_routes_and_metrics_are_still_served(cluster, before):
-    host = cluster.hosts[0]
-    assert "/apis/apps/v1/deployments/scale" in before.routes
-    assert breaking_changes(before.routes, rest_routes(host, before.identity)) == []
-    assert before.metrics["swarmpy_ingress_requests"]["labels"] == ["code", "service"]
-    assert breaking_changes(before.metrics, metrics(host)) == []
-
-
-def test_an_account_credential_from_the_release_still_works(cluster, before):
+def test_an_account_credential_from_the_release_still_works(cluster, history):
     host = cluster.hosts[0]
     url = f"https://{host.address}:6443/api/v1/namespaces/team/pods"
-    assert len(json.loads(curl(host, "--cert", str(before.identity), url))["items"]) == 1
+    assert len(json.loads(curl(host, "--cert", str(history.viewer), url))["items"]) == 1
+
+
+def test_migrated_workloads_are_scaled(cluster, api):
+    host = cluster.hosts[0]
+    for kind in SCALABLE:
+        api("PATCH", kind, {"spec": {"replicas": 1}}, "/scale")
+    wait_for_tasks(cluster, host, dict.fromkeys(map(native_name, SCALABLE), 1))
+    api("PATCH", "HorizontalPodAutoscaler", {"spec": {"minReplicas": 2, "maxReplicas": 3}})
+    wait_for_tasks(cluster, host, {"apps_web": 2})
+    assert "apps_queue-log" in {volume.made_like for volume in cluster.rows(host).volume}
+
+
+def test_every_kind_of_migrated_object_is_patched(cluster, history, api):
+    host = cluster.hosts[0]
+    assert changed_kinds(cluster.rows(host)) == set()
+    for kind, change in CHANGES.items():
+        api("PATCH", kind, change.patch)
+    until(lambda: changed_kinds(cluster.rows(host)) == CHANGES.keys(), WAIT_S, "all are applied")
+    wait_for_tasks(cluster, host, {"apps_set": 1, "apps_controller": 1, "apps_web": 2})
+    routed = ("-H", "Host: changed.example", f"http://{host.address}/")
+    until(lambda: curl(host, *routed) and cluster.get(host, 30081), WAIT_S, "host and port serve")
+    assert (
+        cluster.swarmpy(host, "task", "exec", "apps_web.1", "cat", "/page/title").stdout == "second"
+    )
+    for path in ("nodes", "namespaces/apps/pods"):
+        url = f"https://{host.address}:6443/api/v1/{path}"
+        assert json.loads(curl(host, "--cert", str(history.viewer), url))["items"]
+
+
+def test_every_kind_of_migrated_object_is_deleted(cluster, api):
+    host, policies = cluster.hosts[0], ("HorizontalPodAutoscaler", "PodDisruptionBudget")
+    for kind in policies:
+        api("DELETE", kind)
+
+    def has_policies():
+        [web] = native_specs(cluster.rows(host), "Deployment")
+        return web.HasField("autoscale") or web.HasField("disruption")
+
+    until(lambda: not has_policies(), WAIT_S, "the service has no autoscaler or budget")
+    for kind in sorted(OBJECTS.keys() - policies):
+        api("DELETE", kind)
+
+    def remaining():
+        rows = cluster.rows(host)
+        return [kind for kind in OBJECTS if native_specs(rows, kind)]
+
+    until(lambda: not remaining(), WAIT_S, "the native objects are gone")
+    until(lambda: "apps_" not in str(containers(host)), WAIT_S, "the containers have stopped")
 
 
 def test_a_stack_rolls_back_to_a_revision_that_the_release_stored(cluster, before):
@@ -257,21 +408,28 @@ def test_a_stack_rolls_back_to_a_revision_that_the_release_stored(cluster, befor
     until(lambda: "first" in cluster.get(host, 8080), WAIT_S, "the first revision is served")
 
 
-def test_a_node_of_the_release_joins_with_a_token_from_before_the_upgrade(cluster, before):
-    first, second, *_ = cluster.hosts
-    args = ("join", f"{first.address}:2377", "--token", before.join_token)
+def test_a_released_worker_joins_with_a_token_from_before_the_upgrade(cluster, history):
+    first, second = cluster.hosts
+    args = ("join", f"{first.address}:2377", "--token", history.join_token)
     cluster.swarmpy(second, *args, *cluster._flags(second))
     cluster.members.append(second)
-    until(lambda: cluster.all_ready(first), WAIT_S, "both nodes are ready")
+    wait_for_tasks(cluster, first, {"shop_agent": 2})
+    leave(cluster, second)
 
 
-def test_a_backup_made_by_the_release_is_restored_whole(cluster, before):
-    first, _, empty, _ = cluster.hosts
+def leave(cluster, host):
+    cluster.swarmpy(host, "leave", "--force", "--state-dir", str(cluster.state_dir(host)))
+
+
+def test_the_backup_of_each_release_is_restored_whole(cluster, history):
+    first, empty = cluster.hosts
     cluster.stop(first)
     cluster.upgraded.add(empty)
-    args = ("restore", str(before.backup), *cluster._flags(empty))
-    cluster.swarmpy(empty, *args, stdin=before.recovery_key)
-    until(lambda: "second" in cluster.get(empty, 8080), WAIT_S, "the restored swarm serves")
-    # A restore replaces the old managers, so their tasks are scheduled again.
-    may_change = r"node\.|task\.|volume\.\w+\.node_ids|cluster\.\w+\.gossip_keys"
-    assert lost_from_store(before.rows, cluster.rows(empty), may_change=may_change) == []
+    for recording in history.recordings.values():
+        args = ("restore", str(recording.backup), *cluster._flags(empty))
+        cluster.swarmpy(empty, *args, stdin=recording.recovery_key)
+        until(lambda: "second" in cluster.get(empty, 8080), WAIT_S, "the restored swarm serves")
+        # A restore replaces the old managers, so their tasks and images are placed again.
+        may_change = r"node\.|task\.|(volume|pushed_image)\.\w+\.node_ids|cluster\.\w+\.gossip_keys"
+        assert lost_from_store(recording.rows, cluster.rows(empty), may_change=may_change) == []
+        leave(cluster, empty)
