@@ -61,7 +61,7 @@ from swarmpy.pb.types_pb2 import (
 )
 
 _STATE_DESCRIPTIONS: Mapping[TaskState.ValueType, str] = {
-    TASK_STATE_NEW: "is waiting for its addresses",
+    TASK_STATE_NEW: "is waiting for its addresses and volumes",
     TASK_STATE_PENDING: "is no longer needed",
     TASK_STATE_ASSIGNED: "is waiting to be accepted",
     TASK_STATE_ACCEPTED: "has been accepted",

@@ -129,7 +129,7 @@ def waiting_for(row: Task, reason: str) -> Task:
         ),
         (
             waiting_for(task("t", state=TASK_STATE_NEW), "network back has no free address"),
-            "is waiting for its addresses; network back has no free address",
+            "is waiting for its addresses and volumes; network back has no free address",
         ),
         (
             task("t", on="a", state=TASK_STATE_PREPARING),
