@@ -266,6 +266,67 @@ async def test_the_user_can_start_empty_while_the_node_is_down(scene):
     assert scene.nodes() == [other(node)]
 
 
+def mounting(name, volumes, *constraints):
+    spec = user(name, *constraints)
+    del spec.task.containers[0].mounts[:]
+    for volume in volumes:
+        spec.task.containers[0].mounts.add(source=f"s_{volume}", target=f"/{volume}")
+    return spec
+
+
+async def deploy_with_files(scene, *services, dry_run=False):
+    volumes = [VolumeSpec(name="s_data"), VolumeSpec(name="s_files")]
+    spec = StackSpec(name="s", services=services, volumes=volumes)
+    return await scene.call("DeployStack", api.DeployStackRequest(spec=spec, dry_run=dry_run))
+
+
+@simulated
+async def test_volumes_that_one_service_mounts_together_start_on_one_node(scene):
+    web = mounting("web", ["data", "files"])
+    web.depends_on.add(service="s_db", condition=1)
+    services = (user(), mounting("uploads", ["files"]), web)
+    plan = await deploy_with_files(scene, *services, dry_run=True)
+    assert [len(forecast.nodes) for forecast in plan.forecasts] == [1, 1, 1]
+    await deploy_with_files(scene, *services)
+    [node] = scene.nodes()
+    assert (scene.nodes("uploads"), scene.nodes("web")) == ([node], [node])
+    assert [volume.move.id for volume in scene.view.volumes] == ["", ""]
+
+
+@simulated
+async def test_a_task_that_cannot_be_placed_does_not_delay_the_other_volume(scene):
+    services = (user(cpus=99), mounting("uploads", ["files"]), mounting("web", ["data", "files"]))
+    await deploy_with_files(scene, *services)
+    assert (scene.nodes(), len(scene.nodes("uploads"))) == ([], 1)
+
+
+@pytest.mark.parametrize("constraints", [(), (on("w2"),)], ids=["free", "constrained"])
+def test_a_new_service_brings_its_volumes_to_one_node(constraints):
+    async def scenario(scene):
+        await deploy_with_files(
+            scene, user("db", on("w1")), mounting("uploads", ["files"], on("w2"))
+        )
+        scene.write()
+        services = (user(), mounting("uploads", ["files"], *constraints))
+        await deploy_with_files(scene, *services, mounting("web", ["data", "files"]))
+        await scene.swarm.run_for(10)
+        [node] = scene.nodes()
+        assert (scene.nodes("uploads"), scene.nodes("web")) == ([node], [node])
+        assert (scene.read(), scene.problems()) == (b"row", {})
+        assert sum(bool(volume.move.id) for volume in scene.view.volumes) == 1
+
+    simulated(scenario)()
+
+
+@simulated
+async def test_a_service_waits_if_its_volumes_cannot_share_a_node(scene):
+    services = (user("db", on("w1")), mounting("uploads", ["files"], on("w2")))
+    await deploy_with_files(scene, *services)
+    await deploy_with_files(scene, *services, mounting("web", ["data", "files"]))
+    assert (scene.nodes(), scene.nodes("uploads"), scene.nodes("web")) == (["w1"], ["w2"], [])
+    assert "swarmpy volume move" in scene.problems()["TasksPending"].cause
+
+
 def through_docker_api():
     spec = user()
     spec.docker.format, spec.docker.json = 1, "{}"
@@ -322,6 +383,19 @@ async def test_an_existing_volume_is_bound_where_its_task_runs(scene):
     assert [task.id for task in scene.tasks()] == [task_id]
     await scene.set_per_node_volumes(True)
     assert (scene.volume.binding, sorted(scene.volume.node_ids)) == (0, ["w1", "w2"])
+
+
+@simulated
+async def test_an_existing_volume_is_not_bound_where_its_task_never_started(scene):
+    await scene.set_per_node_volumes(True)
+    await scene.deploy(user("db", on("w1")))
+    scene.write()
+    broken = user("db", on("w2"))
+    broken.task.containers[0].labels["fake.image"] = "missing"
+    await scene.deploy(broken)
+    await scene.set_per_node_volumes(False)
+    await scene.deploy(user())
+    assert scene.read() == b"row"
 
 
 @simulated

@@ -1,7 +1,8 @@
 """Resolves the volume node affinity of new tasks before they are scheduled.
 
 A pinned or bound plain volume gets the node of its first task. Only one of its tasks is therefore
-scheduled at a time, and the others wait until that task has a node.
+scheduled at a time, and the others wait until that task has a node. Plain volumes that a service
+mounts together must end up on one node, so their first tasks also take turns, and prefer that node.
 """
 
 from __future__ import annotations
@@ -9,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from swarmpy.core.allocator.volume_reattach import can_be_reattached
 from swarmpy.core.model.events import task_name
-from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.task import is_unschedulable, occupies_slot
 from swarmpy.core.model.volumes import (
     NO_AFFINITY,
     VolumeAffinity,
@@ -22,7 +24,7 @@ from swarmpy.core.model.volumes import (
     volume_affinity_of,
     volume_uses,
 )
-from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.objects_pb2 import Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
 
@@ -63,8 +65,33 @@ class VolumeAffinityResolver:
             if first is not None:
                 reason = f"volume {use.name} has no node until {task_name(first)} is scheduled"
                 return VolumeAffinity(conflict=reason)
+        related = self._related_volumes(unbound)
+        for volume in related:
+            first = binding.get(volume.id)
+            if first is not None and not is_unschedulable(first):
+                reason = (
+                    f"volume {volume.spec.name} has no node until {task_name(first)} is scheduled"
+                )
+                return VolumeAffinity(conflict=reason)
         binding.update((use.declared.id, task) for use in unbound)
-        return replace(affinity, constraints=self._shared_constraints(task, unbound))
+        return replace(
+            affinity,
+            constraints=self._shared_constraints(task, unbound),
+            preferred_node_id=next((row.node_ids[0] for row in related if row.node_ids), ""),
+        )
+
+    def _related_volumes(self, unbound: Iterable[VolumeUse]) -> list[Volume]:
+        """Return the volumes that services mount together with these plain ones, transitively."""
+        names = [use.name for use in unbound if follows_tasks(use.declared)]
+        seen, related = set(names), []
+        while names:
+            for service in self._users_of(names.pop()):
+                for name in mounted_volumes(service.spec.task):
+                    if name not in seen and (row := self._find(name)) and can_be_reattached(row):
+                        seen.add(name)
+                        names.append(name)
+                        related.append(row)
+        return related
 
     def _shared_constraints(self, task: Task, unbound: Iterable[VolumeUse]) -> tuple[str, ...]:
         """Return the constraints of the other services that mount these plain volumes."""

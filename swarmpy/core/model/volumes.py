@@ -302,7 +302,8 @@ def volume_affinity_of(task: Task, used: list[VolumeUse]) -> VolumeAffinity:
         if use.node_id != first.node_id:
             return VolumeAffinity(
                 conflict=f"volume {first.name} is on node {first.node_id}, and volume {use.name} "
-                f"on node {use.node_id}; if one node holds the data of both (swarmpy volume ls): "
+                f"on node {use.node_id}; they must be on one node: swarmpy volume move VOLUME "
+                "NODE; or, if one node holds the data of both (swarmpy volume ls): "
                 "swarmpy volume reattach VOLUME NODE; otherwise mount only one of them"
             )
     if task.node_id not in {"", first.node_id}:

@@ -150,6 +150,9 @@ def reconcile(
     tasks = users.tasks()
     if any(map(_is_being_scheduled, tasks)):
         return ()  # the scheduler may be about to choose another node
+    written = {task.node_id for task in tasks if task.status.started_at_ms}
+    if written.intersection(changed.candidate_node_ids) and written.isdisjoint(changed.node_ids):
+        return ()  # a task waits to start on an empty copy, and may never do so
     running = (task for task in tasks if is_live(task) and has_node(task))
     action = BindVolume(
         changed, tuple(task.id for task in running if users.name not in task.volumes)
@@ -218,11 +221,11 @@ def _keep_one_node(volume: Volume, users: VolumeUsers, now_ms: int) -> None:
     If that is unknown, the volume gets no node, and its tasks wait for `volume reattach`.
     """
     copies = list(volume.node_ids)
-    placed = [task for task in users.tasks() if has_node(task) and task.node_id in copies]
-    latest = [max(placed, key=oldest_first).node_id] if placed else []
+    ran = [task for task in users.tasks() if task.status.started_at_ms and task.node_id in copies]
+    latest = [max(ran, key=oldest_first).node_id] if ran else []
     volume.node_ids[:] = users.node_ids() or latest or (copies if len(copies) == 1 else [])
     volume.candidate_node_ids[:] = [key for key in copies if key not in volume.node_ids]
-    has_run = any(task.status.started_at_ms for task in placed if task.node_id in volume.node_ids)
+    has_run = any(task.node_id in volume.node_ids for task in ran)
     volume.identity = ANY_IDENTITY if has_run else volume.identity
     if volume.candidate_node_ids:
         volume.confirmed_at_ms = now_ms  # so that none is reattached automatically

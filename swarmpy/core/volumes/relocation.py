@@ -6,6 +6,8 @@
 The move is what takes the tasks away. Until it has switched, they are not evicted
 (orchestrator/eviction.py) and their service is not updated (`delays_update`). While the node is
 down nothing can be copied, so the tasks wait for it.
+
+A volume also moves to the node of another one, if a task needs both.
 """
 
 from __future__ import annotations
@@ -18,8 +20,14 @@ from swarmpy.core.allocator.volume_reattach import owner_id
 from swarmpy.core.model.actions import Action
 from swarmpy.core.model.node import is_down, is_drained, is_ready
 from swarmpy.core.model.service import is_current_version, is_job_finished, update_pause_reason
-from swarmpy.core.model.task import is_unschedulable, occupies_slot
-from swarmpy.core.model.volumes import follows_tasks, is_before_switch, is_moving, mounted_volumes
+from swarmpy.core.model.task import has_node, is_unschedulable, occupies_slot
+from swarmpy.core.model.volumes import (
+    follows_tasks,
+    is_before_switch,
+    is_moving,
+    mounted_volumes,
+    volume_uses,
+)
 from swarmpy.core.orchestrator.eviction import eviction_reason, is_eligible_node
 from swarmpy.core.scheduler.taint import taint_eviction, toleration_rules
 from swarmpy.core.volumes.move import begin
@@ -59,10 +67,26 @@ def relocate(
     if node is None or not (is_movable and is_readable) or is_moving(volume):
         return None
     causes = {item.id: cause for item in users if (cause := _cause(item, node, state))}
-    if not causes and not _is_needed_elsewhere(volume, users, node, state):
+    if not causes and (others := _needed_with(volume, users, state)):
+        if any(map(is_moving, others)):
+            return Relocation()
+        targets = [item for item in targets if item.id in map(owner_id, others)]
+    elif not causes and not _is_needed_elsewhere(volume, users, node, state):
         expiry_ms = _next_taint_expiry_ms(users, node)
         is_waiting = _has_unschedulable_task(users, state)
         return Relocation(requeue_at_ms=expiry_ms) if expiry_ms or is_waiting else None
+    return _attempt(volume, node, causes, targets, state, new_id)
+
+
+def _attempt(
+    volume: Volume,
+    node: Node,
+    causes: dict[str, str],
+    targets: Iterable[Node],
+    state: ClusterState,
+    new_id: Callable[[], str],
+) -> Relocation:
+    """Begin a move, or return why that is not possible now."""
     retry_at_ms = _retry_at_ms(volume)
     if state.now_ms < retry_at_ms:
         error = f"{volume.move.error}; it is tried again after {RETRY_MS // 60_000} minutes"
@@ -95,6 +119,19 @@ def _cause(service: Service, node: Node, state: ClusterState) -> str:
         return reason
     is_closed = outdated and is_updating and not is_eligible_node(spec, node)
     return "accepts no new task of the service" if is_closed else ""
+
+
+def _needed_with(volume: Volume, users: Iterable[Service], state: ClusterState) -> list[Volume]:
+    """Return the volumes on other nodes that a waiting task mounts together with this one."""
+    tasks = (task for service in users for task in state.tasks_of(service.id))
+    waiting = (task for task in tasks if occupies_slot(task) and not has_node(task))
+    return [
+        use.volume
+        for task in waiting
+        if volume.spec.name in mounted_volumes(task.spec)
+        for use in volume_uses(task, state.find_volume)
+        if use.volume is not None and use.node_id not in {"", owner_id(volume)}
+    ]
 
 
 def _is_needed_elsewhere(

@@ -175,6 +175,8 @@ def _releases_allocation(old: Task | None, new: Task | None) -> bool:
             bool(old.addresses) or old.status.state == TASK_STATE_PENDING
         )
     # Other tasks may be waiting to learn which node this task binds a volume to.
+    if new.pending_reason and not old.pending_reason and any(mounted_volumes(new.spec)):
+        return True
     return not occupies_slot(new) and occupies_slot(old) and old.status.state == TASK_STATE_PENDING
 
 
