@@ -83,7 +83,10 @@ class FakeVolumes(FakeSwarm):
         return api.RemoveVolumeResponse()
 
     def _volume_summary(self, row: Volume) -> api.VolumeSummary:
-        """A volume that is on a node is reported as used by a slot of service db."""
-        used = bool(row.node_ids)
+        """A volume that is on a node is reported as used by a slot of service db.
+
+        The label "unused" prevents that.
+        """
+        used = bool(row.node_ids) and "unused" not in row.spec.labels
         users, tasks = (["db"], ["db-0"]) if used else ([], [])
         return api.VolumeSummary(volume=row, users=users, tasks=tasks)

@@ -72,7 +72,12 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
             f"volume {name} stays on {node}: on another node, {services} will start "
             "with an empty volume"
         )
-    if moving := sorted(item.volume.spec.name for item in found if follows_tasks(item.volume)):
+    plain = [item for item in found if follows_tasks(item.volume)]
+    if unused := sorted(item.volume.spec.name for item in plain if not item.users):
+        render.warn(
+            f"these volumes stay on {node}, because nothing mounts them: {', '.join(unused)}"
+        )
+    if moving := sorted(item.volume.spec.name for item in plain if item.users):
         render.note(
             f"these volumes move with their tasks: {', '.join(moving)}; keep {node} running until "
             f"swarmpy volume ls --node {node} no longer lists them"

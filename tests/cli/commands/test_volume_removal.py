@@ -41,10 +41,14 @@ def test_node_rm_lists_the_volumes_of_the_node(run, control, kind, expected):
     assert (result.exit_code, result.stdout, expected in result.stderr) == (0, "beta\n", True)
 
 
-def test_a_drain_does_not_ask_about_a_volume_that_moves(run, control):
-    put_volume(control, PLAIN)
+@pytest.mark.parametrize(
+    ("labels", "expected"),
+    [({}, "move with their tasks: data"), ({"unused": ""}, "because nothing mounts them: data")],
+)
+def test_a_drain_does_not_ask_about_a_plain_volume(run, control, labels, expected):
+    put_volume(control, PLAIN, spec={"labels": labels})
     result = run("node", "drain", "beta")
-    assert (result.exit_code, "move with their tasks: data" in result.stderr) == (0, True)
+    assert (result.exit_code, expected in result.stderr) == (0, True)
     assert control.find("nodes", "beta").spec.availability == AVAILABILITY_DRAIN
 
 
