@@ -68,6 +68,11 @@ class FakeVolumeData:
         name = self._names.get(volume_id, "")
         return self._files(volume_id if volume_id in self._runtime.volumes else self.key_of(name))
 
+    def mounted(self, task_id: str, source: str) -> Files:
+        """Return the files that a prepared task sees in one of its volumes."""
+        declared = self._runtime.prepared[task_id].volumes.get(source)
+        return self._files(self.key_of(source if declared is None else engine_name(declared)))
+
     def create_external(self, name: str, creator: str = "") -> Files:
         """Create a volume outside the swarm unless it exists, and return its files."""
         identity = f"{EXTERNAL_IDENTITY}{self._engine_id}/{creator}"

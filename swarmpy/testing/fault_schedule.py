@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
 from swarmpy.pb.volume_move_pb2 import (
@@ -19,7 +19,7 @@ from swarmpy.testing.simulated_host import SYNC_S
 
 if TYPE_CHECKING:
     from swarmpy.testing.simulation import Swarm
-    from swarmpy.testing.volume_moves import MovingVolume
+    from swarmpy.testing.volume_sim.journal import Journal
 
 PAUSE_S = (1.0, 10.0)
 LASTS_S = (0.5, 20.0)
@@ -75,7 +75,7 @@ class FaultSchedule:
                 await asyncio.sleep(self._rng.uniform(*PAUSE_S))
                 faults.create_task(self._inject(self._rng.choice(self._kinds)))
 
-    async def interrupt_moves(self, volume: MovingVolume, seconds: float) -> None:
+    async def interrupt_moves(self, volume: Journal, seconds: float) -> None:
         """Take down the source, the target or the leader in random phases of a volume's moves."""
         loop, swarm = asyncio.get_running_loop(), self._swarm
         end_s = loop.time() + seconds
@@ -86,6 +86,16 @@ class FaultSchedule:
                 nodes = (row.move.source_node_id, row.move.target_node_id, leader.name)
                 shut_down = self._rng.choice((swarm.crash, swarm.stop))
                 await self._take_down(shut_down, self._rng.choice(nodes))
+
+    async def cause_outages(self, volumes: Sequence[Journal], seconds: float) -> None:
+        """Take down or isolate nodes on which tasks use the volumes, one at a time."""
+        loop, swarm = asyncio.get_running_loop(), self._swarm
+        end_s = loop.time() + seconds
+        while loop.time() < end_s:
+            await asyncio.sleep(self._rng.uniform(*LASTS_S))
+            for node, _ in self._rng.choice(volumes).writers()[:1]:
+                shut_down = self._rng.choice((swarm.crash, swarm.stop, None))
+                await (self._take_down(shut_down, node) if shut_down else self._isolate(node))
 
     async def _inject(self, fault: Fault) -> None:
         async with self._concurrency:
@@ -129,9 +139,9 @@ class FaultSchedule:
             self._swarm.restart(name)
             self._down.discard(name)
 
-    async def _isolate(self) -> None:
+    async def _isolate(self, node: str = "") -> None:
         """Partition one node from all others, sometimes in one direction only."""
-        node, one_way = self._random_node(), self._rng.random() < 0.3
+        node, one_way = node or self._random_node(), self._rng.random() < 0.3
         others = [name for name in self._swarm.hosts if name != node]
         for other in others:
             self._swarm.partition(node, other, one_way=one_way)

@@ -52,6 +52,13 @@ async def write_first_rows(store: Store, hosts: Iterable[SimulatedHost]) -> None
             last.spec.taints.append(TAINT)
 
 
+async def write_node_row(store: Store, host: SimulatedHost) -> None:
+    """Add a worker to the swarm, unless it is already a member."""
+    async with store.update() as tx:
+        if tx.view.nodes.find(host.name) is None:
+            tx.nodes.create(_node_object(host, None))
+
+
 def _node_object(host: SimulatedHost, manager: ManagerStatus | None) -> Node:
     role = host.identity().role
     return Node(

@@ -16,6 +16,8 @@ from swarmpy.testing.story import Broken
 from swarmpy.testing.ticks import begin_to_tick
 from swarmpy.testing.virtual_loop import Deadlock, run
 from swarmpy.testing.volume_moves import MovingVolume
+from swarmpy.testing.volume_sim.journal import Journal
+from swarmpy.testing.volume_sim.plain_volumes import PlainVolumes
 from swarmpy.testing.workload import Workload
 
 TROUBLE_S = 60.0
@@ -25,6 +27,8 @@ RUN_S = 5.0
 HEALTH_INTERVAL_S = 1.0
 MOVES_EVERY = 4
 """Seeds 3, 7, 11 and so on also move a volume, with additional faults aimed at the moves."""
+PLAIN_REMAINDER = 1
+"""Seeds 1, 5, 9 and so on also change a stack with plain volumes. Every other one upgrades."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,19 +84,26 @@ async def _run_scenario(swarm: Swarm, trouble_s: float, quiet_s: float) -> None:
         await declare_data(swarm.stores()[first_manager.name])
         workload, faults = Workload(swarm), FaultSchedule(swarm)
         moving = await _moving_volume(swarm)
+        plain = await _plain_volumes(swarm)
+        journals: list[Journal] = plain.journals if plain else [moving] if moving else []
         async with TaskGroup() as group:
             watchers = [
                 group.create_task(_raise_on_violation(swarm)),
                 group.create_task(_check_health(swarm)),
+                *(group.create_task(journal.write_forever()) for journal in journals),
             ]
             drivers = [
                 group.create_task(workload.run(trouble_s)),
                 group.create_task(faults.run(trouble_s)),
             ]
             if moving is not None:
-                watchers.append(group.create_task(moving.write_forever()))
                 drivers.append(group.create_task(moving.move_around(trouble_s)))
                 drivers.append(group.create_task(faults.interrupt_moves(moving, trouble_s)))
+            if plain is not None:
+                drivers.append(group.create_task(plain.run(trouble_s)))
+                drivers.append(group.create_task(faults.cause_outages(journals, trouble_s)))
+                interrupted = swarm.world.rng("interrupted volume").choice(journals)
+                drivers.append(group.create_task(faults.interrupt_moves(interrupted, trouble_s)))
             await asyncio.wait(drivers)
             swarm.heal()
             swarm.story.tell("QUIET", seconds=quiet_s)
@@ -101,7 +112,8 @@ async def _run_scenario(swarm: Swarm, trouble_s: float, quiet_s: float) -> None:
                 await asyncio.sleep(RUN_S)
             for watcher in watchers:
                 watcher.cancel()
-        for violation in (*unsettled(swarm, workload), *(moving.unsettled() if moving else ())):
+        in_volumes = (violation for journal in journals for violation in journal.unsettled())
+        for violation in (*unsettled(swarm, workload), *in_volumes):
             swarm.story.blame(f"after {quiet_s:g} s without faults: {violation}")
 
 
@@ -113,6 +125,16 @@ async def _moving_volume(swarm: Swarm) -> MovingVolume | None:
     moving = MovingVolume(swarm, stateful=bool(turn % 2))
     await moving.create()
     return moving
+
+
+async def _plain_volumes(swarm: Swarm) -> PlainVolumes | None:
+    """Prepare the plain volumes of this seed, if it has any."""
+    turn, remainder = divmod(swarm.world.seed, MOVES_EVERY)
+    if remainder != PLAIN_REMAINDER:
+        return None
+    plain = PlainVolumes(swarm, is_upgrade=bool(turn % 2))
+    await plain.create()
+    return plain
 
 
 async def _check_health(swarm: Swarm) -> None:

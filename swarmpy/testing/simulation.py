@@ -14,14 +14,16 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, Self
 
+from swarmpy.errors import SwarmPyError
 from swarmpy.pb.control_pb2_grpc import ControlStub
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.store import Store
-from swarmpy.testing.first_rows import write_first_rows
+from swarmpy.store.view import View
+from swarmpy.testing.first_rows import write_first_rows, write_node_row
 from swarmpy.testing.invariants import Invariants
 from swarmpy.testing.memory_network import MemoryNetwork
 from swarmpy.testing.memory_transport import MemoryTransport
@@ -37,6 +39,7 @@ PEOPLE = "people"
 """The host that clients call from. No faults are injected on it."""
 START_S = 60.0
 LOOK_S = 0.1
+JOIN_S = 5.0
 LINES_SHOWN = 60
 
 
@@ -52,6 +55,8 @@ class Swarm:
         self.network.add_host(PEOPLE)
         all_names = (*names, *(f"w{n + 1}" for n in range(workers)))
         self.hosts = {name: SimulatedHost(self.world, name) for name in all_names}
+        self.tainted = all_names[-1]
+        """The node that has `workload_specs.TAINT`."""
         self._cleanup = AsyncExitStack()
 
     async def __aenter__(self) -> Self:
@@ -86,6 +91,24 @@ class Swarm:
             if host is not first_manager:
                 host.boot()
         await self.until(self._is_complete, START_S, "every node is READY and every manager votes")
+
+    def new_worker(self) -> SimulatedHost:
+        """Return a new host, for `join`."""
+        return SimulatedHost(self.world, f"w{len(self.hosts) - len(self.world.managers) + 1}")
+
+    async def join(self, host: SimulatedHost, within_s: float = START_S) -> None:
+        """Add a worker to the running swarm, and boot it. Raises Broken on timeout."""
+        while True:
+            await self.until(lambda: self.leader() is not None, within_s, "there is a leader")
+            leader = self.leader()
+            assert leader is not None
+            with suppress(SwarmPyError, TimeoutError):
+                async with asyncio.timeout(JOIN_S):
+                    await write_node_row(self.stores()[leader.name], host)
+                break
+            await asyncio.sleep(LOOK_S)
+        self.hosts[host.name] = host
+        host.boot()
 
     async def end(self) -> None:
         """Power off all hosts."""
@@ -230,6 +253,11 @@ class Swarm:
             for name, host in self.hosts.items()
             if host.daemon is not None and host.daemon.store is not None
         }
+
+    def newest_view(self) -> View | None:
+        """Return the state of the most advanced manager, or None if none is up."""
+        views = (store.view for store in self.stores().values())
+        return max(views, key=lambda view: view.index, default=None)
 
     def running_on(self) -> dict[str, frozenset[str]]:
         """Return node id -> ids of the tasks that are actually running on that node."""

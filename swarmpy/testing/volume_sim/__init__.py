@@ -1,0 +1,1 @@
+"""The part of the cluster simulation that checks which data tasks find in their volumes."""
