@@ -95,7 +95,7 @@ class Tutorial:
         return result.stdout
 
 
-def import_postgres(host: Host, archive: Path) -> None:
+def import_postgres(hosts: list[Host], archive: Path) -> None:
     """Import a `postgres:17` with the official image's clients, data path and password file."""
     write_root_filesystem(archive)
     clients = [str(postgres_bin() / name) for name in ("psql", "pg_isready")]
@@ -113,9 +113,9 @@ def import_postgres(host: Host, archive: Path) -> None:
         entry.size, entry.mode = len(POSTGRES_ENTRYPOINT), 0o755
         tar.addfile(entry, io.BytesIO(POSTGRES_ENTRYPOINT.encode()))
     changes = [f"ENV PATH={postgres_bin()}:/bin", f"USER {UID}", 'CMD ["/start"]']
-    host.docker(
-        "import", *(f"--change={change}" for change in changes), str(archive), "postgres:17"
-    )
+    options = [f"--change={change}" for change in changes]
+    for host in hosts:
+        host.docker("import", *options, str(archive), "postgres:17")
 
 
 def tag_web_images(host: Host) -> None:
@@ -128,7 +128,7 @@ def tag_web_images(host: Host) -> None:
 
 def test_the_tutorial_works_as_written(make_hosts, tmp_path, monkeypatch):
     host1, host2, host3 = hosts = make_hosts(3)
-    import_postgres(host1, tmp_path / "postgres.tar")
+    import_postgres(hosts, tmp_path / "postgres.tar")
     for host in hosts:
         tag_web_images(host)
     cluster = Cluster(hosts)
@@ -139,7 +139,8 @@ def test_the_tutorial_works_as_written(make_hosts, tmp_path, monkeypatch):
     tutorial = Tutorial(cluster)
 
     def db_containers():
-        return host1.docker("ps", "-q", "--filter", "label=swarmpy.service=site_db").split()
+        query = ("ps", "-q", "--filter", "label=swarmpy.service=site_db")
+        return [(host, key) for host in hosts for key in host.docker(*query).split()]
 
     tutorial.run_section("Create the swarm")
     until(lambda: cluster.all_ready(host1), TIMEOUT_S, "all three nodes are ready")
@@ -148,8 +149,8 @@ def test_the_tutorial_works_as_written(make_hosts, tmp_path, monkeypatch):
     tutorial.run_section("Deploy the stack")
     assert len(cluster.running_on(host1, "site_web")) == 3
     assert host3.address in cluster.running_on(host1, "site_web")
-    [db] = db_containers()
-    assert host1.docker("exec", db, "/bin/busybox", "cat", "/run/secrets/db_password") == (
+    [(db_host, db)] = db_containers()
+    assert db_host.docker("exec", db, "/bin/busybox", "cat", "/run/secrets/db_password") == (
         Path("password.txt").read_text()
     )
     web = host2.docker("ps", "-q", "--filter", "label=swarmpy.service=site_web").split()[0]
@@ -158,7 +159,19 @@ def test_the_tutorial_works_as_written(make_hosts, tmp_path, monkeypatch):
     assert "version 1" in tutorial.run_section("Check the site")
 
     tutorial.run_section("Update the application")
-    assert db_containers() == [db]
+    assert db_containers() == [(db_host, db)]
+
+    def runs_on(service):
+        return cluster.running_on(host1, f"site_{service}")
+
+    def is_drained():
+        addresses = runs_on("db") + runs_on("web")
+        return len(addresses) == 4 and host3.address not in addresses
+
+    tutorial.run_section("Drain a node")
+    until(is_drained, TIMEOUT_S, "all tasks run on the other nodes")
+    tutorial.run_section("End the drain")
+    until(lambda: len(set(runs_on("web"))) == 3, TIMEOUT_S, "each node runs a web task")
 
     host3.power_off()
 

@@ -38,7 +38,7 @@ services:
     stop_grace_period: 8s
     volumes: ["data:/data"]
     deploy: {{placement: {{constraints: [node.role == worker]}}}}
-volumes: {{data: {{}}}}
+volumes: {{data: {{x-swarmpy: {{scope: node}}}}}}  # with a bound volume, the task is not replaced
 """
 INSERT = "insert into rows values (gen_random_uuid()) returning id \\watch 0.05\n"
 
