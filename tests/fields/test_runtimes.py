@@ -153,7 +153,7 @@ class RecordingEngine(Engine):
         return {"Id": name, "Config": {"User": "7", "Entrypoint": ["entrypoint"]}}
 
     def inspect_container(self, _name) -> dict[str, Any]:
-        return {"HostConfig": {"LogConfig": {"Type": "local"}}}
+        return {"Config": {"Labels": {}}, "HostConfig": {"LogConfig": {"Type": "local"}}}
 
     def remove_container(self, name, **_options) -> None:
         raise NotFound(name)

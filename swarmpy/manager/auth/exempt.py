@@ -270,7 +270,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "max_unavailable progress_deadline_s"
         ),
         "UpdateServiceRequest": "version spec reason image_digests",
-        "VolumeSpec": "scope when_deleted when_scaled",
+        "VolumeSpec": "scope per_node when_deleted when_scaled",
     },
 }
 """Reason -> message -> its fields, separated by spaces."""

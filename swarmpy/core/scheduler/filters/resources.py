@@ -232,7 +232,10 @@ class DiskPressure(Filter):
         return f"its disk is full: {pressure}" if pressure else "has free disk space"
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
-        return f"remove unused images and old task logs: swarmpy system prune {info.name}"
+        return (
+            f"free up disk space on {info.name}; swarmpy system prune {info.name} removes unused "
+            "images and the logs of old tasks"
+        )
 
 
 class DiskReservations(Filter):
