@@ -29,7 +29,7 @@ class VolumeMoveCalls(VolumeCalls, StreamCalls):
         force: bool = False,
         wait: bool = True,
     ) -> VolumeMove:
-        """Move a pinned or slot volume, its tasks and their other volumes to another node.
+        """Move a volume, its tasks and their other volumes to another node.
 
         Without `node`, the leader chooses one that is not in `avoid`. `force` allows the move
         although a task would start with an empty node-scoped volume. Without `wait`, this returns

@@ -33,7 +33,7 @@ class VolumeCalls(Calls):
         return await self._connection.read(lambda c: c.GetVolume, GetVolumeRequest(volume=ref))
 
     async def reattach_volume(self, ref: str, node: str) -> Volume:
-        """Bind a pinned or slot volume to one of its `candidate_node_ids`; its tasks follow.
+        """Bind a volume to one of its `candidate_node_ids`; its tasks follow.
 
         Raises:
             WrongState: the node does not report holding the volume's data.
