@@ -226,7 +226,7 @@ class Runtime(Protocol):
         """Remove the configs and secrets of a task whose containers will not run again."""
 
     async def stored_volumes(self) -> list[StoredVolume]:
-        """Return the named volumes that are here, whoever created them.
+        """Return the named volumes on this engine, including those that SwarmPy did not create.
 
         Raises:
             EngineUnavailable: the engine does not answer.

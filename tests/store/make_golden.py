@@ -1,13 +1,21 @@
-"""Write the golden file of volume rows with a hold, a move and copies. Never regenerate one."""
+"""Write the golden files of volume rows that do not exist yet. Never regenerate one."""
 
 from pathlib import Path
 
 from swarmpy.pb import volume_move_pb2 as pb
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import (
+    RECLAIM_POLICY_DELETE,
+    RECLAIM_POLICY_RETAIN,
+    VOLUME_BINDING_BOUND,
+    VOLUME_BINDING_PER_NODE,
+    ClaimState,
+    Volume,
+)
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.pb.transaction_pb2 import Changes
 
 VOLUME_ROWS = Path(__file__).parent / "golden" / "volume-rows-format-1.pb"
+BOUND_VOLUME_ROWS = VOLUME_ROWS.with_name("volume-rows-format-2.pb")
 PHASES = [
     pb.MOVE_PHASE_COPYING,
     pb.MOVE_PHASE_STOPPING,
@@ -66,6 +74,41 @@ def _row(number: int, phase: pb.MovePhase.ValueType) -> Volume:
 
 ROWS = [_row(number, phase) for number, phase in enumerate(PHASES, 1)]
 
+# Every field of the binding, the identity and the claim.
+BOUND_ROWS = [
+    Volume(
+        id="v1",
+        spec=VolumeSpec(name="shop_data"),
+        node_ids=["n1"],
+        binding=VOLUME_BINDING_BOUND,
+        engine_name="shop_data",
+        implicit=True,
+        identity="i1",
+        missing="its node has other data",
+        found_identities={"n1": "i2"},
+        copies=[pb.VolumeCopy(node_id="n2", identity="i3", in_place=True)],
+    ),
+    Volume(id="v2", spec=VolumeSpec(name="cache"), binding=VOLUME_BINDING_PER_NODE),
+    Volume(
+        id="v3",
+        spec=VolumeSpec(name="spool", per_node=True),
+        claim=ClaimState(reclaim_policy=RECLAIM_POLICY_DELETE),
+    ),
+    Volume(
+        id="v4",
+        spec=VolumeSpec(name="claim", scope=VOLUME_SCOPE_PINNED),
+        claim=ClaimState(
+            reclaim_policy=RECLAIM_POLICY_RETAIN,
+            released=True,
+            constraints=["node.hostname==one"],
+            storage_class="local",
+            has_claim_ref=True,
+            awaits_binding=True,
+        ),
+    ),
+]
+
 if __name__ == "__main__":
-    with VOLUME_ROWS.open("xb") as file:
-        file.write(Changes(volume=ROWS).SerializeToString())
+    for path, rows in (VOLUME_ROWS, ROWS), (BOUND_VOLUME_ROWS, BOUND_ROWS):
+        if not path.exists():
+            path.write_bytes(Changes(volume=rows).SerializeToString())

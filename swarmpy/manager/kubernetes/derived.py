@@ -140,7 +140,7 @@ def request_to_apply(
     """Return a copy of a derivation's request that is to be authorized and written.
 
     While a workload has its migrated pod template, the volumes that the template defines keep their
-    stored specs, apart from the retention. They were rebuilt only approximately, and nobody has
+    stored specs, apart from the retention. They were rebuilt only approximately, and no user has
     asked for that difference or been authorized for it.
     """
     request = ApplyObjectsRequest()
