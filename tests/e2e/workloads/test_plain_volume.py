@@ -92,8 +92,8 @@ def upgrade(site):
         site.cluster.swarmpy(host, "restart", "--state-dir", str(site.cluster.state_dir(host)))
 
     def is_bound():
-        [volume] = site.cluster.json(site.home, "volume", "ls")
-        return volume["binding"] == "bound"
+        [summary] = site.cluster.json(site.home, "volume", "ls")
+        return summary["volume"]["binding"] == "bound"
 
     until(is_bound, TIMEOUT_S, "the existing volume is bound")
     site.check_rows("after the upgrade")
