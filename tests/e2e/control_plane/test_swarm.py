@@ -23,8 +23,10 @@ def containers(host: Host) -> dict[str, str]:
     ids = host.docker("ps", "-q", "--no-trunc").split()
     if not ids:
         return {}
-    lines = host.docker("inspect", "-f", "{{.Id}} {{.State.StartedAt}}", *ids).splitlines()
-    return dict(line.split(" ", 1) for line in lines)
+    # A container may be removed between the two commands; `inspect` still prints the others.
+    template = "{{.Id}} {{.State.StartedAt}}"
+    lines = host.docker("inspect", "-f", template, *ids, check=False).splitlines()
+    return dict(line.split(" ", 1) for line in lines if line)
 
 
 def agent_on(host: Host) -> str:

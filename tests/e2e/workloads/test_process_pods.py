@@ -35,16 +35,21 @@ def test_a_pod_of_processes_becomes_ready_and_restarts_in_place(swarm: LoopbackS
 
     def containers() -> dict[str, Any]:
         [task] = swarm.json(1, "service", "ps", "shop_web")
-        assert not task["status"].get("unready")
         return {one["name"]: one for one in task["status"]["containers"]}
 
     assert {name: one.get("ready", False) for name, one in containers().items()} == {
         "first": False, "web": True, "beside": True,
     }  # fmt: skip
     [task] = swarm.json(1, "service", "ps", "shop_web")
+    assert not task["status"].get("unready")
     [process] = [one for one in containers().values() if one["name"] == "beside"]
     pid = process["container_id"].removeprefix("process-")
     swarm.swarmpy(1, "task", "exec", task["id"], "kill", pid)
     until(lambda: containers()["beside"].get("restarts") == 1, SOON_S, "it is restarted in place")
-    [same] = swarm.json(1, "service", "ps", "shop_web")
-    assert same["id"] == task["id"]
+
+    def is_ready() -> bool:
+        [same] = swarm.json(1, "service", "ps", "shop_web")
+        assert same["id"] == task["id"]
+        return not same["status"].get("unready")
+
+    until(is_ready, SOON_S, "the pod is ready again")
