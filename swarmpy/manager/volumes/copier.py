@@ -63,7 +63,7 @@ SMALL_PASS_BYTES: Final = 64 << 20
 """After a pass that sent less, few changes are left to copy while the tasks are stopped."""
 
 Job: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
-JobKey: TypeAlias = tuple[str | int, ...]
+JobKey: TypeAlias = tuple[str | int | bytes, ...]
 
 
 class VolumeCopier:
@@ -96,7 +96,8 @@ class VolumeCopier:
             yield (move.id, move.phase), _PhaseJob(self._ctx, self._transfers, move).run
         for copy in volume.copies:
             if copy.state == COPY_STATE_OBSOLETE:
-                key = (volume.id, copy.node_id, copy.move_id, copy.has_volume)
+                # A job waits for this exact record, so any change to it needs a new job.
+                key = (volume.id, copy.SerializeToString(deterministic=True))
                 yield key, partial(self._clean, volume, copy)
 
     async def _clean(self, volume: Volume, copy: VolumeCopy) -> None:

@@ -187,12 +187,15 @@ def test_restoring_a_backup_from_before_a_move_does_not_remove_the_moved_data():
         swarm.dir(1).rename(swarm.dir(9))
         swarm.swarmpy(1, "restore", str(backup), *swarm.flags(1), stdin=key, timeout_s=WAIT_S)
         swarm.until_ready(1, managers=1, nodes=3)
-        until(lambda: not volume().get("copies"), WAIT_S, "the record of the copy is gone")
-        assert starts_on(2) == [3]
-
+        until(lambda: volume().get("missing"), WAIT_S, "n3 reports that its data is gone")
         until(lambda: volume().get("candidate_node_ids"), WAIT_S, "n2 reports the volume")
+        assert (starts_on(2), starts_on(3)) == ([3], [])
+
         swarm.swarmpy(1, "service", "scale", "keep_one=0")
         swarm.swarmpy(1, "volume", "reattach", "keep_pinned", "n2")
         swarm.swarmpy(1, "service", "scale", "keep_one=1")
         until(lambda: starts_on(2) == [4], WAIT_S, "the task runs on the current data")
+        # No copy is cleaned up while the volume is missing.
+        until(lambda: not volume().get("copies"), WAIT_S, "the record of the copy is gone")
+        assert starts_on(2) == [4]
         swarm.stop_supervised(1)
