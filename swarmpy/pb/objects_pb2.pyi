@@ -847,6 +847,10 @@ class Service(_message.Message):
     PREVIOUS_IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     POD_SECURITY_FIELD_NUMBER: _builtins.int
     VOLUME_ERROR_FIELD_NUMBER: _builtins.int
+    PROVEN_VERSION_FIELD_NUMBER: _builtins.int
+    RESTORED_VERSION_FIELD_NUMBER: _builtins.int
+    DEPENDENCIES_FIELD_NUMBER: _builtins.int
+    AWAITED_TO_COMPLETION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -876,6 +880,12 @@ class Service(_message.Message):
     """the standard that its task template was admitted under; empty: none"""
     volume_error: _builtins.str
     """why its bound volume cannot move to a node that can run its tasks"""
+    proven_version: _builtins.int
+    """the spec_version of proven_revision; 0: unknown"""
+    restored_version: _builtins.int
+    """the latest spec_version that a rollback produced"""
+    awaited_to_completion: _builtins.bool
+    """another service waits until it has completed"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
@@ -899,6 +909,10 @@ class Service(_message.Message):
     @_builtins.property
     def previous_image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """the digests that previous_spec ran"""
+
+    @_builtins.property
+    def dependencies(self) -> Global___DependencyStatus:
+        """only if its spec has depends_on"""
 
     def __init__(
         self,
@@ -929,14 +943,61 @@ class Service(_message.Message):
         previous_image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         pod_security: _builtins.str = ...,
         volume_error: _builtins.str = ...,
+        proven_version: _builtins.int = ...,
+        restored_version: _builtins.int = ...,
+        dependencies: Global___DependencyStatus | None = ...,
+        awaited_to_completion: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["image_pins", b"image_pins", "job", b"job", "previous_spec", b"previous_spec", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "previous_spec", b"previous_spec", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "removing", b"removing", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "restored_version", b"restored_version", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
+
+@_typing.final
+class DependencyStatus(_message.Message):
+    """Whether the dependencies of a service allow its current version to start."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MET_VERSION_FIELD_NUMBER: _builtins.int
+    MET_AT_MS_FIELD_NUMBER: _builtins.int
+    WAITING_VERSION_FIELD_NUMBER: _builtins.int
+    WAITING_FOR_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
+    FAILED_TASK_ID_FIELD_NUMBER: _builtins.int
+    met_version: _builtins.int
+    """the latest spec_version that was allowed to start"""
+    met_at_ms: _builtins.int
+    waiting_version: _builtins.int
+    """the spec_version that the following fields describe"""
+    failure: _builtins.str
+    """why one of them will not reach its condition without a correction"""
+    failed_task_id: _builtins.str
+    """the task whose logs explain the failure, if any"""
+    @_builtins.property
+    def waiting_for(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """names of services"""
+
+    def __init__(
+        self,
+        *,
+        met_version: _builtins.int = ...,
+        met_at_ms: _builtins.int = ...,
+        waiting_version: _builtins.int = ...,
+        waiting_for: _abc.Iterable[_builtins.str] | None = ...,
+        failure: _builtins.str = ...,
+        failed_task_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed_task_id", b"failed_task_id", "failure", b"failure", "met_at_ms", b"met_at_ms", "met_version", b"met_version", "waiting_for", b"waiting_for", "waiting_version", b"waiting_version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DependencyStatus: _TypeAlias = DependencyStatus  # noqa: Y015
 
 @_typing.final
 class VirtualAddress(_message.Message):

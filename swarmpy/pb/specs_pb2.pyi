@@ -1495,7 +1495,7 @@ class ServiceSpec(_message.Message):
 
     @_builtins.property
     def depends_on(self) -> _containers.RepeatedCompositeFieldContainer[Global___Dependency]:
-        """must be met before its first tasks are created"""
+        """must be met before each version starts"""
 
     @_builtins.property
     def disruption(self) -> _types_pb2.DisruptionBudget:

@@ -208,6 +208,23 @@ def is_rolled_out(service: Service) -> bool:
     return is_over and rollout.spec_version == service.spec_version
 
 
+def is_restored(service: Service) -> bool:
+    """Return whether the current version results from a rollback of the service or its stack."""
+    return 0 < service.restored_version == service.spec_version
+
+
+def awaits_dependencies(service: Service) -> bool:
+    """Return whether `depends_on` has yet to allow the current version to start."""
+    is_met = service.dependencies.met_version == service.spec_version
+    return bool(service.spec.depends_on) and not is_met and not is_restored(service)
+
+
+def has_unfinished_update(service: Service) -> bool:
+    """Return whether tasks of an earlier version may still be needed."""
+    is_settled = service.rollout.state in SETTLED_ROLLOUT_STATES
+    return not is_settled or service.paused or awaits_dependencies(service)
+
+
 def update_pause_reason(service: Service) -> str:
     """Return why the service's updates are paused, or "" if they are not."""
     if service.paused:

@@ -32,10 +32,16 @@ from swarmpy.core.model.claims import outlives_claim
 from swarmpy.core.model.file_versions import config_references, family_of, secret_references
 from swarmpy.core.model.job_status import failures_to_retain
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.service import desired_replicas, desired_slots, is_stateful
+from swarmpy.core.model.service import (
+    desired_replicas,
+    desired_slots,
+    has_unfinished_update,
+    is_stateful,
+)
 from swarmpy.core.model.slots import Slot, occupied_slots, slots_of
 from swarmpy.core.model.task import has_node, is_terminated, occupies_slot
 from swarmpy.core.model.volumes import is_slot_volume
+from swarmpy.core.orchestrator.previous_version import previous_task
 from swarmpy.core.orchestrator.restart import history_needed
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.stack.objects import StackObject
@@ -188,10 +194,13 @@ def reap(
     kept = max(history or DEFAULT_HISTORY, failures_to_retain(service))
     deletable = [task for task in all_tasks if _can_delete(task, nodes)]
     ownerless = all_tasks if service is None else []
+    excess = [task for slot in slots for task in _excess_history(slot, kept)]
+    if excess and service is not None and has_unfinished_update(service):
+        needed = previous_task(service, all_tasks)
+        excess = [task for task in excess if task is not needed]
     return batch_steps(
         (
-            *((DeleteTask(task.id),) for task in deletable),
-            *((DeleteTask(task.id),) for slot in slots for task in _excess_history(slot, kept)),
+            *((DeleteTask(task.id),) for task in (*deletable, *excess)),
             *removal_steps(task for task in ownerless if not _can_delete(task, nodes)),
         )
     )

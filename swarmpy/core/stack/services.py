@@ -13,7 +13,7 @@ from typing import Literal, TypeAlias
 
 from swarmpy.core.model.labels import selects
 from swarmpy.core.model.references import NameIndex, file_references, resolve_references
-from swarmpy.core.model.service import desired_replicas, mode_of, resize
+from swarmpy.core.model.service import desired_replicas, has_unfinished_update, mode_of, resize
 from swarmpy.core.orchestrator.depends_on import reject_dependency_cycle
 from swarmpy.core.validation.stack import validate_service_update
 from swarmpy.errors import AlreadyExists, InUse, NotFound
@@ -265,6 +265,8 @@ def plan_services(
             continue
         validate_service_update(stored.spec, resolved)
         kept.append(stored.spec)
+        if has_unfinished_update(stored):
+            kept.append(stored.previous_spec)  # it may still be serving
         update.append((stored.id, resolved))
         actions[spec.name] = "updated"
     actions.update((stored.spec.name, "removed") for stored in removed)

@@ -206,7 +206,7 @@ def _keep_as_previous(service: Service, tasks: Sequence[Task], *, changes_tasks:
 def _mark_proven(service: Service, tasks: Sequence[Task]) -> None:
     """Before a change, mark the current revision as proven if its tasks became ready."""
     if is_known_good(service, tasks) and not is_known_bad(service, tasks):
-        service.proven_revision = service.revision
+        service.proven_revision, service.proven_version = service.revision, service.spec_version
 
 
 def _apply_rollback(
@@ -217,6 +217,7 @@ def _apply_rollback(
     changes_tasks = changes_digests or service.spec.task != spec.task
     _replace(service, spec, pins, changes_tasks=changes_tasks)
     if changes_tasks:
+        service.restored_version = service.spec_version
         _start_rollback(service, now_ms)
 
 

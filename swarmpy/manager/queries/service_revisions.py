@@ -35,6 +35,7 @@ def revert_to_revision(
     service.ports_allocated = False
     record_revision(tx, service, reason, ids)
     service.proven_revision = service.revision
+    service.proven_version = service.restored_version = service.spec_version
 
 
 def record_revision(tx: Transaction, service: Service, reason: str, ids: IdSource) -> None:

@@ -112,6 +112,15 @@ def test_a_service_that_is_being_removed_is_not_removed_twice() -> None:
     assert cluster.plan(EMPTY).remove_services == ()
 
 
+def test_a_network_stays_while_its_version_outlasts_unfinished_updates() -> None:
+    cluster = StackFixture()
+    cluster.deploy(shop())
+    cluster.deploy(shop(net=False))
+    [web] = cluster.services.values()
+    web.paused = True
+    assert cluster.deploy(shop(net=False, image="nginx:2")) == {"service web": "updated"}
+
+
 def test_a_network_that_left_the_manifest_stays_while_a_rollback_would_need_it() -> None:
     cluster = StackFixture()
     cluster.deploy(shop())

@@ -1,0 +1,60 @@
+"""Finds the version of a service that serves until an update has replaced it.
+
+The version is read from a task, which has everything that it ran with: the spec with the ids of
+its configs, secrets and networks, the image digests and the ports. Those objects outlive the
+update because the service's `previous_spec` and its proven revision refer to them, and the reaper
+keeps a task of the proven version until the update has ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from swarmpy.core.model.slots import oldest_first
+from swarmpy.core.model.task import is_serving, occupies_slot
+from swarmpy.core.orchestrator.task_factory import is_current
+from swarmpy.pb.objects_pb2 import ImagePins, Service, Task
+
+
+def previous_version(service: Service, tasks: Iterable[Task]) -> Service | None:
+    """Return a copy of `service` whose task template is that of the previous version.
+
+    `new_task` of the result creates a task of that version. The copy has the current mode and
+    scale, and must not be stored. Returns None if there is no previous version to run. `tasks` are
+    all of the service's tasks.
+    """
+    task = previous_task(service, tasks)
+    if task is None:
+        return None
+    previous = Service()
+    previous.CopyFrom(service)
+    previous.spec.task.CopyFrom(task.spec)
+    previous.spec_version, previous.pod_security = task.spec_version, task.pod_security
+    previous.spec.no_resolve_image = False
+    previous.image_pins.CopyFrom(
+        ImagePins(spec_version=task.spec_version, digests=task.image_digests)
+    )
+    previous.spec.endpoint.ClearField("ports")  # nothing is left to allocate
+    previous.ClearField("ports")
+    previous.ports.extend(task.ports)
+    return previous
+
+
+def previous_task(service: Service, tasks: Iterable[Task]) -> Task | None:
+    """Return the outdated task that represents the previous version, or None.
+
+    A serving task is preferred, and then one of the proven version, even if it has been stopped.
+    """
+
+    def is_proven(task: Task) -> bool:
+        return task.spec_version == service.proven_version and bool(task.status.started_at_ms)
+
+    return max(
+        (
+            task
+            for task in tasks
+            if (occupies_slot(task) or is_proven(task)) and not is_current(service, task)
+        ),
+        key=lambda task: (is_serving(task), is_proven(task), oldest_first(task)),
+        default=None,
+    )

@@ -1,0 +1,78 @@
+"""The version that serves until an update has replaced it."""
+
+from __future__ import annotations
+
+import pytest
+
+from swarmpy.core.model.actions import DeleteTask
+from swarmpy.core.orchestrator.previous_version import previous_version
+from swarmpy.core.orchestrator.reaper import reap
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current, new_task
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED
+from swarmpy.pb.types_pb2 import TASK_STATE_FAILED as FAILED
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING as RUNNING
+from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN as SHUTDOWN
+from swarmpy.pb.types_pb2 import TASK_STATE_STARTING as STARTING
+from swarmpy.testing.builders import service, service_spec, task, task_spec
+
+
+def version(number, proven=0):
+    row = service("s1", service_spec(task=task_spec(f"web:{number}")), spec_version=number)
+    row.proven_version = proven
+    return row
+
+
+def history(*entries):
+    """Each entry is (version, state, desired state), oldest first."""
+    tasks = []
+    for index, (number, state, desired) in enumerate(entries):
+        row = task(f"t{index}", of=version(number), on="w1", state=state, desired=desired)
+        row.sequence, row.status.started_at_ms = index, int(state >= RUNNING)
+        tasks.append(row)
+    return tasks
+
+
+@pytest.mark.parametrize(
+    ("proven", "entries", "expected"),
+    [
+        (1, [], None),
+        (1, [(3, RUNNING, RUNNING)], None),
+        (1, [(1, RUNNING, RUNNING), (2, RUNNING, RUNNING)], 1),
+        (1, [(1, SHUTDOWN, SHUTDOWN), (2, RUNNING, RUNNING)], 2),
+        (1, [(1, SHUTDOWN, SHUTDOWN), (2, STARTING, RUNNING)], 1),
+        (1, [(1, SHUTDOWN, SHUTDOWN), (2, SHUTDOWN, SHUTDOWN), (3, FAILED, RUNNING)], 1),
+        (0, [(2, STARTING, RUNNING)], 2),
+        (0, [(2, SHUTDOWN, SHUTDOWN), (3, FAILED, RUNNING)], None),
+    ],
+)
+def test_which_version_is_the_previous_one(proven, entries, expected):
+    previous = previous_version(version(3, proven), history(*entries))
+    assert (previous and previous.spec_version) == expected
+
+
+def test_a_new_task_of_the_previous_version_has_its_files_digests_and_ports():
+    [old] = history((1, RUNNING, RUNNING))
+    old.spec.containers[0].secrets.add(id="old-secret", name="key")
+    old.spec.networks.add(network="old-network")
+    old.image_digests["web:1"] = "sha256:1"
+    old.ports.add(target=80, published=8080)
+    current = version(2, proven=1)
+    current.spec.no_resolve_image = True
+    current.spec.endpoint.ports.add(target=81)
+    previous = previous_version(current, [old])
+    created = new_task(previous, slot=2)
+    assert can_create_tasks(previous)
+    assert (created.spec, created.spec_version) == (old.spec, 1)
+    assert (created.image_digests, created.ports) == (old.image_digests, old.ports)
+    assert not is_current(current, created)
+
+
+@pytest.mark.parametrize(
+    ("state", "deleted"), [(ROLLOUT_STATE_PAUSED, ["t1"]), (ROLLOUT_STATE_COMPLETED, ["t0", "t1"])]
+)
+def test_a_task_of_the_proven_version_is_kept_until_the_update_has_ended(state, deleted):
+    current = version(2, proven=1)
+    current.rollout.state = state
+    tasks = history((1, SHUTDOWN, SHUTDOWN), *[(2, FAILED, SHUTDOWN)] * 21)
+    actions = reap("s1", current, tasks, {}, 20).actions
+    assert actions == tuple(map(DeleteTask, deleted))
