@@ -32,6 +32,7 @@ from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.dispatcher.statuses import StatusBatcher
 from swarmpy.manager.health.sampler import MetricSampler
 from swarmpy.manager.images.keeper import ImageKeeper
+from swarmpy.manager.images.puller import ImagePuller
 from swarmpy.manager.kubernetes.controller import KubernetesController
 from swarmpy.manager.volumes.copier import VolumeCopier
 from swarmpy.task_group import TaskGroup
@@ -89,6 +90,7 @@ class LeaderState:
             group.create_task(self.metrics.run(), name="metric history")
             group.create_task(self.storage.run(), name="image cleanup")
             group.create_task(self.images.run(), name="pushed images")
+            group.create_task(ImagePuller(ctx, self.transfers).run(), name="image pulls")
             group.create_task(VolumeCopier(ctx, self.transfers).run(), name="volume moves")
             group.create_task(FileVersionReaper(ctx).run(), name="outdated files")
             group.create_task(HostCertificateIssuer(ctx).run(), name="host certificates")

@@ -675,6 +675,7 @@ class RolloutStatus(_message.Message):
     COMPLETED_AT_MS_FIELD_NUMBER: _builtins.int
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
     RESUMED_AT_MS_FIELD_NUMBER: _builtins.int
+    IMAGE_PULL_FIELD_NUMBER: _builtins.int
     state: Global___RolloutState.ValueType
     message: _builtins.str
     started_at_ms: _builtins.int
@@ -683,6 +684,10 @@ class RolloutStatus(_message.Message):
     """the service's spec_version that this rollout applies"""
     resumed_at_ms: _builtins.int
     """task failures before this time are ignored"""
+    @_builtins.property
+    def image_pull(self) -> Global___ImagePull:
+        """unset until the update is about to stop a task"""
+
     def __init__(
         self,
         *,
@@ -692,14 +697,72 @@ class RolloutStatus(_message.Message):
         completed_at_ms: _builtins.int = ...,
         spec_version: _builtins.int = ...,
         resumed_at_ms: _builtins.int = ...,
+        image_pull: Global___ImagePull | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["image_pull", b"image_pull"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at_ms", b"completed_at_ms", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at_ms", b"completed_at_ms", "image_pull", b"image_pull", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RolloutStatus: _TypeAlias = RolloutStatus  # noqa: Y015
+
+@_typing.final
+class ImagePull(_message.Message):
+    """The pull of a new version's images, which precedes the stop of the old tasks."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class ErrorsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NODE_IDS_FIELD_NUMBER: _builtins.int
+    STARTED_AT_MS_FIELD_NUMBER: _builtins.int
+    COMPLETE_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    started_at_ms: _builtins.int
+    complete: _builtins.bool
+    """each node has the images, or an error"""
+    @_builtins.property
+    def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the nodes that may run the new tasks"""
+
+    @_builtins.property
+    def errors(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """node id -> its name, and why it cannot get an image"""
+
+    def __init__(
+        self,
+        *,
+        node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        started_at_ms: _builtins.int = ...,
+        complete: _builtins.bool = ...,
+        errors: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete", b"complete", "errors", b"errors", "node_ids", b"node_ids", "started_at_ms", b"started_at_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImagePull: _TypeAlias = ImagePull  # noqa: Y015
 
 @_typing.final
 class JobStatus(_message.Message):
@@ -1653,6 +1716,7 @@ class Task(_message.Message):
     VOLUME_DRIVERS_FIELD_NUMBER: _builtins.int
     VOLUME_CONSTRAINTS_FIELD_NUMBER: _builtins.int
     PREFERRED_NODE_IDS_FIELD_NUMBER: _builtins.int
+    IMAGE_NODE_IDS_FIELD_NUMBER: _builtins.int
     RESUMES_ON_NODE_FIELD_NUMBER: _builtins.int
     LOCAL_VOLUMES_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
@@ -1738,6 +1802,10 @@ class Task(_message.Message):
         """nodes that have a copy of its per-node volumes, best first"""
 
     @_builtins.property
+    def image_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """nodes that pulled its images in advance; it prefers them"""
+
+    @_builtins.property
     def local_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """mount sources that no volume declared, and that its node has reported as plain local volumes"""
 
@@ -1791,6 +1859,7 @@ class Task(_message.Message):
         volume_drivers: _abc.Iterable[_builtins.str] | None = ...,
         volume_constraints: _abc.Iterable[_builtins.str] | None = ...,
         preferred_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        image_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         resumes_on_node: _builtins.bool = ...,
         local_volumes: _abc.Iterable[_builtins.str] | None = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
@@ -1805,7 +1874,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban", "eviction", b"eviction", "offline_restart_ban", b"offline_restart_ban", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "job_iteration", b"job_iteration", "local_volumes", b"local_volumes", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "job_iteration", b"job_iteration", "local_volumes", b"local_volumes", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__offline_restart_ban: _TypeAlias = _typing.Literal["offline_restart_ban"]  # noqa: Y015
     _WhichOneofArgType__offline_restart_ban: _TypeAlias = _typing.Literal["_offline_restart_ban", b"_offline_restart_ban"]  # noqa: Y015

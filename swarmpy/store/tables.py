@@ -95,6 +95,14 @@ _FILES: Mapping[str, ValuesOf] = {
     **_OF_STACK,
     "family": lambda row: (family_of(row),),  # all versions of one file
 }
+
+
+def _rollout_phases(service: Service) -> tuple[str, ...]:
+    """Return the unfinished phases of a service's rollout in which the leader does I/O."""
+    pull = service.rollout.image_pull
+    return ("pulling",) if pull.node_ids and not pull.complete else ()
+
+
 SCHEMAS: tuple[Schema, ...] = (
     Schema("clusters", "cluster", Cluster, {}),
     Schema(
@@ -116,6 +124,7 @@ SCHEMAS: tuple[Schema, ...] = (
             "network": lambda service: networks_of((service.spec, service.previous_spec)),
             "volume": lambda service: tuple(mounted_volumes(service.spec.task)),
             "has_volume_error": lambda service: ("yes",) if service.volume_error else (),
+            "rollout": _rollout_phases,
             "prioritized": lambda service: ("yes",) if service.spec.task.priority else (),
             "published": lambda service: {
                 str(port.published) for port in (*service.ports, *service.spec.endpoint.ports)

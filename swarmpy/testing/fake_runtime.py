@@ -10,10 +10,9 @@ from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
 
-from swarmpy.core.container.images import images_of
 from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.core.container.state import Container, Exit
-from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.pod import all_containers, is_pod
 from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.volumes.identity import is_removed_with
@@ -50,6 +49,7 @@ class FakeRuntime:
         self.pull_s = 0.0
         self.missing_images: set[str] = set()
         """`ensure_images` takes `pull_s`, and fails for these images."""
+        self.ensured_images: set[str] = set()
         self.volumes: dict[str, str] = {}
         """Id -> name of each volume that was created for a container and not removed. An
         undeclared volume has its name as its id."""
@@ -168,9 +168,10 @@ class FakeRuntime:
     async def ensure_images(self, task: Task, needs: Dependencies) -> None:
         self._check_available()
         await self._clock.sleep(self.pull_s)
-        for image in images_of(task.spec):
-            if image in self.missing_images:
-                raise ImageMissing(f"no registry has the image {image}")
+        for spec in all_containers(task.spec):
+            if spec.image in self.missing_images or spec.labels.get("fake.image") == "missing":
+                raise ImageMissing(f"no registry has the image {spec.image}")
+            self.ensured_images.add(spec.image)
 
     async def refresh(self, task: Task, needs: Dependencies) -> None:
         self._check_available()

@@ -51,7 +51,8 @@ def place(
     """Yield an action for each pending task, except where its pending reason is unchanged.
 
     Tasks that already have a node id (global modes) are only checked against that node. One
-    with a preferred node gets it if it passes the filters, regardless of rank. A
+    with a preferred node gets it if it passes the filters, regardless of rank. Nodes that
+    have pulled a task's images come before the others. A
     feasibility cache from earlier decisions may be passed in as long as the nodes have not changed.
     `on_unschedulable` is called for the tasks of each group that stay pending.
 
@@ -111,7 +112,9 @@ def _group_key(task: Task) -> tuple[object, ...]:
         return (task.id,)
     ports = host_ports(task.ports) if task.ports else None
     constraints = tuple(task.volume_constraints) if task.volume_constraints else None
-    return (task.service_id, task.spec_version, task.node_id, task.bound_by, ports, constraints)
+    pulled = tuple(task.image_node_ids) if task.image_node_ids else None
+    version = (task.service_id, task.spec_version)
+    return (version, task.node_id, task.bound_by, ports, constraints, pulled)
 
 
 class FeasibilityCache:
@@ -178,12 +181,14 @@ class _SchedulingPass:
         def has_capacity(info: NodeInfo) -> bool:
             return pass_all(filters, requirements, info)
 
-        rank = Ranking(group[0], self._strategy, requirements.topology)
-        rules = SelectionRules(rank, self._feasibility.feasible_nodes(requirements), has_capacity)
-        tree = Branch(rules, self._layout(group[0].spec.placement.spread))
-        footprint = footprint_of(group[0])
-        while group and (info := tree.take()) is not None:
-            yield self._assign(group.popleft(), footprint, info, requirements)
+        first, feasible = group[0], self._feasibility.feasible_nodes(requirements)
+        footprint, with_images = footprint_of(first), feasible.intersection(first.image_node_ids)
+        for node_ids in (with_images, feasible) if with_images else (feasible,):
+            rank = Ranking(first, self._strategy, requirements.topology)
+            rules = SelectionRules(rank, node_ids, has_capacity)
+            tree = Branch(rules, self._layout(first.spec.placement.spread))
+            while group and (info := tree.take()) is not None:
+                yield self._assign(group.popleft(), footprint, info, requirements)
 
     def _assign_preselected(
         self, group: Group, requirements: TaskRequirements, node_of: Callable[[Task], str]

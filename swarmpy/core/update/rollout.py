@@ -3,6 +3,7 @@
     batch    `parallelism` slots (1 by default), unavailable slots first
     order    stop-first: the new task is prepared while the old one stops, and starts after it;
              start-first: the old task stops once the new one is stable
+    images   nodes pull the new images before the first old task is stopped (image_pull.py)
     stable   the new task has been RUNNING for the `monitor` period (1 s by default). A batch ends
              when all its tasks are stable, and the next one starts `delay` later
     budgets  `max_surge` or `max_unavailable` replace batches (strategies.py)
@@ -24,6 +25,7 @@ run.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 
 from swarmpy.core.model.actions import (
     NO_ACTION,
@@ -39,11 +41,18 @@ from swarmpy.core.model.slots import slot_key
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.orchestrator.stop_first import start_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
+from swarmpy.core.update.image_pull import (
+    NodeSelector,
+    no_nodes,
+    pull_deadline_ms,
+    pull_failure,
+    required_pull,
+)
 from swarmpy.core.update.progress import UpdateProgress
 from swarmpy.core.update.status import complete_update, fail_update
-from swarmpy.core.update.strategies import has_budgets, next_batch, within_budgets
+from swarmpy.core.update.strategies import has_budgets, may_stop_first, next_batch, within_budgets
 from swarmpy.core.update.update import Update, current_update
-from swarmpy.pb.objects_pb2 import Node, Service, Task
+from swarmpy.pb.objects_pb2 import Node, RolloutStatus, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 
@@ -54,6 +63,7 @@ def roll_out(
     now_ms: int,
     *,
     is_delayed: bool = False,
+    select_pull_nodes: NodeSelector = no_nodes,
 ) -> Decision:
     """Return the next steps of the service's update. `tasks` are all its tasks.
 
@@ -78,7 +88,7 @@ def roll_out(
         return batch_steps((*cleanup, fail_update(update)))
     if update.is_finished:
         return batch_steps((*cleanup, complete_update(update)))
-    return _advance(update, cleanup)
+    return _await_images(update, select_pull_nodes, cleanup) or _advance(update, cleanup)
 
 
 def is_rollout_idle(service: Service, tasks: Iterable[Task]) -> bool:
@@ -110,6 +120,22 @@ def _advance(update: Update, cleanup: Iterable[tuple[Action, ...]]) -> Decision:
     if batch_ms > update.now_ms:
         return batch_steps(steps, batch_ms)
     return batch_steps((*steps, *next_batch(update)))
+
+
+def _await_images(
+    update: Update, select_nodes: NodeSelector, cleanup: Iterable[tuple[Action, ...]]
+) -> Decision | None:
+    """Start, await or fail the pull of the new images. Return None if tasks may be replaced."""
+    pull = required_pull(update, select_nodes) if may_stop_first(update) else None
+    if pull is not None and (failure := pull_failure(update, pull)):
+        return batch_steps((*cleanup, fail_update(update, failure)))
+    if pull is None or pull.complete:
+        return None
+    status = RolloutStatus()
+    status.CopyFrom(update.status)
+    status.image_pull.CopyFrom(pull)
+    due_ms = min(filter(None, (pull_deadline_ms(update, pull), update.progress.next_ms)))
+    return batch_steps((*cleanup, *_record_status(replace(update, status=status))), due_ms)
 
 
 def _record_status(update: Update) -> Iterator[tuple[Action, ...]]:

@@ -76,12 +76,13 @@ def is_known_bad(service: Service, tasks: Sequence[Task]) -> bool:
     )
 
 
-def fail_update(update: Update) -> tuple[Action, ...]:
+def fail_update(update: Update, cause: str = "") -> tuple[Action, ...]:
     """Roll back if that is the failure action and a good revision exists; otherwise pause.
 
     A rollback's target is itself the last good revision, so rollbacks cannot alternate.
+    Without a `cause`, the message describes the failed tasks.
     """
-    service, message = update.service, _failure_message(update.progress)
+    service, message = update.service, cause or _failure_message(update.progress)
     wants_rollback = update.config.failure_action == FAILURE_ACTION_ROLLBACK
     if not wants_rollback or service.proven_revision in {0, service.revision}:
         status = _with_state(update, ROLLOUT_STATE_PAUSED, message)
@@ -120,6 +121,7 @@ def _with_state(update: Update, state: RolloutState.ValueType, message: str) -> 
     status.CopyFrom(update.status)
     status.state = state
     status.message = message
+    status.ClearField("image_pull")
     return status
 
 

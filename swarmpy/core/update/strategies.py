@@ -24,6 +24,7 @@ from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_node, is_live, is_serving
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, stop_deadline_ms
 from swarmpy.core.orchestrator.task_factory import near_data_of, new_task
+from swarmpy.core.update.image_pull import prefer_pulled_nodes
 from swarmpy.core.update.progress import SlotProgress, UpdateStage
 from swarmpy.core.update.update import Update
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, UPDATE_ORDER_START_FIRST, UpdateConfig
@@ -60,6 +61,7 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
         start_after_ms=stop_deadline_ms(stopping, update.now_ms) if stopping else 0,
         stop_first=bool(stopping),
     )
+    prefer_pulled_nodes(new, update.status.image_pull)
     stops = (SetDesiredState(task.id, TASK_STATE_SHUTDOWN) for task in slot.holders)
     return (
         *stops,
@@ -70,6 +72,15 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
 def has_budgets(config: UpdateConfig) -> bool:
     """Return whether the update uses budgets instead of batches."""
     return config.HasField("max_surge") or config.HasField("max_unavailable")
+
+
+def may_stop_first(update: Update) -> bool:
+    """Return whether the update may stop an old task before its replacement is ready."""
+    config = update.config
+    if has_budgets(config):
+        _, max_unavailable = budgets(config, len(update.progress.slots))
+        return bool(max_unavailable) or not all(slot.is_available for slot in update.outdated)
+    return config.order != UPDATE_ORDER_START_FIRST
 
 
 def clear_batch_settings(config: UpdateConfig) -> None:

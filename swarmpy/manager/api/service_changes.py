@@ -173,6 +173,8 @@ def resume(service: Service, now_ms: int) -> None:
         service.rollout.state = ROLLOUT_STATE_UPDATING
         service.rollout.message = "update resumed"
         service.rollout.resumed_at_ms = now_ms
+    if service.rollout.HasField("image_pull"):
+        service.rollout.ClearField("image_pull")
 
 
 def restart(service: Service, tasks: Iterable[Task]) -> None:

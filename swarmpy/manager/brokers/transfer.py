@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -16,8 +16,10 @@ from swarmpy.manager.cancel_scope import CancelScope
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.server import Send
-from swarmpy.pb.dispatcher_pb2 import ManagerMessage
+from swarmpy.pb.dispatcher_pb2 import AssignmentSet, ManagerMessage
+from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.transfer_pb2 import TransferFrame, TransferRequest
+from swarmpy.pb.volume_move_pb2 import SyncProgress
 from swarmpy.rpc.peer import Peer
 from swarmpy.rpc.transfer_stream import FramedStream, closing_after, in_background
 
@@ -69,6 +71,25 @@ class TransferBroker:
         finally:
             self._pending.pop(request.id, None)
             pending.agent_scope.cancel(_abandoned())
+
+    async def run_step(
+        self,
+        node_id: str,
+        kind: str,
+        subject: str,
+        request: Volume | AssignmentSet,
+        on_progress: Callable[[SyncProgress], Awaitable[None]] | None = None,
+    ) -> SyncProgress:
+        """Have a node do one step of core/volumes/transfers.py. Raises the node's error."""
+        async with self.open(node_id, kind, subject) as stream:
+            await stream.send(request.SerializeToString())
+            while (frame := await stream.receive()) is not None:
+                progress = SyncProgress.FromString(frame)
+                if on_progress is not None:
+                    await on_progress(progress)
+                if progress.complete:
+                    return progress
+        raise Unavailable("the node ended the transfer without a result")
 
     async def attach(self, peer: Peer, frames: AsyncIterator[TransferFrame], send: Send) -> None:
         """Carry the serving node's side of a stream."""

@@ -6,6 +6,7 @@ The decisions are in core/orchestrator/, and for rolling updates in core/update/
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.allocator.volume_reattach import owner_id
@@ -19,6 +20,7 @@ from swarmpy.core.model.service import (
     REPLICATED,
     STATEFUL,
 )
+from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import (
     awaits_restart,
     has_released_slot,
@@ -34,6 +36,7 @@ from swarmpy.core.orchestrator.replicated import reconcile as reconcile_replicat
 from swarmpy.core.orchestrator.restart import restart
 from swarmpy.core.orchestrator.standalone import reconcile as reconcile_bare
 from swarmpy.core.orchestrator.stateful import reconcile as reconcile_stateful
+from swarmpy.core.update.image_pull import nodes_to_pull
 from swarmpy.core.update.rollout import is_rollout_idle, roll_out
 from swarmpy.core.volumes.relocation import delays_update
 from swarmpy.ids import IdSource
@@ -46,6 +49,7 @@ from swarmpy.manager.controllers.service_base import (
     nodes_of,
     tasks_of,
 )
+from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
@@ -244,9 +248,21 @@ class RolloutController(ServiceController):
         is_delayed = any(
             delays_update(service, volume, view.nodes.find(owner_id(volume))) for volume in volumes
         )
-        decision = roll_out(service, tasks, nodes_of(view, tasks), now_ms, is_delayed=is_delayed)
+        decision = roll_out(
+            service,
+            tasks,
+            nodes_of(view, tasks),
+            now_ms,
+            is_delayed=is_delayed,
+            select_pull_nodes=partial(_nodes_to_pull, view),
+        )
         if decision == NO_ACTION and is_rollout_idle(service, tasks):
             self._converged.add(service.id)
         else:
             self._converged.discard(service.id)
         return decision
+
+
+def _nodes_to_pull(view: View, service: Service, slots: Sequence[Slot]) -> list[str]:
+    context = scheduling_context(view)
+    return nodes_to_pull(service, slots, view.nodes, view.tasks, context, volume_finder(view))

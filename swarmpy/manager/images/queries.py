@@ -22,6 +22,8 @@ from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.model.volumes import is_before_switch
+from swarmpy.core.orchestrator.task_factory import new_task
+from swarmpy.core.update.image_pull import is_pulling
 from swarmpy.core.volumes.hold import writers
 from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
 from swarmpy.pb.objects_pb2 import Service, Task
@@ -104,7 +106,7 @@ def as_source(view: View, image: PushedImage) -> PushedImage:
 
 def may_fetch(view: View, caller_id: str, _serving_id: str, subject: str) -> bool:
     """A node may fetch an image that one of its tasks runs, that a task runs which is moving there
-    with its volume, or that it is to keep a copy of.
+    with its volume, that an update has it pull, or that it is to keep a copy of.
     """
     images = view.pushed_images.by("subject", subject)
     moving = (
@@ -113,9 +115,14 @@ def may_fetch(view: View, caller_id: str, _serving_id: str, subject: str) -> boo
         if is_before_switch(volume.move) and volume.move.target_node_id == caller_id
         for task in writers(volume, partial(view.tasks.by, "node_id"))
     )
+    updated = (
+        new_task(service, node_id=caller_id)
+        for service in view.services.by("rollout", "pulling")
+        if is_pulling(service) and caller_id in service.rollout.image_pull.node_ids
+    )
     return any(caller_id in image.pending_node_ids for image in images) or any(
         subject_of(image) == subject
-        for task in (*view.tasks.by("node_id", caller_id), *moving)
+        for task in (*view.tasks.by("node_id", caller_id), *moving, *updated)
         for image in images_of_task(view, task).values()
     )
 

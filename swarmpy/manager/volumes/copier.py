@@ -7,7 +7,7 @@ starts the same jobs again. Only the controller changes a move's phase, except f
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -39,7 +39,6 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.dispatcher.assignments import image_assignments
 from swarmpy.manager.volumes.controllers import cluster_state, volumes_of
-from swarmpy.pb.dispatcher_pb2 import AssignmentSet
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import (
     COPY_STATE_OBSOLETE,
@@ -128,7 +127,7 @@ class VolumeCopier:
             row = self._ctx.store.view.volumes.find(volume.id) or volume
             request.identity = "" if row.removing else row.identity
             try:
-                await _run_step(self._transfers, copy.node_id, kinds.CLEAN, volume.id, request)
+                await self._transfers.run_step(copy.node_id, kinds.CLEAN, volume.id, request)
                 await self._ctx.write(forget)
             except SwarmPyError as error:
                 log.info("volume_copy_not_removed", volume=volume.spec.name, reason=error.message)
@@ -194,7 +193,7 @@ class _PhaseJob:
             return False
         request = _request(volume, move)
         source, target = [
-            await _run_step(self._transfers, node_id, kinds.LOCATE, volume.id, request)
+            await self._transfers.run_step(node_id, kinds.LOCATE, volume.id, request)
             for node_id in (move.source_node_id, move.target_node_id)
         ]
         if problem := mismatch(volume.identity, source.identity):
@@ -218,7 +217,7 @@ class _PhaseJob:
             return
         target_id = self._move.target_node_id
         try:
-            result = await _run_step(self._transfers, target_id, kinds.COMMIT, volume.id, volume)
+            result = await self._transfers.run_step(target_id, kinds.COMMIT, volume.id, volume)
         except AlreadyExists:  # what the target has is not a copy, and must not be removed as one
             await self._edit(volume, lambda row: incoming_copy(row).ClearField("has_volume"))
             raise
@@ -253,8 +252,8 @@ class _PhaseJob:
         for task in tasks.values():
             request, target_id = image_assignments(task, view), self._move.target_node_id
             try:
-                await _run_step(
-                    self._transfers, target_id, kinds.IMAGES, task.id, request, on_progress
+                await self._transfers.run_step(
+                    target_id, kinds.IMAGES, task.id, request, on_progress
                 )
             except TaskRefused as error:
                 raise CannotBePlaced(
@@ -283,7 +282,7 @@ class _PhaseJob:
 
         request = _request(volume, self._move)
         target_id = self._move.target_node_id
-        await _run_step(self._transfers, target_id, kinds.SYNC, volume.id, request, on_progress)
+        await self._transfers.run_step(target_id, kinds.SYNC, volume.id, request, on_progress)
         return self._sent_bytes - before
 
     def _current(self, view: View) -> list[Volume]:
@@ -334,23 +333,3 @@ def _request(volume: Volume, move: VolumeMove | None = None) -> Volume:
         engine_name=volume.engine_name,
         move=move,
     )
-
-
-async def _run_step(
-    transfers: TransferBroker,
-    node_id: str,
-    kind: str,
-    subject: str,
-    request: Volume | AssignmentSet,
-    on_progress: Callable[[SyncProgress], Awaitable[None]] | None = None,
-) -> SyncProgress:
-    """Have a node do one step, and return its confirmation. Raises the node's error."""
-    async with transfers.open(node_id, kind, subject) as stream:
-        await stream.send(request.SerializeToString())
-        while (frame := await stream.receive()) is not None:
-            progress = SyncProgress.FromString(frame)
-            if on_progress is not None:
-                await on_progress(progress)
-            if progress.complete:
-                return progress
-    raise Unavailable("the node ended the transfer without a result")

@@ -18,7 +18,7 @@ from swarmpy.client.connection import Connection
 from swarmpy.core.cluster.capabilities import RELEASE_0_1
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.container.images import bind_pushed_images
-from swarmpy.core.container.pushed_images import engine_reference
+from swarmpy.core.container.pushed_images import engine_reference, subject_of
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import (
     ImageMissing,
@@ -35,9 +35,9 @@ from swarmpy.image_archive import ZSTD_MAGIC
 from swarmpy.manager.dispatcher.assignments import assignments_for
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.images import keeper
-from swarmpy.manager.images.queries import UPGRADE_NOTICE
+from swarmpy.manager.images.queries import UPGRADE_NOTICE, may_fetch
 from swarmpy.manager.version_gate import require_can_manage
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_UPDATING, Task
 from swarmpy.pb.specs_pb2 import CronJobSpec, StackSpec
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,
@@ -174,6 +174,19 @@ async def test_a_task_gets_the_pinned_content_after_the_tag_has_moved(swarm):
     await swarm.images["w3"].provide(await swarm.assign("w3"), None)
 
     assert list(swarm.engines["w3"].archives) == [engine_reference(f"a/{ONE.content_id}")]
+
+
+async def test_a_node_may_fetch_an_image_while_an_update_has_it_pull(swarm):
+    subject = subject_of((await swarm.push(ONE)).image)
+    await swarm.deploy()
+    view = swarm.store.view
+    assert not may_fetch(view, "w3", "w1", subject)
+    async with swarm.store.update() as tx:
+        with tx.services.edit(view.services.resolve("a_app").id) as row:
+            row.rollout.state, row.rollout.spec_version = ROLLOUT_STATE_UPDATING, row.spec_version
+            row.rollout.image_pull.node_ids.append("w3")
+    assert may_fetch(view, "w3", "w1", subject)
+    assert not may_fetch(view, "w2", "w1", subject)
 
 
 async def test_a_damaged_copy_is_skipped_and_replaced(swarm):

@@ -1,0 +1,163 @@
+"""Pulls the images of a new version before an update stops any task.
+
+    rollout   select the nodes ─────────────── stop the old task, create the new one
+    leader                     have them pull │
+
+The pull is stored in `RolloutStatus.image_pull`, so a new leader repeats it. It needs no task, so
+it works where the new task cannot be placed beside the old one: with a host port, or reservations
+that fill the node. If it fails, the update fails while all old tasks are still running.
+
+The nodes are those of the old tasks, and those that the scheduler would choose for the new ones.
+The new tasks prefer them (`Task.image_node_ids`). Nodes of release 0.1 cannot pull in advance.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import TypeAlias
+
+from swarmpy.core.cluster.capabilities import TRANSFERS, has_capability
+from swarmpy.core.model.actions import AssignTask
+from swarmpy.core.model.events import format_ms_as_seconds
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES
+from swarmpy.core.model.slots import Slot
+from swarmpy.core.model.task import has_node, is_live
+from swarmpy.core.model.volumes import VolumeLookup, volume_affinity_of, volume_uses
+from swarmpy.core.orchestrator.task_factory import near_data_of, new_task
+from swarmpy.core.scheduler.context import SchedulingContext
+from swarmpy.core.scheduler.filters.base import TaskRequirements
+from swarmpy.core.scheduler.node_info import build_node_infos
+from swarmpy.core.scheduler.place import FeasibilityCache, place
+from swarmpy.core.update.update import Update, deadline_ms
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, ImagePull, Node, Service, Task
+from swarmpy.pb.types_pb2 import (
+    FAILURE_ACTION_CONTINUE,
+    NODE_STATE_READY,
+    NODE_STATE_UNKNOWN,
+    TASK_STATE_PENDING,
+    TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
+)
+
+NodeSelector: TypeAlias = Callable[[Service, Sequence[Slot]], list[str]]
+"""Returns the ids of the nodes that must pull the images before these slots are updated."""
+
+MAX_PREFERRED_NODES = 32
+"""A longer list is not copied to each task."""
+
+
+def no_nodes(_service: Service, _slots: Sequence[Slot]) -> list[str]:
+    return []
+
+
+def is_pulling(service: Service) -> bool:
+    """Return whether the service's update is waiting for nodes to pull its images."""
+    rollout = service.rollout
+    return (
+        bool(rollout.image_pull.node_ids)
+        and not rollout.image_pull.complete
+        and rollout.spec_version == service.spec_version
+        and rollout.state not in {*SETTLED_ROLLOUT_STATES, ROLLOUT_STATE_PAUSED}
+        and not service.removing
+    )
+
+
+def required_pull(update: Update, select_nodes: NodeSelector) -> ImagePull | None:
+    """Return the stored or new pull that must precede the stop of a task, or None.
+
+    A Kubernetes workload has none, because its clients expect a pod in ImagePullBackOff.
+    """
+    started = [slot for slot in update.outdated if any(map(_has_started, slot.holders))]
+    if not started or update.service.spec.task.HasField("pod"):
+        return None
+    stored = update.status.image_pull
+    if update.status.HasField("image_pull") and not any(slot.node_id for slot in started):
+        return stored
+    node_ids = select_nodes(update.service, started)
+    if set(node_ids) <= set(stored.node_ids):  # a node of a global service may have returned
+        return stored if stored.node_ids else None
+    return ImagePull(node_ids=node_ids, started_at_ms=update.now_ms)
+
+
+def pull_deadline_ms(update: Update, pull: ImagePull) -> int:
+    return pull.started_at_ms + deadline_ms(update.config)
+
+
+def pull_failure(update: Update, pull: ImagePull) -> str:
+    """Return why the pull fails the update, or "".
+
+    The failure settings can tolerate some nodes without the image, but never all of them.
+    """
+    config, failed, total = update.config, len(pull.errors), len(pull.node_ids)
+    is_tolerated = failed < total and (
+        config.failure_action == FAILURE_ACTION_CONTINUE
+        or failed <= config.max_failure_ratio * total
+    )
+    if not is_tolerated:
+        return f"the new image is not available on {pull.errors[min(pull.errors)]}"
+    if not pull.complete and pull_deadline_ms(update, pull) <= update.now_ms:
+        return f"the new image was not pulled within {format_ms_as_seconds(deadline_ms(config))}"
+    return ""
+
+
+def prefer_pulled_nodes(task: Task, pull: ImagePull) -> None:
+    """Make a new task prefer the nodes that have pulled its images."""
+    if task.slot and len(pull.node_ids) <= MAX_PREFERRED_NODES:
+        task.image_node_ids.extend(key for key in pull.node_ids if key not in pull.errors)
+
+
+def nodes_to_pull(
+    service: Service,
+    slots: Sequence[Slot],
+    nodes: Iterable[Node],
+    all_tasks: Iterable[Task],
+    context: SchedulingContext,
+    find_volume: VolumeLookup,
+) -> list[str]:
+    """Return the sorted ids of the nodes on which the new tasks of these slots may run."""
+    by_id = {node.id: _as_connected(node) for node in nodes}
+    capable = {key for key, node in by_id.items() if has_capability(node, TRANSFERS)}
+    if not capable or slots[0].node_id:
+        return sorted(capable.intersection(slot.node_id for slot in slots))
+    new = [_pending_task(service, slot, find_volume) for slot in slots]
+    old = {task.id: task for slot in slots for task in slot.holders if has_node(task)}
+    empty = build_node_infos(by_id.values(), (), 0)
+    feasible = FeasibilityCache(empty.values()).feasible_nodes(TaskRequirements.of(new[0]))
+    selected = {task.node_id for task in new if task.bound_by}
+    if unbound := [task for task in new if not task.bound_by]:
+        selected |= feasible.intersection(task.node_id for task in old.values())
+        if not feasible <= selected:
+            others = (_as_stopping(task) if task.id in old else task for task in all_tasks)
+            infos = build_node_infos(by_id.values(), filter(is_live, others), 0)
+            placements = place(unbound, infos, context)
+            selected.update(one.node_id for one in placements if isinstance(one, AssignTask))
+    return sorted(key for key in selected & capable if by_id[key].status.state == NODE_STATE_READY)
+
+
+def _has_started(task: Task) -> bool:
+    return is_live(task) and task.status.state >= TASK_STATE_STARTING
+
+
+def _pending_task(service: Service, slot: Slot, find_volume: VolumeLookup) -> Task:
+    """Return the slot's new task as the scheduler will see it."""
+    task = near_data_of(new_task(service, slot=slot.number), slot.tasks[-1])
+    task.id, task.status.state = str(slot.number), TASK_STATE_PENDING
+    volume_affinity_of(task, volume_uses(task, find_volume)).apply_to(task)
+    return task
+
+
+def _as_stopping(task: Task) -> Task:
+    stopping = Task()
+    stopping.CopyFrom(task)
+    stopping.desired_state = TASK_STATE_SHUTDOWN
+    return stopping
+
+
+def _as_connected(node: Node) -> Node:
+    """Count a node as ready that has not yet contacted a new leader."""
+    if node.status.state != NODE_STATE_UNKNOWN:
+        return node
+    connected = Node()
+    connected.CopyFrom(node)
+    connected.status.state = NODE_STATE_READY
+    return connected

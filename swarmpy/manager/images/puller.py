@@ -1,0 +1,120 @@
+"""Has nodes pull the images that an update waits for, as core/update/image_pull.py decides.
+
+The jobs follow from the stored services, so a new leader starts the same ones again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+import structlog
+
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.node import is_down
+from swarmpy.core.orchestrator.task_factory import new_task
+from swarmpy.core.update.image_pull import is_pulling
+from swarmpy.core.volumes.transfers import IMAGES
+from swarmpy.errors import SwarmPyError, TaskRefused
+from swarmpy.manager.brokers.transfer import TransferBroker
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.base import wait_for_either
+from swarmpy.manager.dispatcher.assignments import image_assignments
+from swarmpy.pb.objects_pb2 import RolloutStatus, Service
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+from swarmpy.task_group import TaskGroup
+
+log = structlog.get_logger()
+
+RETRY_S: Final = 1.0
+
+JobKey: TypeAlias = tuple[str | int, ...]
+
+
+class ImagePuller:
+    """Runs one job for each service whose update is waiting for its images."""
+
+    def __init__(self, ctx: ManagerContext, transfers: TransferBroker) -> None:
+        self._ctx = ctx
+        self._transfers = transfers
+
+    async def run(self) -> None:
+        running: dict[JobKey, asyncio.Task[None]] = {}
+        store = self._ctx.store
+        with store.watching(("services",)) as watch:
+            async with TaskGroup() as group:
+                while True:
+                    await watch.ready()
+                    watch.take()
+                    rows = filter(is_pulling, store.view.services.by("rollout", "pulling"))
+                    wanted = {_key(row): row for row in rows}
+                    for key in [key for key in running if key not in wanted]:
+                        running.pop(key).cancel()
+                    for key, row in wanted.items():
+                        if key not in running:
+                            running[key] = group.create_task(self._run_job(row), name="image pull")
+
+    async def _run_job(self, service: Service) -> None:
+        node_ids = service.rollout.image_pull.node_ids
+
+        def has_lost_node(view: View) -> bool:
+            return any(node is None or is_down(node) for node in map(view.nodes.find, node_ids))
+
+        def complete(rollout: RolloutStatus) -> None:
+            rollout.image_pull.complete = True
+
+        async def pull_on_all() -> None:
+            async with TaskGroup() as group:
+                for node_id in node_ids:
+                    group.create_task(self._pull(service, node_id))
+            await self._record(service, complete)
+
+        async def select_again() -> None:
+            await self._ctx.store.until(has_lost_node, ("nodes",))
+            await self._record(service, lambda rollout: rollout.ClearField("image_pull"))
+
+        await wait_for_either(pull_on_all(), select_again())
+
+    async def _pull(self, service: Service, node_id: str) -> None:
+        """Return when the node has the images, or its refusal is stored. Retry other errors."""
+        task = new_task(service, node_id=node_id)
+        task.id = service.id
+        while True:
+            request = image_assignments(task, self._ctx.store.view)
+            subject = f"{service.id}/{service.spec_version}"
+            try:
+                await self._transfers.run_step(node_id, IMAGES, subject, request)
+            except TaskRefused as error:
+                reason = error.message
+                break
+            except SwarmPyError as error:
+                log.info("image_pull_retried", service=service.spec.name, reason=error.message)
+            else:
+                return
+            await self._ctx.clock.sleep(RETRY_S)
+        name = node_name(self._ctx.store.view.nodes.find(node_id), node_id)
+        errors = {node_id: f"{name}: {reason}"}
+        await self._record(service, lambda rollout: rollout.image_pull.errors.update(errors))
+
+    async def _record(self, service: Service, change: Callable[[RolloutStatus], None]) -> None:
+        """Change the stored rollout, unless it has left this pull."""
+
+        def decide(tx: Transaction) -> None:
+            row = tx.view.services.find(service.id)
+            if row is not None and is_pulling(row) and _key(row) == _key(service):
+                with tx.services.edit(row.id) as edited:
+                    change(edited.rollout)
+
+        while True:
+            with suppress(SwarmPyError):
+                await self._ctx.write(decide)
+                return
+            await self._ctx.clock.sleep(RETRY_S)
+
+
+def _key(service: Service) -> JobKey:
+    pull = service.rollout.image_pull
+    return (service.id, service.spec_version, pull.started_at_ms, *pull.node_ids)
