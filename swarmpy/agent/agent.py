@@ -56,6 +56,7 @@ from swarmpy.interfaces import (
     Runtime,
     Transport,
 )
+from swarmpy.interfaces.dataplane import ConnectionReader
 from swarmpy.interfaces.images import ImageStore
 from swarmpy.interfaces.ingress import DashboardRelay
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
@@ -128,6 +129,8 @@ class Agent:
     """If None, network diagnostics test only gossip connectivity to other nodes."""
     connectivity_prober: ConnectivityProber | None = None
     """If None, network diagnostics skip the checks from containers and to published ports."""
+    read_connections: ConnectionReader | None = None
+    """If None, a stopping task waits only for the requests that routers report."""
     published_address: str = ""
     """The address that published ports listen on; empty for all addresses."""
     missing_addresses: Callable[[], Sequence[str]] = tuple
@@ -190,6 +193,8 @@ class Agent:
             time=time,
             host=self.private_address or self.address,
             images=self._create_images(),
+            read_connections=self.read_connections,
+            is_held=lambda service_id: routes.is_held(service_id),  # noqa: PLW0108  # defined below
         )
         dns = self._create_dns_sync(dependencies)
         http = HttpRoutes(self.ingress, self.node_id, self.dashboard_relay)

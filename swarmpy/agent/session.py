@@ -17,7 +17,7 @@ from swarmpy.agent.exec import attach_exec
 from swarmpy.agent.logs import LogSource, publish_logs
 from swarmpy.agent.network.diagnostics import ConnectivityChecker, probe_all
 from swarmpy.agent.network.overlays import OverlaySync
-from swarmpy.agent.network.routes import RouteSync
+from swarmpy.agent.network.routes import RouteReport, RouteSync
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.storage import serve_storage_request
 from swarmpy.agent.stream import Stream
@@ -179,9 +179,7 @@ class Session:
                 group.create_task(
                     self._send_changes("closed_ports", self._components.routes.closed_ports)
                 )
-                group.create_task(
-                    self._send_changes("routes_index", self._components.routes.installed_index, 0)
-                )
+                group.create_task(self._send_route_reports())
                 group.create_task(
                     self._send_changes("volumes_removed", self._components.volumes.removed)
                 )
@@ -253,6 +251,7 @@ class Session:
         elif message.HasField("diff"):
             worker.apply_diff(message.diff)
         else:
+            worker.set_traffic(message.left.traffic)
             worker.mark_unrouted(message.left.ids)
 
     async def _update_managers(self, managers: Managers) -> None:
@@ -347,6 +346,12 @@ class Session:
         while True:
             description = await self._components.description.changed()
             await self._call.send(AgentMessage(description=description))
+
+    async def _send_route_reports(self) -> None:
+        report = RouteReport()
+        while True:
+            report = await self._components.routes.next_report(report)
+            await self._call.send(AgentMessage(routes_index=report.index, draining=report.draining))
 
     async def _send_changes(
         self, field: str, next_change: Callable[[Any], Awaitable[Any]], last_sent: Any = None

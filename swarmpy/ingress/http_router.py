@@ -18,7 +18,7 @@ from swarmpy.ingress.ports import Port, describe_bind_error, open_listeners
 from swarmpy.ingress.supervisor import WorkerSupervisor
 from swarmpy.interfaces import Clock
 from swarmpy.listening_sockets import ListeningSockets
-from swarmpy.pb.http_pb2 import IngressReport
+from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -96,10 +96,8 @@ class HttpRouter:
         for supervisor in self._supervisors:
             await supervisor.wait_for_worker()
 
-    async def answered(self) -> None:
-        async with TaskGroup() as tasks:
-            for supervisor in self._supervisors:
-                tasks.create_task(supervisor.wait_drained())
+    def draining(self) -> Sequence[TaskTraffic]:
+        return [traffic for supervisor in self._supervisors for traffic in supervisor.draining]
 
     async def _update(self, supervisor: WorkerSupervisor, table: IngressTable) -> None:
         try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Final
 
 import structlog
@@ -17,7 +17,7 @@ from swarmpy.ingress.ports import Port
 from swarmpy.ingress.table_diff import diff_tables
 from swarmpy.ingress.worker_process import WorkerProcess, spawn_worker
 from swarmpy.interfaces import Clock
-from swarmpy.pb.http_pb2 import IngressReport
+from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
 from swarmpy.pb.ingress_local_pb2 import (
     IngressDrain,
     IngressHealth,
@@ -52,8 +52,8 @@ class WorkerSupervisor:
         """Ensures that a new worker receives each socket exactly once."""
         self._version: int | None = None
         """Version of the table that the worker has applied."""
-        self._drained_version = 0
-        """Newest table version for which no request is waiting on a removed upstream."""
+        self.draining: Sequence[TaskTraffic] = ()
+        """The worker's traffic to removed upstreams."""
         self._last_report = IngressReport()
         """The current worker's last report."""
         self._earlier_reports = IngressReport()
@@ -82,14 +82,6 @@ class WorkerSupervisor:
         """Wait until a worker is running and has applied a table."""
         async with self._changed:
             await self._changed.wait_for(lambda: self._version is not None)
-
-    async def wait_drained(self) -> None:
-        """Wait until no request awaits a response from a removed upstream, or the worker exits."""
-        version = self._table.version
-        async with self._changed:
-            await self._changed.wait_for(
-                lambda: self._drained_version >= version or not self._worker
-            )
 
     async def set_unhealthy(self, ids: Collection[str]) -> None:
         """Mark upstreams as unhealthy. They are used only if no other is available."""
@@ -159,6 +151,7 @@ class WorkerSupervisor:
         finally:
             self._worker = None
             self._version = None
+            self.draining = ()
             self._earlier_reports = merge_reports([self._earlier_reports, self._last_report])
             self._last_report = IngressReport()
             async with self._changed:
@@ -171,7 +164,7 @@ class WorkerSupervisor:
                 if message.followed.refusal:
                     log.error("ingress_table_invalid", why=message.followed.refusal)
             case "answered":
-                self._drained_version = message.answered.version
+                self.draining = message.answered.traffic
             case "report":
                 self._last_report = message.report
                 self._reports += 1

@@ -9,8 +9,10 @@ from collections.abc import (
 )
 from typing import Protocol
 
+from swarmpy.core.container.requests import TcpConnection
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.routing import RoutingTable
+from swarmpy.pb.http_pb2 import TaskTraffic
 
 
 class DataPlane(Protocol):
@@ -45,8 +47,8 @@ class DataPlane(Protocol):
         Returns an error message by (protocol, port) for each port that could not be opened.
         """
 
-    async def answered(self) -> None:
-        """Wait until no client awaits a response from a task that was removed from the table.
+    async def draining(self) -> Sequence[TaskTraffic]:
+        """Return the tasks that were removed from the table and whose response a client awaits.
 
         Connections that the data plane cannot inspect are ignored.
         """
@@ -55,6 +57,13 @@ class DataPlane(Protocol):
         """Repair outside changes until cancelled. Returns at once if none are possible."""
 
     async def close(self) -> None: ...
+
+
+class ConnectionReader(Protocol):
+    """Lists the TCP connections that the programs in a network namespace have accepted."""
+
+    async def __call__(self, pid: int) -> Collection[TcpConnection]:
+        """Read the namespace of a process, or the node's own if `pid` is 0. Raises OSError."""
 
 
 class NameServer(Protocol):

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
 from swarmpy.core.routes.table import IngressTable
-from swarmpy.pb.http_pb2 import IngressReport
+from swarmpy.pb.http_pb2 import IngressReport, TaskTraffic
 
 
 class Ingress(Protocol):
@@ -26,8 +26,8 @@ class Ingress(Protocol):
         listener that could not be opened.
         """
 
-    async def answered(self) -> None:
-        """Wait until no request is in flight to a task that was removed from the table."""
+    def draining(self) -> Sequence[TaskTraffic]:
+        """Return the requests and streams to tasks that were removed from the table."""
 
     async def report(self) -> IngressReport:
         """Return the health of the backends, and the counters since the router started."""

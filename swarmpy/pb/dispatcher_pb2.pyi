@@ -204,6 +204,7 @@ class AgentMessage(_message.Message):
     ENGINE_FIELD_NUMBER: _builtins.int
     VOLUME_INVENTORY_FIELD_NUMBER: _builtins.int
     STORAGE_FIELD_NUMBER: _builtins.int
+    DRAINING_FIELD_NUMBER: _builtins.int
     routes_index: _builtins.int
     """store index that the node's routes are up to date with"""
     @_builtins.property
@@ -234,6 +235,10 @@ class AgentMessage(_message.Message):
     def volume_inventory(self) -> Global___VolumeInventory: ...
     @_builtins.property
     def storage(self) -> _storage_pb2.StorageReport: ...
+    @_builtins.property
+    def draining(self) -> _containers.RepeatedCompositeFieldContainer[_http_pb2.TaskTraffic]:
+        """With `routes_index`: all traffic from this node to tasks that have left its routes."""
+
     def __init__(
         self,
         *,
@@ -251,10 +256,11 @@ class AgentMessage(_message.Message):
         engine: Global___EngineReport | None = ...,
         volume_inventory: Global___VolumeInventory | None = ...,
         storage: _storage_pb2.StorageReport | None = ...,
+        draining: _abc.Iterable[_http_pb2.TaskTraffic] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_ports", b"closed_ports", "description", b"description", "disk", b"disk", "draining", b"draining", "engine", b"engine", "heartbeat", b"heartbeat", "hello", b"hello", "ingress", b"ingress", "message", b"message", "probes", b"probes", "routes_index", b"routes_index", "statuses", b"statuses", "storage", b"storage", "usage", b"usage", "volume_inventory", b"volume_inventory", "volumes_removed", b"volumes_removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["hello", "statuses", "heartbeat", "description", "closed_ports", "probes", "usage", "volumes_removed", "disk", "ingress", "routes_index", "engine", "volume_inventory", "storage"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
@@ -642,16 +648,22 @@ class LeftTasks(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     IDS_FIELD_NUMBER: _builtins.int
+    TRAFFIC_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def traffic(self) -> _containers.RepeatedCompositeFieldContainer[_http_pb2.TaskTraffic]:
+        """The traffic of all routers to each task for which it has changed. Replaces earlier values."""
+
     def __init__(
         self,
         *,
         ids: _abc.Iterable[_builtins.str] | None = ...,
+        traffic: _abc.Iterable[_http_pb2.TaskTraffic] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids", "traffic", b"traffic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -789,6 +801,7 @@ class ServiceEndpoints(_message.Message):
     BALANCER_FIELD_NUMBER: _builtins.int
     EXTERNAL_NAME_FIELD_NUMBER: _builtins.int
     PLAINTEXT_FIELD_NUMBER: _builtins.int
+    HOLD_S_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the service id"""
     name: _builtins.str
@@ -798,6 +811,10 @@ class ServiceEndpoints(_message.Message):
     """load balancers only: its name is a CNAME for this name"""
     plaintext: _builtins.bool
     """no backend is on an encrypted network, so traffic to them needs no encryption"""
+    hold_s: _builtins.float
+    """Set while it has no ready task because of an update or a restart: how long new requests and
+    TCP connections wait for one, from when a node first sees this.
+    """
     @_builtins.property
     def frontends(self) -> _containers.RepeatedCompositeFieldContainer[Global___Frontend]: ...
     @_builtins.property
@@ -824,10 +841,11 @@ class ServiceEndpoints(_message.Message):
         balancer: Global___BalancerOptions | None = ...,
         external_name: _builtins.str = ...,
         plaintext: _builtins.bool = ...,
+        hold_s: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "external_name", b"external_name", "frontends", b"frontends", "id", b"id", "members", b"members", "name", b"name", "networks", b"networks", "plaintext", b"plaintext", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "external_name", b"external_name", "frontends", b"frontends", "hold_s", b"hold_s", "id", b"id", "members", b"members", "name", b"name", "networks", b"networks", "plaintext", b"plaintext", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -714,9 +714,12 @@ class UpstreamPool(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     POLICY_FIELD_NUMBER: _builtins.int
     UPSTREAMS_FIELD_NUMBER: _builtins.int
+    HOLD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     """"shop_web:80" """
+    hold: _builtins.bool
+    """while it has no upstreams, requests wait instead of getting 503"""
     @_builtins.property
     def policy(self) -> Global___BackendPolicy: ...
     @_builtins.property
@@ -728,14 +731,46 @@ class UpstreamPool(_message.Message):
         name: _builtins.str = ...,
         policy: Global___BackendPolicy | None = ...,
         upstreams: _abc.Iterable[Global___Upstream] | None = ...,
+        hold: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "policy", b"policy", "upstreams", b"upstreams"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hold", b"hold", "id", b"id", "name", b"name", "policy", b"policy", "upstreams", b"upstreams"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___UpstreamPool: _TypeAlias = UpstreamPool  # noqa: Y015
+
+@_typing.final
+class TaskTraffic(_message.Message):
+    """What is still open between a router and a task that was removed from its routes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    HAS_REQUESTS_FIELD_NUMBER: _builtins.int
+    STREAM_PORTS_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    has_requests: _builtins.bool
+    """a client waits for a response, or for the rest of one"""
+    @_builtins.property
+    def stream_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """source ports of WebSockets and event streams"""
+
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        has_requests: _builtins.bool = ...,
+        stream_ports: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_requests", b"has_requests", "stream_ports", b"stream_ports", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TaskTraffic: _TypeAlias = TaskTraffic  # noqa: Y015
 
 @_typing.final
 class Upstream(_message.Message):

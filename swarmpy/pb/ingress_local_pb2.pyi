@@ -308,20 +308,27 @@ Global___IngressFollowed: _TypeAlias = IngressFollowed  # noqa: Y015
 
 @_typing.final
 class IngressAnswered(_message.Message):
-    """Drain notification: no request is still waiting for a task that is absent from this table."""
+    """The traffic to tasks that are absent from the table. Replaces the previous message, and precedes
+    the IngressFollowed of a table that changes it.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
     VERSION_FIELD_NUMBER: _builtins.int
+    TRAFFIC_FIELD_NUMBER: _builtins.int
     version: _builtins.int
+    """of the table"""
+    @_builtins.property
+    def traffic(self) -> _containers.RepeatedCompositeFieldContainer[_http_pb2.TaskTraffic]: ...
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
+        traffic: _abc.Iterable[_http_pb2.TaskTraffic] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["traffic", b"traffic", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1319,9 +1319,17 @@ class EndpointSpec(_message.Message):
     PORTS_FIELD_NUMBER: _builtins.int
     DRAIN_S_FIELD_NUMBER: _builtins.int
     MODE_FIELD_NUMBER: _builtins.int
+    DRAIN_TIMEOUT_S_FIELD_NUMBER: _builtins.int
+    HOLD_S_FIELD_NUMBER: _builtins.int
     drain_s: _builtins.float
-    """delay from endpoint removal to the stop signal; 0: until drained, at most 2 s"""
+    """a fixed delay from endpoint removal to the stop signal; 0: until the routes are updated"""
     mode: Global___EndpointMode.ValueType
+    drain_timeout_s: _builtins.float
+    """how long a stopping task may keep running to finish its requests; unset: 30 s"""
+    hold_s: _builtins.float
+    """How long new requests and connections wait while the only tasks are being replaced.
+    Unset: long enough to drain, stop and start a task. 0: they are refused.
+    """
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortConfig]: ...
     def __init__(
@@ -1330,12 +1338,21 @@ class EndpointSpec(_message.Message):
         ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
         drain_s: _builtins.float = ...,
         mode: Global___EndpointMode.ValueType = ...,
+        drain_timeout_s: _builtins.float | None = ...,
+        hold_s: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_hold_s", b"_hold_s", "drain_timeout_s", b"drain_timeout_s", "hold_s", b"hold_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["drain_s", b"drain_s", "mode", b"mode", "ports", b"ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_hold_s", b"_hold_s", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "hold_s", b"hold_s", "mode", b"mode", "ports", b"ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
+    _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015
+    _WhichOneofReturnType__hold_s: _TypeAlias = _typing.Literal["hold_s"]  # noqa: Y015
+    _WhichOneofArgType__hold_s: _TypeAlias = _typing.Literal["_hold_s", b"_hold_s"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__drain_timeout_s) -> _WhichOneofReturnType__drain_timeout_s | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__hold_s) -> _WhichOneofReturnType__hold_s | None: ...
 
 Global___EndpointSpec: _TypeAlias = EndpointSpec  # noqa: Y015
 

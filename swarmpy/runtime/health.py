@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from swarmpy.pb.types_pb2 import HealthCheck
+from swarmpy.pb.types_pb2 import ExecAction, HealthCheck, Probe
 
 INTERVAL_S = 30.0
 TIMEOUT_S = 30.0
@@ -28,6 +28,10 @@ class Schedule:
     def delay_s(self, uptime_s: float) -> float:
         """Return how long to wait before the next check."""
         return self.start_interval_s if uptime_s < self.start_period_s else self.interval_s
+
+    def probe(self) -> Probe:
+        """Return one run of the check."""
+        return Probe(exec=ExecAction(command=self.argv), timeout_s=self.timeout_s)
 
 
 def schedule_of(check: HealthCheck) -> Schedule | None:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
+from swarmpy.pb.http_pb2 import TaskTraffic
 
 
 class FakeDataPlane:
@@ -42,6 +43,16 @@ class FakeDataPlane:
 
     async def answered(self) -> None:
         await self.has_answered.wait()
+
+    async def draining(self) -> Sequence[TaskTraffic]:
+        if self.has_answered.is_set() or not self.tables:
+            return ()
+        *earlier, current = (
+            {one.task_id for endpoints in table.endpoints.values() for one in endpoints}
+            for table in self.tables
+        )
+        removed = sorted(set[str]().union(*earlier) - current)
+        return [TaskTraffic(task_id=task_id, has_requests=True) for task_id in removed]
 
     async def keep(self) -> None:
         """Return immediately, because nothing can alter the fake's rules."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from swarmpy.core.routes.matcher import Matcher, compile_rules
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.core.routes.url import normalize_host, target_path
-from swarmpy.pb.http_pb2 import IngressReport, RouteReport
+from swarmpy.pb.http_pb2 import IngressReport, RouteReport, TaskTraffic
 
 
 class FakeIngress:
@@ -45,6 +45,16 @@ class FakeIngress:
 
     async def answered(self) -> None:
         await self.has_answered.wait()
+
+    def draining(self) -> Sequence[TaskTraffic]:
+        if self.has_answered.is_set() or not self.tables:
+            return ()
+        *earlier, current = (
+            {one.task_id for pool in table.pools.values() for one in pool.upstreams}
+            for table in self.tables
+        )
+        removed = sorted(set[str]().union(*earlier) - current)
+        return [TaskTraffic(task_id=task_id, has_requests=True) for task_id in removed]
 
     async def report(self) -> IngressReport:
         return IngressReport(

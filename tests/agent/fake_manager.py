@@ -88,6 +88,8 @@ class FakeManager(DispatcherServicer):
         self.engines: list[str] = []
         """The reported engine errors."""
         self.routes_indexes: list[int] = []
+        self.draining: list[str] = []
+        """The tasks in the latest report of traffic to removed tasks."""
         """The reported store indexes of the node's routes."""
         self.usages: list[UsageReport] = []
         self.probes: list[ProbeReport] = []
@@ -171,6 +173,7 @@ class FakeManager(DispatcherServicer):
             self.engines.append(message.engine.silence)
         if message.HasField("routes_index"):
             self.routes_indexes.append(message.routes_index)
+            self.draining = [traffic.task_id for traffic in message.draining]
         if message.HasField("usage"):
             self.usages.append(message.usage)
         if message.HasField("probes"):

@@ -16,7 +16,7 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.ingress.ports import Port
 from swarmpy.listening_sockets import ListeningSockets
-from swarmpy.pb.http_pb2 import Upstream
+from swarmpy.pb.http_pb2 import TaskTraffic, Upstream
 from swarmpy.testing.conformance.ingress import SHOP, TASKS, table
 from tests.ingress.support import harness
 from tests.ingress.support.backend import backend
@@ -88,18 +88,20 @@ async def test_removed_upstream_is_awaited_until_its_requests_finish() -> None:
 
     async with asyncio.timeout(20), real_environment() as stage:
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
-        slow = Upstream(id="slow", host="127.0.0.1", port=server.sockets[0].getsockname()[1])
+        slow = Upstream(
+            id="slow", task_id="t1", host="127.0.0.1", port=server.sockets[0].getsockname()[1]
+        )
         await stage.ingress.install(table(1, SHOP, [slow]))
         pending = asyncio.create_task(stage.ask("shop.example", "/cart"))
         await request_seen.wait()
-        await stage.ingress.answered()  # no upstream has been removed yet
+        assert not stage.ingress.draining(), "no upstream has been removed yet"
         await stage.ingress.install(table(2, SHOP, [stage.upstream("a")]))
-        waiting = asyncio.create_task(stage.ingress.answered())
         assert (await stage.ask("shop.example", "/cart")) == (200, "a")
-        assert not waiting.done()
+        assert stage.ingress.draining() == [TaskTraffic(task_id="t1", has_requests=True)]
         may_respond.set()
         assert await pending == (200, "slow")
-        await waiting
+        while stage.ingress.draining():  # the worker reports it at its next sweep
+            await asyncio.sleep(0.05)
         server.close()
 
 

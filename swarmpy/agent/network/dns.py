@@ -147,7 +147,8 @@ def _service_records(
     addresses: bool,
     ports: bool,
 ) -> ServiceEntry:
-    with_virtual = addresses or (ports and remaps_ports(service))
+    # A held service has no task address to return, and its VIP is where connections wait.
+    with_virtual = addresses or (ports and (remaps_ports(service) or service.hold_s > 0))
     return ServiceEntry(
         *reachable_services([service], overlay_ids, local_nodes, with_virtual=with_virtual)
     )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 import structlog
 
@@ -14,7 +14,7 @@ from swarmpy.core.routes.takeover import host_ports, mesh_ports
 from swarmpy.interfaces import Ingress
 from swarmpy.interfaces.ingress import DashboardRelay
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
-from swarmpy.pb.http_pb2 import IngressReport, ServerCertificate
+from swarmpy.pb.http_pb2 import IngressReport, ServerCertificate, TaskTraffic
 from swarmpy.pb.objects_pb2 import Route, Task
 
 log = structlog.get_logger()
@@ -76,10 +76,9 @@ class HttpRoutes:
             async with self._index_changed:
                 await self._index_changed.wait_for(lambda: self._index >= index)
 
-    async def wait_drained(self) -> None:
-        """Wait until no request is in flight to a task that was removed from the routes."""
-        if self._ingress is not None and self._installed is not None:
-            await self._ingress.answered()
+    def draining(self) -> Sequence[TaskTraffic]:
+        """Return the traffic to tasks that were removed from the routes."""
+        return () if self._ingress is None or self._installed is None else self._ingress.draining()
 
     async def report(self) -> IngressReport:
         """Return the router's report, which is empty if it is not running."""

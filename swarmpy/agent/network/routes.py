@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import structlog
 
@@ -13,22 +13,34 @@ from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.endpoint_merger import EndpointMerger
 from swarmpy.agent.network.http_routes import HttpRoutes
 from swarmpy.agent.network.task_ports import TaskPortRoutes
-from swarmpy.core.container.step import DRAIN_MAX_S
+from swarmpy.core.container.step import DRAIN_POLL_S
 from swarmpy.core.model.protocol import PROTOCOLS, UDP
 from swarmpy.core.network.dual_stack import DualStack
+from swarmpy.core.network.hold import HoldTimer
 from swarmpy.core.network.kubernetes_service import pod_network, relay_endpoints
 from swarmpy.core.network.ports import CLIENTS, tunnel_probe_result
 from swarmpy.core.network.routing import Endpoint, Listener, LocalNode, RoutingTableBuilder
+from swarmpy.core.routes.traffic import merge_traffic
 from swarmpy.interfaces import ApiRelay, DataPlane
 from swarmpy.pb.dispatcher_pb2 import ClosedPorts, Guard, PortProbe, ServiceEndpoints
+from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import ClosedPort, Network
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
 RETRY_S = 5.0
 """The delay before retrying a port that is in use."""
 DNS_PORT = 53
+
+
+@dataclass(frozen=True, slots=True)
+class RouteReport:
+    """What the leader needs to know before a task may stop."""
+
+    index: int = 0
+    """The store index of the installed routes."""
+    draining: tuple[TaskTraffic, ...] = ()
+    """The traffic to tasks that are no longer in them."""
 
 
 class RouteSync:
@@ -70,6 +82,7 @@ class RouteSync:
         """Also set by the agent."""
         self.http = http or HttpRoutes(None, node_id)
         self._tables = RoutingTableBuilder()
+        self._holds = HoldTimer()
         self._changed = asyncio.Event()
         self._installed = asyncio.Condition()
         self._closed_ports: Mapping[tuple[str, int], str] | None = None
@@ -121,25 +134,36 @@ class RouteSync:
             await self._dns.serving.wait()
 
     async def installed_index(self, last_sent: int) -> int:
-        """Return the store index of the installed routes, once it exceeds `last_sent`.
-
-        First waits up to DRAIN_MAX_S for requests in flight to removed tasks.
-        """
+        """Return the store index of the installed routes, once it exceeds `last_sent`."""
         async with self._installed:
             await self._installed.wait_for(lambda: self._index > last_sent)
         index = self._index
         await self.http.wait_for_index(index)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(DRAIN_MAX_S), TaskGroup() as tasks:
-                tasks.create_task(self._data_plane.answered())
-                tasks.create_task(self.http.wait_drained())
         return index
+
+    async def next_report(self, last_sent: RouteReport) -> RouteReport:
+        """Return the state of the routes, once it differs from `last_sent`."""
+        while True:
+            index = last_sent.index
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(DRAIN_POLL_S if last_sent.draining else None):
+                    index = await self.installed_index(index)
+            draining = [*await self._data_plane.draining(), *self.http.draining()]
+            report = RouteReport(index, tuple(merge_traffic(draining)))
+            if report != last_sent:
+                return report
+
+    def is_held(self, service_id: str) -> bool:
+        """Return whether traffic to a service waits for its next ready task."""
+        return service_id in self._holds
 
     async def run(self) -> None:
         """Install every change and retry failed ports, until cancelled."""
+        now_s = asyncio.get_running_loop().time
         while True:
+            due_s = (self._holds.next_expiry_s, now_s() + RETRY_S if self._closed_ports else None)
             try:
-                async with asyncio.timeout(RETRY_S if self._closed_ports else None):
+                async with asyncio.timeout_at(min(filter(None, due_s), default=None)):
                     await self._changed.wait()
             except TimeoutError:
                 pass
@@ -147,6 +171,7 @@ class RouteSync:
             if not self.is_synced:
                 continue
             balancers, index = self.merger.merge(self.balancers), self.assigned_index
+            balancers = self._holds.apply(balancers, now_s())
             if (api := await self._kubernetes_service()) is not None:
                 balancers = {**balancers, api.id: api}
             local = LocalNode(self._node_id, dict(self._networks), self._supports_overlays)

@@ -72,6 +72,8 @@ class TaskObserver:
 
     def __init__(self, task_id: str, status: TaskStatus, runtime: Runtime, time: SwarmTime) -> None:
         self.observed = ObservedState(status=status)
+        self.healthy_run_id = ""
+        """The run that has passed its health check before the runtime's own first check."""
         self._task_id = task_id
         self._runtime = runtime
         self._time = time
@@ -105,6 +107,8 @@ class TaskObserver:
 
     async def _inspect_container(self) -> None:
         container = await self.call_engine("inspect", self._runtime.inspect(self._task_id))
+        if container and self.healthy_run_id and container.run_id == self.healthy_run_id:
+            container = replace(container, healthy=container.running and not container.unhealthy)
         self.update(container=container)
 
     async def _inspect_pod(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import structlog
@@ -13,8 +14,10 @@ from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.tasks.dependencies import DependencyCache, prepare
+from swarmpy.agent.tasks.drain import RequestCheck
 from swarmpy.agent.tasks.observer import TaskObserver, watch_container
 from swarmpy.agent.tasks.pod_executor import PodExecutor
+from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.agent.tasks.start_gate import StartGate
 from swarmpy.agent.tasks.task_step import next_step
 from swarmpy.agent.tasks.volume_guard import GUARDED_STEPS, VolumeGuard
@@ -32,10 +35,13 @@ from swarmpy.core.container.step import (
     Step,
     Stop,
     Wait,
+    needs_drain,
     should_stop,
 )
 from swarmpy.core.model.pod import is_pod
 from swarmpy.interfaces import Clock, Runtime
+from swarmpy.interfaces.dataplane import ConnectionReader
+from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_PREPARING,
@@ -53,6 +59,9 @@ RECOVERABLE_STATES = frozenset({TASK_STATE_PREPARING, TASK_STATE_READY, TASK_STA
 """States that are not checkpointed, because inspecting the container recovers them."""
 DISK_RETRY_S = 2.0
 """The delay before a failed disk write is retried."""
+EARLY_CHECK_MIN_S = 0.25
+EARLY_CHECK_MAX_S = 2.0
+EARLY_CHECK_GROWTH = 1.1
 
 
 @dataclass(slots=True)
@@ -84,6 +93,10 @@ class RunnerContext:
     contact: LeaderContact = field(default_factory=LeaderContact)
     images: PushedImages | None = None
     """None if the runtime has no images."""
+    read_connections: ConnectionReader | None = None
+    """If None, a stopping task waits only for the requests that routers report."""
+    is_held: Callable[[str], bool] = lambda _service_id: False
+    """Returns whether traffic to a service waits for its next ready task."""
 
 
 class TaskRunner:
@@ -99,6 +112,7 @@ class TaskRunner:
         self._starting = False
         self._has_files = True
         self._wakeup = asyncio.Event()
+        self._requests = RequestCheck(context.read_connections)
         self._is_pod = is_pod(task.spec)
         self._pod_executor = PodExecutor(
             lambda: self._task,
@@ -164,6 +178,12 @@ class TaskRunner:
         self._observer.update(unrouted_at_ms=self._context.time.now_ms())
         self._wakeup.set()
 
+    def set_traffic(self, traffic: TaskTraffic) -> None:
+        """Record what the routers still have open to the task."""
+        self._observer.update(has_routed_requests=traffic.has_requests)
+        self._requests.stream_ports = frozenset(traffic.stream_ports)
+        self._wakeup.set()
+
     def wake(self) -> None:
         """Invalidate the observed state and wake the runner."""
         self._context.changed.set()
@@ -210,7 +230,13 @@ class TaskRunner:
         has_dependencies = not self._context.dependencies.missing(self._task)
         await self._observer.refresh(self._task, has_dependencies=has_dependencies)
         self._observer.update(offline_since_ms=self._context.contact.lost_at_ms)
-        return next_step(self._task, self._observer.observed, self._context.time.now_ms())
+        if needs_drain(self._task, observed := self._observer.observed):
+            check = self._requests.has_requests(self._task, observed, self._context.time.now_ms())
+            self._observer.update(has_open_requests=await check)
+        step = next_step(self._task, self._observer.observed, self._context.time.now_ms())
+        if isinstance(step, Stop) and should_stop(self._task):
+            self._requests.end()
+        return step
 
     async def _check_volumes(self, step: Step) -> Step:
         context, observer = self._context, self._observer
@@ -284,9 +310,35 @@ class TaskRunner:
         container = self._observer.observed.container
         has_check = container is not None and container.healthy is not None
         context = self._context
-        await watch_container(
-            context.runtime, context.clock, self._task.id, self.wake, has_check=has_check
-        )
+        async with TaskGroup() as group:
+            checks = [group.create_task(self._check_health_early())] if has_check else []
+            await watch_container(
+                context.runtime, context.clock, self._task.id, self.wake, has_check=has_check
+            )
+            for check in checks:
+                check.cancel()
+
+    async def _check_health_early(self) -> None:
+        """Run the health check of a starting container often while traffic waits for it.
+
+        The engine runs it only after a whole interval. Failures do not count here. A service's
+        first start is left to the engine: a database may pass its check while it initializes.
+        """
+        context, delay_s = self._context, EARLY_CHECK_MIN_S
+        while True:
+            await context.clock.sleep(delay_s)
+            delay_s = min(delay_s * EARLY_CHECK_GROWTH, EARLY_CHECK_MAX_S)
+            container = self._observer.observed.container
+            if container is None or container.health_probe is None or container.healthy:
+                return
+            if not context.is_held(self._task.service_id):
+                return
+            target = Target(self._task.id, container, container.ports, context.host)
+            probe = container.health_probe
+            if not await attempt(context.runtime, target, probe, probe.timeout_s):
+                self._observer.healthy_run_id = container.run_id
+                self.wake()
+                return
 
     async def _wait_for_wakeup(self, timeout_s: float | None) -> None:
         try:

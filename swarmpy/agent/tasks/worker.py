@@ -20,6 +20,7 @@ from swarmpy.core.container.state import Container
 from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemoval, AssignmentSet
+from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Network, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_READY
@@ -156,6 +157,12 @@ class Worker:
         for task_id in task_ids:
             if task_id in self._runners:
                 self._runners[task_id].mark_unrouted()
+
+    def set_traffic(self, changes: Iterable[TaskTraffic]) -> None:
+        """Record what the routers still have open to draining tasks."""
+        for traffic in changes:
+            if traffic.task_id in self._runners:
+                self._runners[traffic.task_id].set_traffic(traffic)
 
     def set_live_nodes(self, node_ids: Collection[str]) -> None:
         """Record which nodes gossip considers alive."""

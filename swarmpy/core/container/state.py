@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from swarmpy.pb.types_pb2 import PortBinding
+from swarmpy.pb.types_pb2 import PortBinding, Probe
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +51,8 @@ class Container:
     stop_grace_s: float = 0.0
     """The grace period it was created with; 0 if the runtime has no record of it."""
     has_anonymous_volumes: bool = False
+    health_probe: Probe | None = field(default=None, compare=False)
+    """Its health check as a command that the agent can run, until the check first passes."""
 
     @property
     def unhealthy_reason(self) -> str:

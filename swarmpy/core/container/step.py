@@ -8,16 +8,17 @@ from typing import TypeAlias
 from swarmpy.core.container.mount_conflicts import persistent_sources
 from swarmpy.core.container.pod_container import PodObservation
 from swarmpy.core.container.probe import ProbeKind
+from swarmpy.core.container.requests import DRAIN_TIMEOUT_S
 from swarmpy.core.container.state import Container
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
-from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.specs_pb2 import ContainerSpec, EndpointSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
 
 DEFAULT_GRACE_S = 10.0
-DRAIN_MAX_S = 2.0
-"""The longest that a stopping task waits for nodes to remove it from their routes and for requests
-in flight to finish.
-"""
+UNROUTE_MAX_S = 2.0
+"""The longest that a stopping task waits for nodes to remove it from their routes."""
+DRAIN_POLL_S = 0.2
+"""How often a draining task checks its connections."""
 IN_FLIGHT_S = 0.5
 """Additional time for requests that have already arrived; many programs drop them on stop."""
 RETRY_MIN_S = 0.5
@@ -59,6 +60,10 @@ class ObservedState:
     """When this node learned that the managers want the task stopped."""
     unrouted_at_ms: int | None = None
     """When the task had been removed from the routes of all nodes."""
+    has_routed_requests: bool = False
+    """A router has reported requests in flight to the task."""
+    has_open_requests: bool = False
+    """The task's own connections show requests in flight."""
     mount_check: MountCheck | None = None
     """The latest one; None before the first."""
     clock_offset_ms: int = 0
@@ -205,13 +210,32 @@ def wait_for_mounts(task: Task, observed: ObservedState, now_ms: int) -> Step | 
     return Wait(next_ms) if check.at_ms <= now_ms < next_ms else CheckMounts()
 
 
+def drain_timeout_s(settings: Task | EndpointSpec) -> float:
+    """Return how long a stopping task may keep running to finish its requests."""
+    return settings.drain_timeout_s if settings.HasField("drain_timeout_s") else DRAIN_TIMEOUT_S
+
+
+def needs_drain(task: Task, observed: ObservedState) -> bool:
+    """Return whether the task is asked to stop and may have traffic."""
+    receives_traffic = bool(task.ports or task.addresses or observed.status.ports)
+    return should_stop(task) and observed.status.state == TASK_STATE_RUNNING and receives_traffic
+
+
 def drain_deadline_ms(task: Task, observed: ObservedState, now_ms: int) -> int:
-    """Return the latest time until which a stopping task keeps running to drain its traffic."""
-    receives_traffic = task.ports or task.addresses or observed.status.ports
-    if observed.status.state != TASK_STATE_RUNNING or not receives_traffic:
+    """Return the time until which a stopping task keeps running before it decides again.
+
+    It first waits until no node routes to it, and then for its requests in flight.
+    """
+    if not needs_drain(task, observed):
         return now_ms
     since_ms = now_ms if observed.stop_since_ms is None else observed.stop_since_ms
-    until_ms = since_ms + int((task.drain_s or DRAIN_MAX_S) * 1000)
-    if observed.unrouted_at_ms is None or task.drain_s:
-        return until_ms
-    return min(until_ms, observed.unrouted_at_ms + (int(IN_FLIGHT_S * 1000) if task.ports else 0))
+    until_ms = since_ms + int((task.drain_s or UNROUTE_MAX_S) * 1000)
+    if observed.unrouted_at_ms is not None and not task.drain_s:
+        in_flight_ms = int(IN_FLIGHT_S * 1000) if task.ports else 0
+        until_ms = min(until_ms, observed.unrouted_at_ms + in_flight_ms)
+    timeout_ms = since_ms + int((task.drain_s + drain_timeout_s(task)) * 1000)
+    if observed.has_routed_requests:
+        return max(until_ms, timeout_ms)
+    if observed.has_open_requests:
+        return max(until_ms, min(timeout_ms, now_ms + int(DRAIN_POLL_S * 1000)))
+    return until_ms

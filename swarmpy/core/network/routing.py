@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from swarmpy.core.model.diff import DerivedMapping, changed_keys, patched
-from swarmpy.core.model.protocol import format_protocol
+from swarmpy.core.model.protocol import TCP, format_protocol
 from swarmpy.core.network.overlay import is_overlay
 from swarmpy.core.network.session_affinity import affinity_table
 from swarmpy.pb.dispatcher_pb2 import Backend, BalancerOptions, Frontend, Guard, ServiceEndpoints
@@ -60,8 +60,8 @@ class VirtualPort:
 class RoutingTable:
     """The desired state of a data plane.
 
-    Connections to a port without endpoints are refused. An endpoint that is listed n times has
-    weight n.
+    Connections to a port without endpoints are refused, unless it is `held`. An endpoint that is
+    listed n times has weight n.
     """
 
     endpoints: Mapping[Listener, tuple[Endpoint, ...]] = field(default_factory=dict)
@@ -81,6 +81,8 @@ class RoutingTable:
     """Compiled network policies."""
     nodes: frozenset[str] = frozenset()
     """Addresses of the nodes that accept tunnelled traffic with client addresses preserved."""
+    held: frozenset[Listener | Vip | VirtualPort] = frozenset()
+    """Entries without endpoints at which new TCP connections wait, until a later table decides."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,6 +170,12 @@ def _merge(by_id: Mapping[str, RoutingTable]) -> RoutingTable:
         frozenset(port for part in parts for port in part.by_client if owner[port] is part),
         frozenset(port for part in parts for port in part.proxy_protocol if owner[port] is part),
         frozenset(port for part in parts for port in part.snat if owner[port] is part),
+        held=frozenset(
+            key
+            for part in parts
+            for key in part.held
+            if not isinstance(key, Listener) or owner[key] is part
+        ),
     )
 
 
@@ -194,7 +202,20 @@ def _service_table(_id: str, balancer: ServiceEndpoints, local_node: LocalNode) 
         frozenset(frontends if balancer.balancer.by_client else ()),
         frozenset(key for key, frontend in frontends.items() if frontend.port.proxy_protocol),
         frozenset(key for key, frontend in frontends.items() if frontend.port.snat),
+        held=frozenset(_held(balancer, frontends, virtual) if balancer.hold_s else ()),
     )
+
+
+def _held(
+    balancer: ServiceEndpoints, listeners: Iterable[Listener], vips: Iterable[Vip]
+) -> Iterator[Listener | Vip | VirtualPort]:
+    """Yield a service's TCP entries."""
+    yield from (listener for listener in listeners if listener.protocol == TCP)
+    declared = [_listener(port.protocol, port.port) for port in balancer.balancer.ports]
+    for vip in vips:
+        yield from (VirtualPort(vip.address, one) for one in declared if one.protocol == TCP)
+        if not declared:
+            yield vip
 
 
 def _endpoints_of(

@@ -107,6 +107,7 @@ def _pool(
         name=f"{endpoints.name}:{port}",
         policy=route.spec.policy if has_policy else None,
         upstreams=_upstreams(endpoints, backend, node_id),
+        hold=endpoints.hold_s > 0,
     )
 
 

@@ -122,7 +122,8 @@ def check_service(spec: ServiceSpec, errors: ErrorList) -> None:
     if any(attachment.address for attachment in spec.task.networks):
         _check_address(spec, errors)
     _check_ports(spec.endpoint.ports, errors.under("endpoint.ports"))
-    errors.check_duration("endpoint.drain_s", spec.endpoint.drain_s)
+    for field in ("drain_s", "drain_timeout_s", "hold_s"):
+        errors.check_duration(f"endpoint.{field}", getattr(spec.endpoint, field))
     check_updates(spec, errors)
     _check_depends_on(spec, errors)
     check_disruption(spec.disruption, errors.under("disruption"))

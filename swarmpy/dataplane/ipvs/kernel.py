@@ -118,7 +118,8 @@ class IpvsKernel:
 
     def _apply(self, rules: Rules) -> bool:
         """Apply the rules, and return whether anything had to be added."""
-        firewall.restore(chains(rules, firewall.USER_CHAIN if firewall.has_user_chain() else ""))
+        user_chain = firewall.USER_CHAIN if firewall.has_user_chain() else ""
+        firewall.restore(chains(rules, user_chain, self._published_address))
         for table, chain in ENTRIES:
             firewall.add(table, chain, "-j", CHAIN, first=True)
         routed, virtual = self._routes.installed(), {vip.address for vip in rules.virtual}

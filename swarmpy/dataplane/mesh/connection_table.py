@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from swarmpy.core.network.routing import Endpoint
 from swarmpy.dataplane.mesh.attempt import AcceptedClient, ConnectAttempt, Upstream
 from swarmpy.dataplane.mesh.balance import Balancer
 from swarmpy.dataplane.mesh.reactor import Reactor
@@ -55,9 +54,9 @@ class ConnectionTable:
         self._when_idle = callback
         self._notify_if_idle()
 
-    def awaited(self) -> Iterator[Endpoint]:
-        """Yield the endpoint of each connection whose client may be waiting for a response."""
-        return (relay.target.endpoint for relay in self._relays if relay.is_awaited)
+    def awaited(self) -> Iterator[Relay]:
+        """Yield each connection whose client may be waiting for a response."""
+        return (relay for relay in self._relays if relay.is_awaited)
 
     def abort(self) -> None:
         """Reset all connections on both sides."""

@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
+from swarmpy.core.container.requests import AMBIGUOUS_SHARE, DRAIN_TIMEOUT_S
 from swarmpy.core.model.diff import without
 from swarmpy.core.model.protocol import TCP, UDP
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
@@ -19,6 +20,7 @@ from swarmpy.dataplane.mesh.tcp_listener import TcpListener
 from swarmpy.dataplane.mesh.udp_listener import UdpListener
 
 SUPPORTED_PROTOCOLS: Final = frozenset({TCP, UDP})
+REUSED_WAIT_S: Final = DRAIN_TIMEOUT_S * AMBIGUOUS_SHARE
 PortErrors: TypeAlias = dict[tuple[str, int], str]
 """(protocol, port) -> the reason why it could not be opened."""
 
@@ -45,6 +47,8 @@ class ListenerManager:
         self._applied: Mapping[Listener, tuple[Endpoint, ...]] = {}
         """The applied state. Ports that failed to open are omitted, so they are retried."""
         self._table = RoutingTable()
+        self._removed_at_s: dict[Endpoint, float] = {}
+        """When each removed endpoint was first found to have a waiting client."""
 
     def install(self, table: RoutingTable) -> PortErrors:
         """Apply a table whose hosts are IP addresses.
@@ -59,7 +63,11 @@ class ListenerManager:
         for listener in steps.closed:
             self._close(listener)
         errors: PortErrors = {}
-        for listener, endpoints in steps.updated.items():
+        updated = dict(steps.updated)
+        for key in before.held ^ table.held:
+            if isinstance(key, Listener) and key in desired:
+                updated[key] = desired[key]
+        for listener, endpoints in updated.items():
             if listener.protocol not in SUPPORTED_PROTOCOLS:
                 errors[listener.protocol, listener.port] = (
                     f"port {listener.port}/{listener.protocol} requires kernel rules, which this "
@@ -75,19 +83,32 @@ class ListenerManager:
         toggled = (before.by_client ^ table.by_client) | (
             before.proxy_protocol ^ table.proxy_protocol
         )
-        for listener in (*steps.updated, *toggled):
+        for listener in (*updated, *toggled):
             if (port := self._ports.get(listener)) is not None:
                 port.balancer.by_client = listener in table.by_client
                 port.balancer.proxy_protocol = listener in table.proxy_protocol
         self._applied = without(
-            desired, [listener for listener in steps.updated if listener not in self._ports]
+            desired, [listener for listener in updated if listener not in self._ports]
         )
         return errors
 
-    def has_pending_responses(self) -> bool:
-        """Return whether a client is waiting for a response from a removed endpoint."""
-        awaited = set(self._connections.awaited())
-        return bool(awaited and awaited.difference(*self._applied.values()))
+    def awaited_tasks(self) -> set[str]:
+        """Return the ids of the removed tasks from which a client is waiting for a response.
+
+        On a connection that was used before, the client's data may need no response, so it counts
+        for a limited time. See core/container/requests.py.
+        """
+        relays, now_s = list(self._connections.awaited()), self._reactor.now_s
+        removed = {relay.target.endpoint for relay in relays}
+        if removed:
+            removed = removed.difference(*self._applied.values())
+        self._removed_at_s = {one: self._removed_at_s.get(one, now_s) for one in removed}
+        return {
+            endpoint.task_id
+            for relay in relays
+            if (endpoint := relay.target.endpoint) in removed
+            and (not relay.has_responded or now_s - self._removed_at_s[endpoint] < REUSED_WAIT_S)
+        }
 
     def drain(self, when_idle: Callable[[], None]) -> None:
         """Close every port, and call `when_idle` after the last connection has closed."""
@@ -106,6 +127,8 @@ class ListenerManager:
         if port is None:
             port = self._ports[listener] = self._open(listener)
         port.balancer.set_endpoints(endpoints)
+        if isinstance(port, TcpListener):
+            port.is_held = listener in self._table.held
         try:
             port.refresh()
         except OSError:

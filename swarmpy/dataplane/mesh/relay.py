@@ -55,6 +55,7 @@ class Relay:
         "_reactor",
         "_server",
         "began_s",
+        "has_responded",
         "is_awaited",
         "target",
     )
@@ -72,6 +73,8 @@ class Relay:
         """The endpoint that `server` is connected to."""
         self.is_awaited = False
         """The client sent data last, so it may be waiting for a response."""
+        self.has_responded = False
+        """The endpoint has sent data."""
         self.began_s = reactor.now_s
         self._reactor = reactor
         self._client = Side(client)
@@ -117,7 +120,10 @@ class Relay:
             if not data:
                 self._forward_eof(side, other)
                 return
-            self.is_awaited = side is self._client
+            if side is self._client:
+                self.is_awaited = True
+            else:
+                self.is_awaited, self.has_responded = False, True
             try:
                 sent = other.sock.send(data, flags)
             except BlockingIOError:

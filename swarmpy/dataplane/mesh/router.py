@@ -6,7 +6,7 @@ import asyncio
 import concurrent.futures
 import random
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, TypeVar
 
 import structlog
@@ -18,12 +18,11 @@ from swarmpy.dataplane.mesh.socket_factory import SocketFactory
 from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.interfaces import Clock
 from swarmpy.listening_sockets import ListeningSockets
+from swarmpy.pb.http_pb2 import TaskTraffic
 
 log = structlog.get_logger()
 
 DRAIN_S: Final = 30.0
-POLL_INTERVAL_S: Final = 0.05
-"""Polling interval for pending responses, which stopping tasks wait for."""
 
 T = TypeVar("T")
 
@@ -86,10 +85,10 @@ class MeshRouter:
         resolved = await self._resolver.resolve(table)
         return await self._run_in_reactor(lambda: self._listeners.install(resolved))
 
-    async def answered(self) -> None:
-        """Wait until no client is waiting for a response from a removed endpoint."""
-        while await self._run_in_reactor(self._listeners.has_pending_responses):
-            await self._clock.sleep(POLL_INTERVAL_S)
+    async def draining(self) -> Sequence[TaskTraffic]:
+        """Return the removed tasks from which a client is waiting for a response."""
+        task_ids = await self._run_in_reactor(self._listeners.awaited_tasks)
+        return [TaskTraffic(task_id=task_id, has_requests=True) for task_id in sorted(task_ids)]
 
     async def keep(self) -> None:
         """Return immediately: there is no kernel state to repair."""

@@ -22,7 +22,10 @@ _EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.
 
 
 class TcpListener:
-    """One port. Without endpoints it is bound but not listening, so connections are refused."""
+    """One port. Without endpoints it is bound but not listening, so connections are refused.
+
+    While it is held, it listens without accepting, so connections wait in the kernel's backlog.
+    """
 
     def __init__(
         self,
@@ -38,23 +41,27 @@ class TcpListener:
         self._connections = connections
         self._factory = factory
         self._listener = listener
+        self.is_held = False
         self._listening = False
         self._sock = factory.open(listener)
 
     def refresh(self) -> None:
-        """Listen while there are endpoints. Raises OSError if another process took the port."""
-        should_listen = len(self.balancer) > 0
+        """Apply the endpoints and `is_held`. Raises OSError if another process took the port."""
+        should_listen = len(self.balancer) > 0 or self.is_held
         if not (should_listen or self._listening) and self._is_accepting():
             self._sock.shutdown(socket.SHUT_RD)  # inherited while it had endpoints; it stays bound
         if should_listen and not self._listening:
             self._sock.listen(BACKLOG)
             self._factory.steer_to(self._sock, self._listener)
-            self._reactor.watch(self._sock.fileno(), READABLE, self._accept)
         elif self._listening and not should_listen:
             self._reactor.unwatch(self._sock.fileno())
             self._sock.close()
             self._sock = self._factory.open(self._listener)
         self._listening = should_listen
+        if len(self.balancer) > 0:
+            self._reactor.watch(self._sock.fileno(), READABLE, self._accept)
+        elif should_listen:
+            self._reactor.unwatch(self._sock.fileno())
 
     def close(self) -> None:
         """Release the port immediately. Open connections continue."""
@@ -89,7 +96,7 @@ class TcpListener:
         self._reactor.unwatch(sock.fileno())
 
         def resume() -> None:
-            if self._listening and self._sock is sock:
+            if self._listening and self._sock is sock and len(self.balancer) > 0:
                 self._reactor.watch(sock.fileno(), READABLE, self._accept)
 
         self._reactor.call_later(PAUSE_S, resume)

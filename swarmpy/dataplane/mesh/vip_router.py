@@ -2,7 +2,7 @@
 
 It accepts a connection before it knows whether a task will, which would mislead a client that waits
 for a database port to open. Service names therefore still resolve to the tasks, except for load
-balancers that declare ports, which may differ from the tasks' ports.
+balancers that declare ports, which may differ from the tasks' ports, and for held services.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Final, TypeAlias
 import structlog
 
 from swarmpy.core.model.diff import DerivedMapping
+from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable, Vip, VirtualPort
 from swarmpy.core.network.session_affinity import AffinityTable
 from swarmpy.dataplane.listener_diff import Ports
@@ -73,10 +74,6 @@ class VipMeshRouter(MeshRouter):
         self._table = table
         return {**await super().install(table), **await self._sync()}
 
-    async def answered(self) -> None:
-        await super().answered()
-        await self._vip_router.answered()
-
     async def keep(self) -> None:
         """Take over networks whose bridge has appeared or whose owner has exited, until
         cancelled.
@@ -132,10 +129,16 @@ class VipMeshRouter(MeshRouter):
             for listener, endpoints in part.items()
             if self._subnets[listener.address] in self._namespaces
         }
+        held = frozenset(
+            listener
+            for listener in map(_held_listener, table.held)
+            if listener is not None and self._subnets[listener.address] in self._namespaces
+        )
+        ports = dict.fromkeys(held, ()) | ports
         sticky = (
             port for port, targets in table.ports.items() if isinstance(targets, AffinityTable)
         )
-        return RoutingTable(ports, by_client=frozenset(map(_listener, sticky)))
+        return RoutingTable(ports, by_client=frozenset(map(_listener, sticky)), held=held)
 
     def _factory_for(self, listener: Listener) -> VipNamespace:
         return self._namespaces[self._subnets[listener.address]]
@@ -143,6 +146,13 @@ class VipMeshRouter(MeshRouter):
 
 def _listener(port: VirtualPort) -> Listener:
     return replace(port.listener, address=port.address)
+
+
+def _held_listener(key: Listener | Vip | VirtualPort) -> Listener | None:
+    """Return the listener for a held VIP or VIP port, and None for a published port."""
+    if isinstance(key, Vip):
+        return Listener(TCP, EVERY_PORT, key.address)
+    return _listener(key) if isinstance(key, VirtualPort) else None
 
 
 def _named_port(port: VirtualPort, targets: Targets) -> Ports:

@@ -41,6 +41,8 @@ class Rules:
     """Addresses of the nodes that may tunnel client traffic to this one."""
     reachable: frozenset[str] = frozenset()
     """The subset of `nodes` that this node can reach through the tunnel."""
+    held: frozenset[Listener | Vip | VirtualPort] = frozenset()
+    """Entries whose TCP SYNs are dropped, so that clients retransmit them until a task is ready."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +103,17 @@ class RulesBuilder:
             table.snat,
             nodes,
             reachable & nodes,
+            frozenset(filter(None, map(_held_in_kernel, table.held))),
         )
+
+
+def _held_in_kernel(key: Listener | Vip | VirtualPort) -> Listener | Vip | VirtualPort | None:
+    """Return the kernel's entry, or None for an IPv6 or loopback address of the mesh router."""
+    if not isinstance(key, Listener) or not key.address:
+        return key
+    if ":" in key.address or key.address.startswith("127."):
+        return None
+    return VirtualPort(key.address, replace(key, address=""))
 
 
 def hop_targets(hops: tuple[Hop, ...]) -> tuple[tuple[str, int], ...]:

@@ -8,7 +8,7 @@ connections to 127.0.0.1, IPv6, and ports whose rule has just been removed exter
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -27,6 +27,7 @@ from swarmpy.dataplane.nftables.sctp_ports import SctpPorts, without_sctp
 from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock
+from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -121,7 +122,8 @@ class NftablesRouter:
                 fallback = replace(fallback, guards=())
             errors = {**await self._mesh.install(fallback), **sctp_errors}
             taken = [o for o in table.endpoints if (o.protocol, o.port) in errors] if errors else []
-            self._table = replace(table, endpoints=without(table.endpoints, taken))
+            endpoints, held = without(table.endpoints, taken), table.held.difference(taken)
+            self._table = replace(table, endpoints=endpoints, held=held)
             await self._write()
         self._written.set()
         return errors
@@ -130,13 +132,9 @@ class NftablesRouter:
         """Probe all peer nodes through the tunnel that carries client traffic."""
         return await self._reachability.probe(self._reachability.nodes)
 
-    async def answered(self) -> None:
-        """Wait until no client of the mesh router is waiting on a removed endpoint.
-
-        Connections that the kernel forwards are not tracked here. They rely on the fixed grace
-        period in `core/container/step.py`.
-        """
-        await self._mesh.answered()
+    async def draining(self) -> Sequence[TaskTraffic]:
+        """Return the mesh router's traffic. A task's node sees what the kernel forwards to it."""
+        return await self._mesh.draining()
 
     async def keep(self) -> None:
         """Repair external changes and probe peer nodes, until cancelled."""

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from swarmpy.core.network.routing import Vip
+from swarmpy.core.network.routing import Listener, Vip, VirtualPort
 from swarmpy.dataplane.nftables.balancing import PUBLISHED, VIRTUAL, VIRTUAL_PORTS
 from swarmpy.dataplane.nftables.commands import chain, elements
 from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules, changed_entries
@@ -51,10 +51,22 @@ def _steps(old: Rules, new: Rules, changed: ChangedEntries) -> Iterator[str]:
     yield from to_nodes(old.reachable, new.reachable)
     yield from elements("delete", "external", sorted(old.external - new.external))
     yield from elements("add", "external", sorted(new.external - old.external))
+    for verb, keys in (("delete", old.held - new.held), ("add", new.held - old.held)):
+        for name, element in sorted(map(_held_element, keys)):
+            yield from elements(verb, name, [element])
     yield from _virtual_addresses(old, new, changed.virtual)
     yield from VIRTUAL.steps(old.virtual, new.virtual, changed.virtual)
     yield from VIRTUAL_PORTS.steps(old.ports, new.ports, changed.ports)
     yield from PUBLISHED.steps(old.published, new.published, changed.listeners)
+
+
+def _held_element(key: Listener | Vip | VirtualPort) -> tuple[str, str]:
+    """Return the name of the set for a held entry, and its element."""
+    if isinstance(key, Listener):
+        return "held_ports", str(key.port)
+    if isinstance(key, Vip):
+        return "held_addresses", key.address
+    return "held_targets", f"{key.address} . {key.listener.port}"
 
 
 def _own(old: Collection[str], new: Collection[str]) -> Iterator[str]:

@@ -52,6 +52,9 @@ SETS: Final = {
         "typeof ip daddr . sctp dport . numgen random mod 2 : ip daddr . sctp dport"
     ),
     "set external": "type ipv4_addr",
+    "set held_ports": "type inet_service",
+    "set held_addresses": "type ipv4_addr",
+    "set held_targets": "type ipv4_addr . inet_service",
     "set own": "type ipv4_addr",
     "set hairpin": "type ipv4_addr . ipv4_addr",
     "set bridges": "type ifname",
@@ -79,6 +82,8 @@ def skeleton(options: Options) -> list[str]:
     lines = [f"add table {TABLE}"]
     lines += [f"add {name.replace(' ', f' {TABLE} ')} {{ {kind}; }}" for name, kind in SETS.items()]
     lines.append(f"add chain {TABLE} networks")
+    lines.append(f"add chain {TABLE} held")
+    lines += [f"add rule {TABLE} held {match} drop" for match in _held(options)]
     for name, (hook, rules) in _chains(options).items():
         lines.append(f"add chain {TABLE} {name} {{ type {hook}; }}")
         lines += [f"add rule {TABLE} {name} {rule}" for rule in rules]
@@ -120,10 +125,15 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
         "input": (
             "filter hook input priority 0",
             [
+                "tcp flags & (syn | ack) == syn jump held",
                 f"{refused} meta l4proto tcp reject with tcp reset",
                 f"{refused} meta l4proto sctp reject with icmp prot-unreachable",
                 f"{refused} ip protocol != icmp reject",
             ],
+        ),
+        "held_output": (
+            "filter hook output priority 0",
+            ["tcp flags & (syn | ack) == syn jump held"],
         ),
         # An ICMP redirect would make the client bypass DNAT.
         "redirects": (
@@ -182,6 +192,17 @@ def _between_nodes() -> Mapping[str, tuple[str, Sequence[str]]]:
             ],
         ),
     }
+
+
+def _held(options: Options) -> list[str]:
+    """Return the matches for SYNs to held entries.
+
+    They are dropped before conntrack has stored them, so a retransmission passes the DNAT rules.
+    """
+    matches = ["ip daddr @held_addresses", "ip daddr . tcp dport @held_targets"]
+    if ":" not in options.published_address:
+        matches.append(f"tcp dport @held_ports ip daddr != 127.0.0.0/8 {_local(options)}")
+    return matches
 
 
 def _local(options: Options) -> str:

@@ -264,7 +264,10 @@ class Http1Downstream(Connection):
     def on_deadline(self) -> None:
         exchange = self._exchange
         if exchange is not None and exchange.is_waiting:
-            exchange.on_queue_timeout()
+            if exchange.on_queue_timeout():
+                self.deadline = self.loop.now + QUEUE_TIMEOUT_S
+        elif exchange is not None and exchange.is_sending and not self.has_unsent:
+            self.deadline = NEVER  # it has left the queue, so the upstream timeout applies now
         elif self._state == _HEAD and self._parser.buffer:
             self._reject(MalformedMessage("timed out reading the request head", 408))
         elif self._state == _EXCHANGE and not self.has_unsent:

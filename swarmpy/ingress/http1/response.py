@@ -13,6 +13,10 @@ from swarmpy.ingress.http1.body import CHUNKED, UNTIL_CLOSED, ChunkedParser
 CACHE_SIZE: Final = 128
 """Size of the caches of converted heads. Consecutive responses often have the same head."""
 _STATUS_LINE: Final = re.compile(rb"HTTP/1\.[01] [1-9][0-9][0-9][ \r]", re.IGNORECASE)
+_STREAM_TYPE: Final = re.compile(
+    rb"\r\ncontent-type:[ \t]*(text/event-stream|application/grpc|multipart/x-mixed-replace)",
+    re.IGNORECASE,
+)
 _HOP_BY_HOP: Final = frozenset(
     {b"connection", b"keep-alive", b"proxy-connection", b"upgrade", b"proxy-authenticate"}
 )
@@ -37,6 +41,11 @@ class ResponseHead:
         """Body length in bytes, or CHUNKED or UNTIL_CLOSED."""
         self.keep_alive = keep_alive
         """Whether the upstream connection can be reused."""
+
+    @property
+    def is_stream(self) -> bool:
+        """Whether the response is of a kind that lasts until one side closes it."""
+        return self.status == 101 or (self.length < 0 and bool(_STREAM_TYPE.search(self.lines)))
 
     def can_pass_through(self, lines: bytes) -> bool:
         """Return whether the received bytes can be sent unchanged to a keep-alive client.

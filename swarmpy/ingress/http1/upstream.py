@@ -39,10 +39,20 @@ _TUNNEL: Final = 3
 class Upstream(UpstreamStats):
     """A task's address and its pool of idle connections."""
 
-    __slots__ = ("_head", "_response", "address", "idle", "is_removed", "pools", "shared")
+    __slots__ = (
+        "_head",
+        "_response",
+        "address",
+        "idle",
+        "is_removed",
+        "pools",
+        "shared",
+        "task_id",
+    )
 
-    def __init__(self, upstream_id: str, host: str, port: int) -> None:
+    def __init__(self, upstream_id: str, host: str, port: int, task_id: str = "") -> None:
         super().__init__(upstream_id)
+        self.task_id = task_id
         self.address = (host, port)
         self._head: bytes = b""
         self._response: ResponseHead | None = None
@@ -90,6 +100,7 @@ class Http1Upstream(Connection):
         "_is_reusable",
         "_partial_head",
         "_preamble",
+        "_response",
         "_splice",
         "_state",
         "_timeout_s",
@@ -111,6 +122,8 @@ class Http1Upstream(Connection):
         self._partial_head: bytes = b""
         """The incomplete response head received so far."""
         self._body = BodyFraming(0)
+        self._response: ResponseHead | None = None
+        """The latest response whose body did not arrive together with its head."""
         self._splice: Splice | None = None
         self._preamble = preamble
         self._is_reusable: bool = True
@@ -141,9 +154,16 @@ class Http1Upstream(Connection):
         self.close()
 
     @property
-    def is_awaiting_response(self) -> bool:
-        """Whether a request is waiting for its response to start."""
-        return self._handler is not None and self._state == _HEAD
+    def has_request(self) -> bool:
+        """Whether a request is in flight whose response will end by itself."""
+        return self._handler is not None and not self.has_stream
+
+    @property
+    def has_stream(self) -> bool:
+        """Whether the connection carries a tunnel or an event stream."""
+        if self._handler is None or self._state == _HEAD:
+            return False
+        return self._state == _TUNNEL or (self._response is not None and self._response.is_stream)
 
     def on_progress(self) -> None:
         self.is_sent = True
@@ -221,6 +241,7 @@ class Http1Upstream(Connection):
     def _begin_body(self, handler: ResponseHandler, response: ResponseHead, data: bytes) -> None:
         self._timeout_s = STREAM_IDLE_TIMEOUT_S
         self.on_progress()
+        self._response = response
         self._body = body = BodyFraming(response.length)
         body_end = self._find_body_end(data, response.size)
         if not handler.on_response(response, data if body_end < 0 else data[:body_end]):

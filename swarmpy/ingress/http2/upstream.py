@@ -73,9 +73,15 @@ class Http2Upstream(Http2Connection):
         return is_open and len(self._streams) < STREAMS_MAX
 
     @property
-    def is_awaiting_response(self) -> bool:
-        """Whether a request is waiting for its response to start."""
-        return any(not stream.has_begun for stream in self._streams.values())
+    def has_request(self) -> bool:
+        """Whether a request is in flight whose response will end by itself."""
+        responses = [stream.response for stream in self._streams.values()]
+        return any(response is None or not response.is_stream for response in responses)
+
+    @property
+    def has_stream(self) -> bool:
+        """Whether the connection carries event streams or gRPC streams, and nothing else."""
+        return bool(self._streams) and not self.has_request
 
     def begin(self, stream: UpstreamStream, fields: list[Field], *, is_complete: bool) -> int:
         """Open a stream and return its id."""
@@ -145,6 +151,7 @@ class UpstreamStream:
         "handler",
         "has_begun",
         "is_reused",
+        "response",
     )  # fmt: skip
 
     def __init__(self, backend: Http2Upstream, handler: ResponseHandler) -> None:
@@ -161,6 +168,7 @@ class UpstreamStream:
         self._is_chunked: bool = False
         """Whether the response is passed on with chunked encoding."""
         self.has_begun: bool = False
+        self.response: ResponseHead | None = None
         self._held_bytes: int = 0
 
     # --- the request
@@ -218,6 +226,7 @@ class UpstreamStream:
             self._on_progress()
             has_body = not event.end_stream and self.handler.has_response_body
             response = response_from_fields(event.headers, has_body=has_body)
+            self.response = response
             self._is_chunked = response.length == CHUNKED
             self._begin(response)
             self._finish(is_last=event.end_stream)

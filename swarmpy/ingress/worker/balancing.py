@@ -155,6 +155,10 @@ class Picker(Generic[UpstreamT]):
         if (ejected + 1) * 2 <= len(self.upstreams):
             upstream.eject(now)
 
+    def has_capacity(self) -> bool:
+        """Return whether an upstream is below its request limit."""
+        return any(one.in_flight < self._in_flight_max for one in self.upstreams)
+
     def is_usable(self, upstream: UpstreamStats, now: float) -> bool:
         """Return whether the upstream is healthy, not ejected and below its request limit."""
         return (

@@ -144,6 +144,11 @@ class Connection(Handler):
     def has_unsent(self) -> bool:
         return self._unsent is not None
 
+    @property
+    def local_port(self) -> int:
+        """The port of this end of an open connection."""
+        return int(self._socket.getsockname()[1])
+
     def wait_writable(self) -> None:
         """Call `on_drained` when the socket becomes writable."""
         self.on_progress()

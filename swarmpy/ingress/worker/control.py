@@ -13,9 +13,10 @@ from swarmpy.ingress.http2.downstream import Http2Downstream
 from swarmpy.ingress.worker.connection import Connection
 from swarmpy.ingress.worker.listener import Listener, ProtocolChain
 from swarmpy.ingress.worker.loop import IN, NEVER
-from swarmpy.ingress.worker.report import build_report, has_draining_requests
+from swarmpy.ingress.worker.report import build_report, draining_traffic
 from swarmpy.ingress.worker.state import WorkerState
 from swarmpy.ingress.worker.tls import Certificates
+from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.ingress_local_pb2 import (
     IngressAnswered,
     IngressChange,
@@ -36,7 +37,7 @@ class ControlConnection(Connection):
         "_certificates",
         "_descriptors",
         "_drain_at",
-        "_drained_version",
+        "_draining",
         "_listeners",
         "_partial",
         "_router",
@@ -50,8 +51,8 @@ class ControlConnection(Connection):
         self._certificates = Certificates()
         self._listeners: list[Listener] = []
         self._descriptors: list[int] = []
-        self._drained_version: int = 0
-        """The newest table version that was reported as drained."""
+        self._draining: list[TaskTraffic] = []
+        """The traffic to removed upstreams, as last reported."""
         self._drain_at: float = NEVER
         """When to close the idle client connections, during a drain."""
         self._partial: bytes = b""
@@ -108,19 +109,21 @@ class ControlConnection(Connection):
         if change.has_certificates:
             errors = self._certificates.update(change.certificates)
             error = error or "; ".join(f"{hosts}: {reason}" for hosts, reason in errors.items())
+        self._report_draining()
         self._send_message(
             IngressNews(followed=IngressFollowed(version=change.version, refusal=error))
         )
-        self._report_drained()
 
-    def _report_drained(self) -> None:
-        version = self._router.config.version
-        if self._drained_version != version and not has_draining_requests(self.loop):
-            self._drained_version = version
-            self._send_message(IngressNews(answered=IngressAnswered(version=version)))
+    def _report_draining(self) -> None:
+        draining = draining_traffic(self.loop)
+        if draining != self._draining:
+            self._draining = draining
+            report = IngressAnswered(version=self._router.config.version, traffic=draining)
+            self._send_message(IngressNews(answered=report))
 
     def _drain(self, idle_grace_s: float) -> None:
         self._router.is_draining = True
+        self._router.config.end_holds()  # this worker gets no further table
         for listener in self._listeners:
             listener.on_event(0)  # accept connections that are already in the backlog
             listener.close()
@@ -145,7 +148,9 @@ class ControlConnection(Connection):
         self.write(_LENGTH.pack(len(data)) + data)
 
     def on_deadline(self) -> None:
-        self._report_drained()
+        if self._draining:
+            self._report_draining()
+        self._router.config.release_held()
         requests = self._router.log.flush()
         if requests is not None and not self.has_unsent:
             self._send_message(IngressNews(requests=requests))

@@ -48,6 +48,7 @@ class Exchange(ResponseHandler):
         "_sent_at",
         "_tries",
         "_upstream",
+        "_was_held",
         "begun_at",
         "bytes_in",
         "bytes_out",
@@ -83,6 +84,7 @@ class Exchange(ResponseHandler):
         self._filtered: int = 0
         """Number of filters that the request has passed."""
         self._is_aborted: bool = False
+        self._was_held: bool = False
         self._tries: int = 0
         self._informational_count: int = 0
 
@@ -134,6 +136,7 @@ class Exchange(ResponseHandler):
         loop = self.router.loop
         upstream = pool.pick(self.request, loop.now, self._avoid)
         if upstream is None:
+            self._was_held = pool.is_holding
             return False if pool.enqueue(self) else self._reply(LocalReply(503, RETRY_AFTER))
         upstream.begin()
         self._upstream = upstream
@@ -178,10 +181,21 @@ class Exchange(ResponseHandler):
         """Whether the request is still waiting for an upstream."""
         return self._backend is None
 
-    def on_queue_timeout(self) -> None:
-        """Respond with 503 because no upstream had capacity in time."""
+    @property
+    def is_sending(self) -> bool:
+        """Whether the upstream has yet to accept the connection or a part of the request."""
+        return self._backend is not None and self._backend.has_unsent
+
+    def on_queue_timeout(self) -> bool:
+        """Respond with 503 because no upstream had capacity in time, unless the request is held.
+
+        Return whether it keeps waiting, which it also does for one timeout after its hold.
+        """
+        was_held, self._was_held = self._was_held, self._pool is not None and self._pool.is_holding
+        if was_held or self._was_held:
+            return True
         self.abort()
-        self._reply(LocalReply(503, RETRY_AFTER))
+        return self._reply(LocalReply(503, RETRY_AFTER))
 
     def abort(self) -> None:
         """Abort the exchange, for example after a client disconnect or a malformed request."""

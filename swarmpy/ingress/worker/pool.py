@@ -23,6 +23,10 @@ QUEUE_MAX: Final = 256
 """Maximum requests queued for upstream capacity. Further requests are rejected at once."""
 QUEUE_TIMEOUT_S: Final = 5.0
 """How long a request may stay in the queue."""
+HELD_MAX: Final = 1024
+"""Maximum requests that wait for the pool's next task. Further requests are rejected at once."""
+RELEASE_FIRST: Final = 4
+"""Held requests forwarded at once to a new task. More could overflow its listen backlog."""
 FRESH_S: Final = 1.0
 """A connection idle for longer may be closing, so it only carries idempotent requests."""
 GATEWAY_ERRORS: Final = range(502, 505)
@@ -36,11 +40,13 @@ class Pool:
         "_cookie",
         "_pending_resumes",
         "_pinned",
+        "_release_count",
         "_seed",
         "_sends_proxy_header",
         "_uses_http2",
         "_waiting",
         "budget",
+        "is_holding",
         "max_body_bytes",
         "name",
         "picker",
@@ -62,9 +68,12 @@ class Pool:
         self.budget = RetryBudget()
         self.update(BackendPolicy(), [])
 
-    def update(self, policy: BackendPolicy, upstreams: Sequence[Upstream]) -> None:
-        """Replace the policy and the upstreams."""
+    def update(
+        self, policy: BackendPolicy, upstreams: Sequence[Upstream], *, hold: bool = False
+    ) -> None:
+        """Replace the policy and the upstreams. With `hold`, requests wait if there are none."""
         self.upstreams = upstreams
+        self.is_holding: bool = hold and not upstreams
         self.picker = Picker(
             upstreams, policy.balancing, policy.max_in_flight or IN_FLIGHT_MAX, self._seed
         )
@@ -78,7 +87,8 @@ class Pool:
         self._sends_proxy_header: bool = policy.send_proxy_protocol
         """With the PROXY protocol, each request needs its own connection."""
         self.max_body_bytes: int = policy.max_body_bytes
-        self._resume_queued()
+        self._release_count: int = RELEASE_FIRST
+        self.release_held()
 
     # --- picking an upstream
 
@@ -162,14 +172,15 @@ class Pool:
     def release(self, upstream: Upstream) -> None:
         """Record the end of a request and resume the oldest queued request."""
         upstream.in_flight -= 1
-        if self._waiting:
+        if self._waiting and not self.is_holding:
             self._resume_queued()
 
     # --- the queue
 
     def enqueue(self, handler: ResponseHandler) -> bool:
-        """Queue a request. Return False if the queue is full or the pool has no upstreams."""
-        if len(self._waiting) >= QUEUE_MAX or not self.upstreams:
+        """Queue a request. Return False if the queue is full or no upstream is expected."""
+        limit = HELD_MAX if self.is_holding else QUEUE_MAX if self.upstreams else 0
+        if len(self._waiting) >= limit:
             return False
         self._waiting.append(handler)
         return True
@@ -178,6 +189,21 @@ class Pool:
         """Remove a request from the queue."""
         if handler in self._waiting:
             self._waiting.remove(handler)
+
+    def release_held(self) -> bool:
+        """Resume twice as many queued requests as last time. Return whether any remain.
+
+        Each response also resumes one, so this only sets the pace if responses are slow.
+        """
+        if self.is_holding:
+            return False
+        count = self._release_count if self.upstreams else len(self._waiting)
+        self._release_count = min(2 * self._release_count, HELD_MAX)
+        for _ in range(min(count, len(self._waiting))):
+            if self.upstreams and not self.picker.has_capacity():
+                return False  # from now on, each response makes room for one
+            self._resume_queued()
+        return bool(self._waiting)
 
     def _resume_queued(self) -> None:
         """Resume one queued request. A loop avoids recursion when requests fail immediately."""

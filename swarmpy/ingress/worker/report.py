@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.routes.stats import RequestStats
+from swarmpy.core.routes.traffic import merge_traffic
 from swarmpy.ingress.http1.downstream import Http1Downstream
 from swarmpy.ingress.http1.upstream import Http1Upstream
 from swarmpy.ingress.http2.downstream import Http2Downstream
@@ -12,7 +13,13 @@ from swarmpy.ingress.http2.upstream import Http2Upstream
 from swarmpy.ingress.worker.loop import Loop
 from swarmpy.ingress.worker.pool import Pool
 from swarmpy.ingress.worker.state import WorkerState
-from swarmpy.pb.http_pb2 import IngressReport, RouteReport, ServedReport, UpstreamReport
+from swarmpy.pb.http_pb2 import (
+    IngressReport,
+    RouteReport,
+    ServedReport,
+    TaskTraffic,
+    UpstreamReport,
+)
 
 
 def build_report(router: WorkerState) -> IngressReport:
@@ -52,14 +59,17 @@ def build_report(router: WorkerState) -> IngressReport:
     )
 
 
-def has_draining_requests(loop: Loop) -> bool:
-    """Return whether any request is waiting for a response from a removed upstream."""
-    return any(
-        isinstance(one, Http1Upstream | Http2Upstream)
-        and one.upstream.is_removed
-        and one.is_awaiting_response
-        for one in loop.handlers()
-    )
+def draining_traffic(loop: Loop) -> list[TaskTraffic]:
+    """Return the requests and streams to removed upstreams, by task."""
+    found: list[TaskTraffic] = []
+    for one in loop.handlers():
+        if isinstance(one, Http1Upstream | Http2Upstream) and one.upstream.is_removed:
+            task_id = one.upstream.task_id
+            if one.has_request:
+                found.append(TaskTraffic(task_id=task_id, has_requests=True))
+            elif one.has_stream:
+                found.append(TaskTraffic(task_id=task_id, stream_ports=[one.local_port]))
+    return merge_traffic(found)
 
 
 def _services(pools: Iterable[Pool], now: float) -> Iterator[ServedReport]:

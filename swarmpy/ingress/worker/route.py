@@ -102,6 +102,7 @@ class Route:
             if is_available and (best is None or share.credit > best.credit):
                 best = share
         if best is None:
-            return None
+            holding = [one.pool for one in self._shares if one.weight and one.pool.is_holding]
+            return holding[0] if holding else None
         best.credit -= sum([share.weight for share in self._shares])
         return best.pool

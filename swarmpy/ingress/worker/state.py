@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from swarmpy.core.routes.matcher import SCHEMES, Matcher
 from swarmpy.core.routes.stats import RequestStats
@@ -25,6 +25,7 @@ class RouteConfig:
 
     __slots__ = (
         "_pools",
+        "_releasing",
         "_seed",
         "_unhealthy",
         "local_stats",
@@ -39,6 +40,8 @@ class RouteConfig:
         """`seed` differs per worker, so that workers do not all pick the same upstream."""
         self._seed = seed
         self._pools: dict[str, Pool] = {}
+        self._releasing: set[Pool] = set()
+        """The pools that may have held requests left to forward."""
         self._unhealthy: Collection[str] = ()
         self.matchers = [Matcher((), scheme) for scheme in SCHEMES]
         """The matchers for plain HTTP and for HTTPS, in that order."""
@@ -55,11 +58,7 @@ class RouteConfig:
         """Apply a table diff. Return the errors of invalid routes, whose hosts then get 503."""
         previous: list[Upstream] = []
         for spec in map(UpstreamPool.FromString, change.pools):
-            pool = self._pools.get(spec.id)
-            if pool is None:
-                pool = self._pools[spec.id] = Pool(spec.name, self._seed)
-            previous += pool.upstreams
-            pool.update(spec.policy, [self._upstream(one) for one in spec.upstreams])
+            previous += self._update_pool(spec)
         errors: list[str] = []
         if change.routes or change.routes_gone:
             for index in reversed(change.routes_gone):
@@ -80,6 +79,28 @@ class RouteConfig:
                 self.upstreams.pop(one.id).drain()
         self.version = change.version
         return "; ".join(errors)
+
+    def _update_pool(self, spec: UpstreamPool) -> Sequence[Upstream]:
+        """Create or update a pool, and return its previous upstreams."""
+        pool = self._pools.get(spec.id)
+        if pool is None:
+            pool = self._pools[spec.id] = Pool(spec.name, self._seed)
+        if pool.is_holding:
+            self._releasing.add(pool)
+        previous = pool.upstreams
+        pool.update(spec.policy, [self._upstream(one) for one in spec.upstreams], hold=spec.hold)
+        return previous
+
+    def release_held(self) -> None:
+        """Forward more of the requests whose hold has ended. Called at every sweep."""
+        if self._releasing:
+            self._releasing = {pool for pool in self._releasing if pool.release_held()}
+
+    def end_holds(self) -> None:
+        """Respond to all held requests with 503."""
+        for pool in self._pools.values():
+            if pool.is_holding:
+                pool.update(BackendPolicy(), [])
 
     def pools(self) -> Collection[Pool]:
         return self._pools.values()
@@ -102,7 +123,7 @@ class RouteConfig:
         upstream_id = spec.id
         upstream = self.upstreams.get(upstream_id)
         if upstream is None:
-            upstream = Upstream(upstream_id, sys.intern(spec.host), spec.port)
+            upstream = Upstream(upstream_id, sys.intern(spec.host), spec.port, spec.task_id)
             upstream.is_unhealthy = upstream_id in self._unhealthy
             self.upstreams[upstream_id] = upstream
         upstream.pools += 1

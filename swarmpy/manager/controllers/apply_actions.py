@@ -260,6 +260,8 @@ def _extend_drain(tx: Transaction, task: Task, desired_state: int) -> None:
     if is_stopping and (service := tx.view.services.find(task.service_id)) is not None:
         siblings = partial(tx.view.tasks.by, "service_id", service.id)
         task.drain_s = max(task.drain_s, traefik_drain_s(task, service, siblings, tx.view.services))
+        if service.spec.endpoint.HasField("drain_timeout_s"):
+            task.drain_timeout_s = service.spec.endpoint.drain_timeout_s
 
 
 def _copy_stack_name(tx: Transaction, task: Task) -> None:

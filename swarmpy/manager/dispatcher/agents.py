@@ -175,7 +175,9 @@ class SessionHandler:
             case "closed_ports":
                 await self._update_closed_ports(session.node_id, message.closed_ports.ports)
             case "routes_index":
-                leader_state.sessions.acknowledge_routes(session.node_id, message.routes_index)
+                leader_state.sessions.acknowledge_routes(
+                    session.node_id, message.routes_index, message.draining
+                )
             case "disk":
                 await self._update_disk_pressure(session.node_id, message.disk.pressure)
             case "engine":

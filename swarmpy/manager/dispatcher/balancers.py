@@ -15,6 +15,8 @@ from swarmpy.core.model.node import is_down
 from swarmpy.core.model.task import is_running
 from swarmpy.core.network.balancer import balancer_endpoints, receives_traffic
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
+from swarmpy.core.network.gossip_endpoints import tasks_of
+from swarmpy.core.network.hold import hold_s
 from swarmpy.core.network.task_ports import any_encrypted
 from swarmpy.manager.dispatcher.network_policies import NetworkPolicyCache
 from swarmpy.manager.queries.selectors import selected_tasks
@@ -55,6 +57,8 @@ class Balancers:
         """Ids of the entries that every node receives."""
         self._on_network: dict[str, set[str]] = {}
         """Network id -> ids of the entries that have an address or a name on that network."""
+        self._without_tasks: set[str] = set()
+        """Ids of the entries without a ready task. Their hold depends on tasks in any state."""
 
     def endpoints_on(self, networks: Collection[str]) -> Iterator[ServiceEndpoints]:
         """Yield the endpoints for a node that is attached to these networks."""
@@ -86,7 +90,7 @@ class Balancers:
             if _address_changed(change) or is_down(change.old) != is_down(change.new):
                 tasks += view.tasks.by("node_id", change.id)
         named = (change.id for change in changes_of(commits, "services", "load_balancers"))
-        return {*named, *_routing_to(view, filter(None, tasks))}
+        return {*named, *_routing_to(view, filter(None, tasks), self._without_tasks)}
 
     def _refresh(
         self, view: View, row_id: str, nodes: Mapping[str, Node], affected: AffectedNodes
@@ -99,6 +103,8 @@ class Balancers:
         self._remove(row_id)
         if after is not None:
             self._endpoints[row_id] = after
+            if not tasks_of(after):
+                self._without_tasks.add(row_id)
             if after.frontends:
                 self._everywhere.add(row_id)
             for network in after.networks:
@@ -107,6 +113,7 @@ class Balancers:
     def _remove(self, row_id: str) -> None:
         balancer = self._endpoints.pop(row_id, None)
         self._everywhere.discard(row_id)
+        self._without_tasks.discard(row_id)
         for network in () if balancer is None else balancer.networks:
             ids_on_network = self._on_network[network.network_id]
             ids_on_network.discard(row_id)
@@ -129,13 +136,16 @@ def compute_endpoints(
     stack = view.stacks.find(row.stack_id) if row.stack_id else None
     name = "" if stack is None else stack.name
     if isinstance(row, LoadBalancer):
-        tasks = [task for task in selected_tasks(view, row) if receives_traffic(row.spec, task)]
+        selected = selected_tasks(view, row)
+        tasks = [task for task in selected if receives_traffic(row.spec, task)]
         balancer = balancer_endpoints(row, tasks, nodes, find_network, name)
     elif row.spec.task.networks or is_sent_to_all_nodes(row):
-        tasks = list(view.tasks.by("service_id", row_id))
+        selected = tasks = list(view.tasks.by("service_id", row_id))
         balancer = service_endpoints(row, tasks, nodes, find_network, name)
     else:
         return None
+    if not tasks_of(balancer):
+        balancer.hold_s = _longest_hold_s(view, selected)
     if balancer.frontends:
         # A service's own networks count too: nodes may learn of its new tasks by gossip first.
         used = {held.network_id for task in tasks for held in task.addresses}
@@ -144,13 +154,24 @@ def compute_endpoints(
     return balancer if balancer.frontends or balancer.networks else None
 
 
-def _routing_to(view: View, rows: Iterable[Task]) -> Iterator[str]:
-    """Yield the ids of the services and load balancers that may route to these tasks."""
+def _longest_hold_s(view: View, tasks: Iterable[Task]) -> float:
+    """Return the longest hold of the services of these tasks, which may be several."""
+    by_service: dict[str, list[Task]] = {}
+    for task in tasks:
+        by_service.setdefault(task.service_id, []).append(task)
+    services = filter(None, map(view.services.find, by_service))
+    return max((hold_s(service, by_service[service.id]) for service in services), default=0.0)
+
+
+def _routing_to(view: View, rows: Iterable[Task], without_tasks: Collection[str]) -> Iterator[str]:
+    """Yield the ids of the services and load balancers that may route to or wait for tasks."""
+    may_have_balancers = any(row_id in view.load_balancers for row_id in without_tasks)
     for task in rows:
-        if is_running(task):
-            yield task.service_id
+        ids = [task.service_id]
+        if is_running(task) or may_have_balancers:
             for label in label_strings(task):
-                yield from (row.id for row in view.load_balancers.by("selects", label))
+                ids += (row.id for row in view.load_balancers.by("selects", label))
+        yield from (row_id for row_id in ids if is_running(task) or row_id in without_tasks)
 
 
 def _address_changed(change: RowChange) -> bool:

@@ -36,6 +36,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     StatusAck,
     VolumeInventory,
 )
+from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import (
     NODE_ROLE_MANAGER,
@@ -76,6 +77,8 @@ class Session:
         """Whether the agent must acknowledge when its routes reflect the next update."""
         self._drained: list[str] = []
         """Drained tasks that the agent has not been notified of."""
+        self._traffic: dict[str, TaskTraffic] = {}
+        """The same for changes to the traffic of draining tasks, by task id."""
         self._changed: dict[str, None] = {}
         """Changed tasks of the node, for the incremental path when nothing else has changed."""
         self._changed_endpoints: set[str] = set()
@@ -108,6 +111,11 @@ class Session:
     def notify_drained(self, task_id: str) -> None:
         """Notify the agent that one of its stopping tasks no longer receives new requests."""
         self._drained.append(task_id)
+        self._wake.set()
+
+    def notify_traffic(self, traffic: TaskTraffic) -> None:
+        """Notify the agent of what the routers still have open to one of its tasks."""
+        self._traffic[traffic.task_id] = traffic
         self._wake.set()
 
     def acknowledge(self, sequence: int) -> None:
@@ -162,9 +170,10 @@ class Session:
             yield from self._role(view.nodes.find(self.node_id))
             yield from self._gossip(view)
             yield from self._ca(view)
-        if self._drained:
-            drained, self._drained = self._drained, []
-            yield ManagerMessage(left=LeftTasks(ids=drained))
+        if self._drained or self._traffic:
+            left = LeftTasks(ids=self._drained, traffic=self._traffic.values())
+            self._drained, self._traffic = [], {}
+            yield ManagerMessage(left=left)
         if self._acknowledged > self._sent_acknowledged:
             self._sent_acknowledged = self._acknowledged
             yield ManagerMessage(acknowledged=StatusAck(sequence=self._acknowledged))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from swarmpy.core.model.file_versions import family_of
@@ -14,6 +14,7 @@ from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker, newl
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
+from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
@@ -62,11 +63,16 @@ class SessionRegistry:
         if older is not None:
             older.scope.cancel(WrongState(f"node {peer.node_id} opened another session"))
         self._sessions[peer.node_id] = session
+        for total in self._drains.traffic():
+            task = self._ctx.store.view.tasks.find(total.task_id)
+            if task is not None and task.node_id == peer.node_id:
+                session.notify_traffic(total)
         try:
             yield session
         finally:
             if self._sessions.get(peer.node_id) is session:
                 del self._sessions[peer.node_id]
+                self._set_traffic(peer.node_id, ())
 
     def send_request(self, node_id: str, request: ManagerMessage) -> None:
         """Send a request, such as for logs or exec, to a node's agent.
@@ -158,9 +164,16 @@ class SessionRegistry:
             self._notify_drained()
         return len(woken | routers)
 
-    def acknowledge_routes(self, node_id: str, index: int) -> None:
-        """Record the store index that a node's routes have reached."""
+    def acknowledge_routes(self, node_id: str, index: int, traffic: Sequence[TaskTraffic]) -> None:
+        """Record the store index of a node's routes, and its traffic to tasks that left them."""
         self._drains.acknowledge(node_id, index)
+        self._set_traffic(node_id, traffic)
+
+    def _set_traffic(self, node_id: str, traffic: Sequence[TaskTraffic]) -> None:
+        for total in self._drains.set_traffic(node_id, traffic):
+            task = self._ctx.store.view.tasks.find(total.task_id)
+            if task is not None and (session := self._sessions.get(task.node_id)) is not None:
+                session.notify_traffic(total)
         self._notify_drained()
 
     def _notify_drained(self) -> None:

@@ -74,6 +74,9 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
         missing.append(f"{name}.task.placement.platforms")
     _pod(task, others, extension, short, missing)
     _policies(rest, task, extension)
+    for key, field in (("drain", "drain_timeout_s"), ("hold", "hold_s")):
+        if endpoint and endpoint.HasField(field):
+            extension[key] = duration(getattr(endpoint, field)) or "0s"
     dependencies = {
         item.service: {"condition": keyword_for(DEPENDENCY_CONDITIONS, item.condition)}
         for item in take(rest, "depends_on")

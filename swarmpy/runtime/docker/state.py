@@ -10,12 +10,12 @@ from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Usage
-from swarmpy.pb.types_pb2 import PortBinding
+from swarmpy.pb.types_pb2 import HealthCheck, PortBinding, Probe
 from swarmpy.runtime.docker.anonymous_volumes.records import anonymous_mounts
 from swarmpy.runtime.docker.client import open_stream
 from swarmpy.runtime.docker.config import DIGEST_LABEL, IMAGE_LABEL, PORTS_LABEL, TASK_LABEL
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
-from swarmpy.runtime.health import RETRIES
+from swarmpy.runtime.health import RETRIES, schedule_of
 
 SAMPLE_TIMEOUT_S = 10.0
 """An engine samples once a second."""
@@ -77,6 +77,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
         exit=None if running else _exit(state),
         healthy=healthy,
         unhealthy=unhealthy,
+        health_probe=_health_probe(config) if healthy is False else None,
         health_output=_health_output(state) if unhealthy else "",
         ports=_ports(inspected) if running else (),
         name=config["Labels"].get(CONTAINER_LABEL, ""),
@@ -128,6 +129,16 @@ def _health(state: dict[str, Any], config: dict[str, Any]) -> tuple[bool | None,
     failed = health.get("FailingStreak", 0) >= (check.get("Retries") or RETRIES)
     healthy = bool(state["Running"]) and health.get("Status") == "healthy"
     return healthy, health.get("Status") == "unhealthy" and failed
+
+
+def _health_probe(config: dict[str, Any]) -> Probe | None:
+    """Return the container's health check, which may come from its image."""
+    test = config["Healthcheck"]["Test"]
+    if test[0] == "CMD-SHELL" and config.get("Shell"):
+        test = ["CMD", *config["Shell"], *test[1:]]
+    timeout_s = (config["Healthcheck"].get("Timeout") or 0) / NANOSECONDS
+    schedule = schedule_of(HealthCheck(test=test, timeout_s=timeout_s))
+    return None if schedule is None else schedule.probe()
 
 
 def _health_output(state: dict[str, Any]) -> str:

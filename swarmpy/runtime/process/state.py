@@ -94,13 +94,14 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
     running = started is not None and ended is None
     task = directory.task().spec
     spec = task.containers[0]
-    checked = schedule_of(spec.health_check) is not None
+    schedule = schedule_of(spec.health_check)
     return Container(
         task_id=directory.task_id,
         container_id=f"process-{started.pid}" if started else "",
         running=running,
         exit=ended,
-        healthy=(health.healthy and running) if checked else None,
+        healthy=(health.healthy and running) if schedule else None,
+        health_probe=schedule.probe() if schedule and not health.healthy else None,
         unhealthy=health.unhealthy,
         ports=directory.ports() if running else (),
         name=directory.container,

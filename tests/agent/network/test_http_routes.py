@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
-
-from swarmpy.core.container.step import DRAIN_MAX_S
 from swarmpy.pb.dispatcher_pb2 import Frontend, IngressQuestion, ManagerMessage, ServiceEndpoints
 from swarmpy.pb.http_pb2 import HttpMatch
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
@@ -54,28 +51,34 @@ async def test_the_routes_index_is_reported_once_the_router_uses_it(harness: Age
 
 
 @agent_test
-async def test_the_routes_index_is_reported_after_requests_in_flight_finish(
+async def test_requests_in_flight_are_reported_with_the_index_and_when_they_end(
     harness: AgentHarness,
 ) -> None:
     await with_a_route(harness)
-    for index, has_answered in enumerate(
-        [harness.data_plane.has_answered, harness.ingress.has_answered], start=7
-    ):
-        has_answered.clear()
-        harness.manager.assign(service_endpoints("web", f"t{index}"), routes_index=index)
-        await harness.clock.sleep(DRAIN_MAX_S / 2)
-        assert harness.manager.routes_indexes[-1:] != [index]
-        has_answered.set()
-        await harness.until(partial(harness.manager.routes_indexes.__contains__, index))
+    harness.ingress.has_answered.clear()
+    harness.manager.assign(service_endpoints("web", "t1"), routes_index=7)
+    await harness.clock.sleep(60)
+    assert (harness.manager.routes_indexes, harness.manager.draining) == ([7], ["t2"])
+    harness.ingress.has_answered.set()
+    await harness.clock.sleep(1)
+    assert (harness.manager.routes_indexes, harness.manager.draining) == ([7, 7], [])
 
 
 @agent_test
-async def test_the_wait_for_requests_in_flight_is_limited(harness: AgentHarness) -> None:
+async def test_a_hold_ends_after_its_time_even_without_managers(harness: AgentHarness) -> None:
+    def is_held() -> bool:
+        return all(pool.hold for pool in harness.ingress.tables[-1].pools.values())
+
     await with_a_route(harness)
-    harness.data_plane.has_answered.clear()
-    harness.manager.assign(service_endpoints("web", "t1"), routes_index=7)
-    await harness.clock.sleep(DRAIN_MAX_S + 1)
-    assert harness.manager.routes_indexes == [7]
+    replacing = service_endpoints("web")
+    replacing.hold_s = 40
+    harness.manager.assign(replacing)
+    await harness.until(is_held)
+    await harness.stop_manager()
+    await harness.clock.sleep(39)
+    assert is_held()
+    await harness.clock.sleep(2)
+    assert not is_held()
 
 
 @agent_test

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.container.step import DRAIN_MAX_S
+from swarmpy.core.container.step import UNROUTE_MAX_S
 from swarmpy.core.model.pod import DEADLINE_EXCEEDED
 from swarmpy.pb.dispatcher_pb2 import LogOptions, LogRequest, ManagerMessage
 from swarmpy.pb.objects_pb2 import Task
@@ -186,7 +186,7 @@ async def test_hooks_run_in_the_container_and_count_toward_the_grace_period(
     began = harness.clock.monotonic()
     await harness.until_state("t1", TASK_STATE_SHUTDOWN)
     took_s = harness.clock.monotonic() - began
-    assert took_s == pytest.approx(DRAIN_MAX_S + 5, abs=0.5), "drain, then grace period"
+    assert took_s == pytest.approx(UNROUTE_MAX_S + 5, abs=0.5), "drain, then grace period"
     task.desired_state = TASK_STATE_REMOVE
     harness.manager.assign(task)
     await harness.until(lambda: not harness.runtime.prepared)

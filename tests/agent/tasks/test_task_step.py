@@ -196,6 +196,18 @@ def test_an_unrouted_task_finishes_requests_in_flight_and_stops() -> None:
     assert step(TASK_STATE_RUNNING, UP, stopping, unrouted_at_ms=NOW - 500) == Wait(NOW + 2500)
 
 
+def test_a_task_waits_for_its_requests_until_the_drain_timeout() -> None:
+    stopping = task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)])
+    routed = {"stop_since_ms": NOW - 5000, "has_routed_requests": True}
+    direct = {"stop_since_ms": NOW - 5000, "has_open_requests": True}
+    assert step(TASK_STATE_RUNNING, UP, stopping, **routed) == Wait(NOW + 25_000)
+    assert step(TASK_STATE_RUNNING, UP, stopping, **direct) == Wait(NOW + 200)
+    for timeout_s in (5, 0):
+        stopping.drain_timeout_s = timeout_s
+        assert step(TASK_STATE_RUNNING, UP, stopping, **routed) == Stop(4.0)
+        assert step(TASK_STATE_RUNNING, UP, stopping, **direct) == Stop(4.0)
+
+
 def test_a_task_without_ports_stops_once_it_is_out_of_dns() -> None:
     stopping = task(TASK_STATE_SHUTDOWN, addresses=[NetworkAddress(address="10.1.0.2/24")])
     assert step(TASK_STATE_RUNNING, UP, stopping) == Wait(NOW + 2000)

@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager
 from swarmpy.core.network.routing import Endpoint
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter
+from swarmpy.pb.http_pb2 import TaskTraffic
 from tests.dataplane.backends import HOST, TcpClient, free_port, table, tcp_task
 
 
@@ -40,13 +41,11 @@ async def test_a_removed_task_is_awaited_until_it_has_responded() -> None:
         client = await TcpClient.connect(port)
         client.writer.write(b"a question\n")
         await requested.wait()
-        await mesh.answered()  # no endpoint has been removed yet
+        assert not await mesh.draining(), "no endpoint has been removed yet"
         await mesh.install(table("tcp", port, new))
-        waiting = asyncio.create_task(mesh.answered())
-        await mesh.install(table("tcp", port, new))  # by now it has checked once
-        assert not waiting.done()
+        assert await mesh.draining() == [TaskTraffic(task_id="slow", has_requests=True)]
         may_answer.set()
         assert await client.reader.readline() == b"a question\n"
-        await waiting  # though the connection stays open
+        assert not await mesh.draining(), "an idle connection does not count"
         await client.close()
         await mesh.close()

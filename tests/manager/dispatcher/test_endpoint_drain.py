@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker
+from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_RUNNING,
@@ -52,6 +53,28 @@ async def test_a_task_is_drained_only_when_every_node_has_acknowledged(swarm: Sw
     await acknowledge_routes(other)
     assert drained_ids(owner) == ["t1"]
     assert drained_ids(other) == []
+
+
+async def test_a_task_with_requests_in_flight_is_drained_when_they_end(swarm: Swarm) -> None:
+    owner, other = await swarm.connect("w1"), await swarm.connect("w2")
+    await stop_a_task(swarm)
+    await acknowledge_routes(owner)
+    busy = TaskTraffic(task_id="t1", has_requests=True)
+    other.send(routes_index=other.last("diff").routes_index, draining=[busy])
+    await settle()
+    assert (drained_ids(owner), list(owner.last("left").traffic)) == ([], [busy])
+    await acknowledge_routes(other)
+    assert drained_ids(owner) == ["t1"]
+    assert list(owner.last("left").traffic) == [TaskTraffic(task_id="t1")]
+
+
+def test_requests_to_one_task_do_not_delay_another() -> None:
+    tracker = EndpointDrainTracker()
+    tracker.begin(1, [builders.task("t1"), builders.task("t2")], {"w1"}, now_s=0)
+    tracker.acknowledge("w1", 1)
+    streaming = TaskTraffic(task_id="t2", stream_ports=[40000])
+    tracker.set_traffic("w1", [TaskTraffic(task_id="t1", has_requests=True), streaming])
+    assert [task.id for task in tracker.pop_drained()] == ["t2"]
 
 
 async def test_nodes_that_never_routed_to_the_task_are_not_awaited(swarm: Swarm) -> None:

@@ -8,6 +8,8 @@ x-swarmpy:
   bare: true
   container_restart: on-failure       # see pods.py
   cron: {schedule: "30 3 * * *"}      # see cron.py
+  drain: 30s                          # how long a stopping task may finish its requests
+  hold: 2m                            # how long requests wait for a replacement task
   priority: 100
   never_preempts: true
   docker_socket: engine               # what a mount of /var/run/docker.sock gives; default: swarm
@@ -179,6 +181,7 @@ def read_extension(
     autoscale = section.section("autoscale")
     if autoscale:
         _read_autoscale(autoscale, spec)
+    _read_drain_and_hold(section, spec)
     if section.has("revisions_kept"):
         spec.revisions_kept = section.integer("revisions_kept")
     read_pod(section, spec.task, read_container)
@@ -193,6 +196,13 @@ def read_extension(
     section.value("ingress")  # becomes a route
     section.value("cron")  # read by cron.py
     section.done()
+
+
+def _read_drain_and_hold(section: Reader, spec: ServiceSpec) -> None:
+    if section.has("drain"):
+        spec.endpoint.drain_timeout_s = section.duration_s("drain")
+    if section.has("hold"):
+        spec.endpoint.hold_s = section.duration_s("hold")
 
 
 def _read_docker_socket(section: Reader, spec: ServiceSpec) -> None:

@@ -1,0 +1,68 @@
+"""Reads the TCP connections that the programs in a network namespace have accepted.
+
+Source: sock_diag(7), and the kernel's uapi/linux/inet_diag.h and uapi/linux/tcp.h.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import struct
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Final
+
+from swarmpy.core.container.requests import TcpConnection
+from swarmpy.dataplane.netlink import Message, Netlink, attributes
+from swarmpy.dataplane.overlay.namespace import inside
+
+_SOCK_DIAG: Final = 4
+_BY_FAMILY: Final = 20
+_ESTABLISHED, _LISTEN = 1, 10
+_INFO: Final = 2
+_REQUEST: Final = struct.Struct("=BBBxI48x")
+_SOCKET: Final = struct.Struct("!BB2xHH16s48x")
+"""The family, state, local port, remote port and local address in `inet_diag_msg`."""
+_TCP_INFO: Final = struct.Struct("=44xI4xII84xI4xII")
+"""last_data_sent, last_data_recv, last_ack_recv, notsent_bytes, data_segs_in and data_segs_out."""
+
+
+async def accepted_connections(pid: int) -> list[TcpConnection]:
+    """Implements `ConnectionReader`."""
+    return await asyncio.to_thread(_read, pid)
+
+
+def _read(pid: int) -> list[TcpConnection]:
+    with inside(f"/proc/{pid}/ns/net" if pid else None):
+        netlink = Netlink(_SOCK_DIAG)
+    with closing(netlink):
+        listening = {_SOCKET.unpack_from(body)[2] for body in _dump(netlink, _LISTEN)}
+        found = map(_connection, _dump(netlink, _ESTABLISHED))
+        return [one for one in found if one is not None and one.port in listening]
+
+
+def _dump(netlink: Netlink, state: int) -> Iterator[bytes]:
+    for family in (socket.AF_INET, socket.AF_INET6):
+        request = _REQUEST.pack(family, socket.IPPROTO_TCP, 1 << (_INFO - 1), 1 << state)
+        yield from netlink.dump(Message(_BY_FAMILY, 0, request))
+
+
+def _connection(body: bytes) -> TcpConnection | None:
+    """Return None if the statistics are incomplete, as before Linux 4.6."""
+    family, _, port, client_port, packed = _SOCKET.unpack_from(body)
+    info = attributes(body[_SOCKET.size :]).get(_INFO, b"")
+    if len(info) < _TCP_INFO.size:
+        return None
+    sent_ms, received_ms, acknowledged_ms, unsent, data_in, data_out = _TCP_INFO.unpack_from(info)
+    address = socket.inet_ntop(family, packed[:4] if family == socket.AF_INET else packed)
+    return TcpConnection(
+        address=address.removeprefix("::ffff:"),
+        port=port,
+        client_port=client_port,
+        segments_in=data_in,
+        segments_out=data_out,
+        received_ago_s=received_ms / 1000,
+        sent_ago_s=sent_ms / 1000,
+        acknowledged_ago_s=acknowledged_ms / 1000,
+        unsent_bytes=unsent,
+    )

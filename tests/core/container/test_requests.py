@@ -1,0 +1,55 @@
+"""Which connections a stopping task waits for, and for how long."""
+
+from dataclasses import replace
+
+import pytest
+
+from swarmpy.core.container.requests import TcpConnection, has_requests
+
+
+def connection(segments, received_ago_s, sent_ago_s, **more):
+    fields = {"acknowledged_ago_s": min(received_ago_s, sent_ago_s), **more}
+    return TcpConnection("10.0.0.2", 80, 40000, *segments, received_ago_s, sent_ago_s, **fields)
+
+
+def waited_s(first, *, keeps_sending=False, stream_ports=()):
+    """Return how long a task with a timeout of 30 s waits if the client sends nothing more."""
+    for elapsed_s in range(30):
+        now = replace(
+            first,
+            received_ago_s=first.received_ago_s + elapsed_s,
+            sent_ago_s=first.sent_ago_s + (0 if keeps_sending else elapsed_s),
+            acknowledged_ago_s=first.acknowledged_ago_s + elapsed_s,
+        )
+        if not has_requests([now], stream_ports, elapsed_s, 30):
+            return elapsed_s
+    return 30
+
+
+CASES = {
+    "a first request": (connection((1, 0), 2, 2), 30),
+    "a download": (connection((1, 900), 50, 0, unsent_bytes=4096), 30),
+    "a later request, or a WebSocket's pong": (connection((5, 4), 1, 3), 10),
+    "a request right after a response": (connection((5, 4), 2, 2), 10),
+    "a message that has had no response for long": (connection((5, 4), 40, 41), 0),
+    "an idle keep-alive or database connection": (connection((5, 5), 4, 3), 0),
+    "the same after a fast response": (connection((5, 5), 3, 3), 0),
+    "the same with larger requests": (connection((9, 5), 3, 3, acknowledged_ago_s=2.96), 0),
+    "a connection whose request is on its way": (connection((0, 0), 0, 0), 1),
+    "a connection that was opened in advance": (connection((0, 0), 5, 5), 0),
+    "an event stream between two events": (connection((1, 7), 20, 2), 0),
+}
+
+
+@pytest.mark.parametrize(("first", "expected_s"), CASES.values(), ids=CASES)
+def test_the_wait_depends_on_who_sent_data_last(first, expected_s):
+    assert waited_s(first) == expected_s
+
+
+def test_a_response_that_is_still_being_produced_gets_a_third_of_the_timeout():
+    assert waited_s(connection((1, 7), 2, 0), keeps_sending=True) == 10
+    assert waited_s(connection((1, 7), 600, 0), keeps_sending=True) == 0
+
+
+def test_a_stream_that_the_ingress_has_reported_is_not_awaited():
+    assert waited_s(connection((5, 4), 1, 3), stream_ports={40000}) == 0

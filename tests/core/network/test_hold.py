@@ -1,0 +1,89 @@
+"""Traffic is held during an update or a restart, and refused in every other case."""
+
+import pytest
+
+from swarmpy.core.network.hold import HoldTimer, hold_s
+from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.types_pb2 import (
+    TASK_STATE_FAILED,
+    TASK_STATE_PENDING,
+    TASK_STATE_REMOVE,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
+)
+from swarmpy.testing import builders
+
+
+def task(state, desired=TASK_STATE_RUNNING, **fields):
+    row = builders.task(on="n1", state=state, desired=desired)
+    row.MergeFrom(Task(**fields))
+    return row
+
+
+RAN = {"started_at_ms": 1000, "since_ms": 5000}
+SERVING = task(TASK_STATE_RUNNING, status=RAN)
+DRAINING = task(TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN, status=RAN)
+STOPPED = task(TASK_STATE_SHUTDOWN, TASK_STATE_SHUTDOWN, status=RAN)
+STARTING = task(TASK_STATE_STARTING)
+UNSCHEDULABLE = task(TASK_STATE_PENDING, pending_reason="no node has enough memory")
+
+
+def unready(since_ms):
+    return task(TASK_STATE_RUNNING, status={**RAN, "unready": True, "readiness_since_ms": since_ms})
+
+
+HELD = {
+    "the old task drains": [DRAINING, task(TASK_STATE_PENDING)],
+    "the new task starts": [STOPPED, STARTING],
+    "the old task is no longer stored": [task(TASK_STATE_STARTING, stop_first=True)],
+    "the new task needs the old one's resources": [DRAINING, UNSCHEDULABLE],
+    "a new pod is not ready yet": [STOPPED, unready(5000)],
+    "a task has just crashed": [task(TASK_STATE_FAILED, status=RAN)],
+    "its first restart": [task(TASK_STATE_STARTING, previous={"failures": 1, "started_at_ms": 1})],
+}
+REFUSED = {
+    "another task is ready": [DRAINING, STARTING, SERVING],
+    "the first deployment": [STARTING],
+    "scaled to zero": [task(TASK_STATE_RUNNING, TASK_STATE_REMOVE, status=RAN)],
+    "a second crash": [STOPPED, task(TASK_STATE_FAILED, status=RAN, previous={"failures": 1})],
+    "a crash loop": [STOPPED, task(TASK_STATE_STARTING, previous={"failures": 2})],
+    "no node fits": [STOPPED, UNSCHEDULABLE],
+    "a pod has lost its readiness": [STOPPED, unready(9000)],
+}
+
+
+@pytest.mark.parametrize("tasks", HELD.values(), ids=HELD)
+def test_traffic_is_held(tasks):
+    assert hold_s(builders.service(), tasks) == 30 + 10 + 60
+
+
+@pytest.mark.parametrize("tasks", REFUSED.values(), ids=REFUSED)
+def test_traffic_is_not_held(tasks):
+    assert hold_s(builders.service(), tasks) == 0
+
+
+def test_the_time_covers_the_drain_the_stop_and_the_start_unless_it_is_set():
+    service, tasks = builders.service(), [STOPPED, STARTING]
+    service.spec.endpoint.drain_timeout_s = 300
+    service.spec.task.containers[0].stop_grace_s = 20
+    service.spec.task.containers[0].health_check.start_period_s = 5
+    assert hold_s(service, tasks) == 300 + 20 + 5 + 60
+    for configured_s in (7, 0):
+        service.spec.endpoint.hold_s = configured_s
+        assert hold_s(service, tasks) == configured_s
+
+
+def test_a_hold_expires_and_the_next_one_gets_its_own_time():
+    timer, held = HoldTimer(), {"s": ServiceEndpoints(id="s", hold_s=10)}
+    assert [timer.apply(held, now_s)["s"].hold_s for now_s in (1, 10, 11, 50)] == [10, 10, 0, 0]
+    assert timer.next_expiry_s is None
+    timer.apply({"s": ServiceEndpoints(id="s")}, 60)
+    assert timer.apply(held, 61) == held
+    assert timer.next_expiry_s == 71
+
+
+def test_a_task_that_gossip_reports_ends_the_hold():
+    found = ServiceEndpoints(id="s", hold_s=10, members=[ServiceMember(task_id="t")])
+    assert HoldTimer().apply({"s": found}, 1)["s"].hold_s == 0

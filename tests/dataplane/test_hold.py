@@ -1,0 +1,95 @@
+"""New TCP connections to a held entry wait, and then reach the next task or are refused."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from dataclasses import replace
+
+import pytest
+
+from swarmpy.core.model.protocol import TCP
+from swarmpy.core.network.routing import Listener, RoutingTable, VirtualPort
+from swarmpy.testing.conformance.data_plane import NOBODY, published, virtual
+from tests.dataplane.namespaces import require_namespaces
+from tests.dataplane.stages import CLIENT, NODE, KernelStage, kernel_stage, loopback, virtual_mesh
+
+pytestmark = pytest.mark.slow
+
+
+async def ask(sock: socket.socket, address: tuple[str, int]) -> str:
+    """Return the task's name and the client address that it saw, or NOBODY after a reset."""
+    loop = asyncio.get_running_loop()
+    with sock:
+        sock.setblocking(False)
+        try:
+            await loop.sock_connect(sock, address)
+            await loop.sock_sendall(sock, b"?")
+            return (await loop.sock_recv(sock, 100)).decode()
+        except ConnectionError:
+            return NOBODY
+
+
+async def check_hold(stage, new_socket, address, key, table_for) -> str:
+    """Hold `key` twice: until task b is ready, and until the hold ends. Return b's response."""
+    results = []
+    for after in (table_for("b"), table_for()):
+        await stage.plane.install(table_for("a"))
+        await stage.plane.install(replace(table_for(), held=frozenset({key})))
+        waiting = asyncio.create_task(ask(new_socket(), address))
+        assert not (await asyncio.wait([waiting], timeout=0.3))[0], waiting.result()
+        await stage.plane.install(after)
+        results.append(await asyncio.wait_for(waiting, 20))
+    assert results[0].startswith("b ")
+    assert results[1] == NOBODY
+    return results[0]
+
+
+async def check_published_port(stage: KernelStage, client: str = "client") -> str:
+    return await check_hold(
+        stage,
+        lambda: stage.hosts[client].socket(socket.SOCK_STREAM),
+        (NODE, stage.port),
+        Listener(TCP, stage.port),
+        lambda *tasks: published(stage, TCP, *tasks),
+    )
+
+
+async def check_vips(stage: KernelStage) -> None:
+    def new_socket() -> socket.socket:
+        return stage.hosts["c"].socket(socket.SOCK_STREAM)
+
+    def with_port(*tasks: str) -> RoutingTable:
+        targets = tuple((stage.address(task), stage.target) for task in tasks)
+        return RoutingTable(virtual={vip: ()}, ports={port: targets} if tasks else {})
+
+    vip = stage.virtual
+    port = VirtualPort(vip.address, Listener(TCP, stage.virtual_port))
+    address = vip.address, stage.target
+    await check_hold(stage, new_socket, address, vip, lambda *tasks: virtual(stage, *tasks))
+    await check_hold(stage, new_socket, (vip.address, stage.virtual_port), port, with_port)
+
+
+async def test_nftables_holds_connections_and_preserves_the_client_address() -> None:
+    require_namespaces()
+    async with kernel_stage() as stage:
+        assert await check_published_port(stage) == f"b {CLIENT}"
+        await check_published_port(stage, "node")
+        await check_vips(stage)
+
+
+async def test_the_proxy_holds_connections_to_a_published_port() -> None:
+    async with loopback() as stage:
+        await check_hold(
+            stage,
+            socket.socket,
+            ("127.0.0.1", stage.port),
+            Listener(TCP, stage.port),
+            lambda *tasks: published(stage, TCP, *tasks),
+        )
+
+
+async def test_the_proxy_holds_connections_to_a_vip() -> None:
+    require_namespaces()
+    async with kernel_stage(virtual_mesh) as stage:
+        await check_vips(stage)

@@ -1,0 +1,156 @@
+"""A worker holds requests while a pool awaits a task, and reports traffic to removed tasks."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import time
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from swarmpy.core.routes.table import IngressTable
+from swarmpy.ingress.table_diff import diff_tables
+from swarmpy.ingress.worker.pool import HELD_MAX, QUEUE_TIMEOUT_S, RELEASE_FIRST
+from swarmpy.ingress.worker.report import draining_traffic
+from swarmpy.pb.http_pb2 import BackendPolicy, PoolShare, UpstreamPool
+from tests.ingress.support.backend import backend, sends
+from tests.ingress.support.harness import TIMEOUT_S, Harness, table
+
+pytestmark = pytest.mark.slow
+
+POST = b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nhi"
+
+
+class SteppedWorker(Harness):
+    """A worker that runs in the test's thread, on a clock that the test can advance."""
+
+    def __init__(self, first: IngressTable) -> None:
+        super().__init__(first)
+        self.sockets = contextlib.ExitStack()
+        self._table = first
+        self._skipped_s = 0.0
+
+    def install(self, new: IngressTable) -> None:
+        self.router.config.update(diff_tables(self._table, new))
+        self._table = new
+
+    def step(self, skip_s: float = 0.0) -> None:
+        self._skipped_s += skip_s
+        self.loop.run_once(0.001, lambda: time.monotonic() + self._skipped_s)
+
+    def until(self, condition: Callable[[], object]) -> None:
+        deadline = time.monotonic() + TIMEOUT_S
+        while not condition():
+            assert time.monotonic() < deadline
+            self.step()
+
+    def request(self, data: bytes = POST) -> socket.socket:
+        """Send a request, and wait until the worker has read its head."""
+        sock, before = self.sockets.enter_context(self.connect()), self.router.next_id()
+        sock.sendall(data)
+        sock.setblocking(False)
+        count = int(before.rpartition(b"-")[2], 16)
+        self.until(lambda: self.router._count > count)
+        return sock
+
+    def response(self, sock: socket.socket) -> bytes:
+        self.until(lambda: peek(sock))
+        return sock.recv(65536)
+
+
+def peek(sock: socket.socket) -> bytes:
+    with contextlib.suppress(BlockingIOError):
+        return sock.recv(100, socket.MSG_PEEK)
+    return b""
+
+
+@contextlib.contextmanager
+def stepped(first: IngressTable) -> Iterator[SteppedWorker]:
+    worker = SteppedWorker(first)
+    with contextlib.closing(worker.loop), worker.sockets:
+        yield worker
+
+
+def held(policy: BackendPolicy | None = None) -> IngressTable:
+    result = table(policy=policy)
+    result.pools["p"].hold = True
+    return result
+
+
+@pytest.mark.parametrize("max_in_flight", [0, 1])
+def test_held_requests_outlast_the_queue_timeout_and_are_forwarded(max_in_flight: int) -> None:
+    policy = BackendPolicy(max_in_flight=max_in_flight)
+    with backend() as task, stepped(held(policy)) as worker:
+        clients = [worker.request() for _ in range(20)]
+        for _ in range(4):
+            worker.step(QUEUE_TIMEOUT_S + 1)
+        assert not any(map(peek, clients))
+        worker.install(table(task.port, policy=policy))
+        assert {worker.response(one)[9:12] for one in clients} == {b"200"}
+        assert [one.body for one in task.requests] == [b"hi"] * 20
+
+
+def test_a_body_that_arrives_during_the_hold_is_forwarded() -> None:
+    with backend() as task, stepped(held()) as worker:
+        client = worker.request(POST[:-1])
+        client.sendall(POST[-1:])
+        worker.step()
+        worker.install(table(task.port))
+        assert worker.response(client).endswith(b"\r\n\r\nhi")
+
+
+def test_the_number_is_bounded_and_all_get_503_when_the_hold_ends() -> None:
+    with stepped(held()) as worker:
+        clients = [worker.request() for _ in range(HELD_MAX)]
+        assert worker.response(worker.request())[9:12] == b"503"
+        assert not any(map(peek, clients))
+        worker.install(table())
+        assert {worker.response(one)[9:12] for one in clients} == {b"503"}
+        assert worker.response(worker.request())[9:12] == b"503"
+
+
+def test_a_route_with_several_backends_holds_if_one_of_them_does() -> None:
+    both = held()
+    both.pools["q"] = UpstreamPool(id="q")
+    both.routes[0].shares.insert(0, PoolShare(pool_id="q"))
+    with backend() as task, stepped(both) as worker:
+        client = worker.request()
+        worker.install(table(task.port))
+        assert worker.response(client)[9:12] == b"200"
+
+
+def test_a_slow_task_gets_the_held_requests_in_growing_batches() -> None:
+    with backend({"/": sends()}) as task, stepped(held()) as worker:
+        for _ in range(30):
+            worker.request()
+        worker.install(table(task.port))
+        [upstream], counts = worker.router.config.upstreams.values(), []
+        for _ in range(4):
+            counts.append(upstream.in_flight)
+            worker.router.config.release_held()
+        assert counts == [RELEASE_FIRST, 3 * RELEASE_FIRST, 7 * RELEASE_FIRST, 30]
+
+
+OK = b"HTTP/1.1 200 OK\r\n"
+CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n"
+UPGRADE = b"Connection: upgrade\r\nUpgrade: websocket\r\n\r\n"
+RESPONSES = {
+    "none yet": (b"", "request"),
+    "a part of a download": (OK + b"Content-Length: 99999\r\n\r\nx", "request"),
+    "a part of a page": (OK + b"Content-Type: text/html\r\n" + CHUNKED, "request"),
+    "events": (OK + b"content-type: text/event-stream\r\n" + CHUNKED, "stream"),
+    "a WebSocket": (b"HTTP/1.1 101 Switching Protocols\r\n" + UPGRADE, "stream"),
+    "complete": (OK + b"Content-Length: 0\r\n\r\n", None),
+}
+
+
+@pytest.mark.parametrize(("response", "expected"), RESPONSES.values(), ids=RESPONSES)
+def test_a_removed_task_is_reported_by_what_it_still_serves(response: bytes, expected: str) -> None:
+    with backend({"/": sends(response)}) as task, stepped(table(task.port)) as worker:
+        client = worker.request(b"GET / HTTP/1.1\r\nHost: x\r\n" + UPGRADE)
+        worker.until(lambda: peek(client) if response else task.requests)
+        assert draining_traffic(worker.loop) == []
+        worker.install(table())
+        found = [(one.has_requests, len(one.stream_ports)) for one in draining_traffic(worker.loop)]
+        assert found == {"request": [(True, 0)], "stream": [(False, 1)], None: []}[expected]
