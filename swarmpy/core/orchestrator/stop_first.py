@@ -63,12 +63,15 @@ def hold_for_predecessors(task: Task, others: Iterable[Task]) -> Task:
 
 DEFAULT_STOP_GRACE_S = 10.0
 STOP_MARGIN_S = 60.0
-"""How long to wait for a stopping task beyond its own grace period."""
+"""How long to wait for a stopping task beyond its grace period. It covers the default drain."""
 
 
-def stop_deadline_ms(stopping: Iterable[Task], now_ms: int) -> int:
-    """Return the deadline for these tasks to terminate if they are asked to stop now."""
-    longest_s = max((_stop_s(task) for task in stopping), default=0.0)
+def stop_deadline_ms(stopping: Iterable[Task], now_ms: int, drain_timeout_s: float = 0.0) -> int:
+    """Return the deadline for these tasks to terminate if they are asked to stop now.
+
+    `drain_timeout_s` is their service's setting, which a task gets only when it is asked to stop.
+    """
+    longest_s = max((_stop_s(task, drain_timeout_s) for task in stopping), default=0.0)
     return now_ms + int((longest_s + STOP_MARGIN_S) * 1000)
 
 
@@ -110,6 +113,7 @@ def _agent_can_report(task: Task, nodes: Mapping[str, Node]) -> bool:
     return node is not None and node.status.state != NODE_STATE_DOWN
 
 
-def _stop_s(task: Task) -> float:
+def _stop_s(task: Task, drain_timeout_s: float) -> float:
     graces = [container.stop_grace_s or DEFAULT_STOP_GRACE_S for container in task.spec.containers]
-    return task.drain_s + max(graces, default=DEFAULT_STOP_GRACE_S)
+    drain_s = task.drain_s + max(task.drain_timeout_s, drain_timeout_s)
+    return drain_s + max(graces, default=DEFAULT_STOP_GRACE_S)

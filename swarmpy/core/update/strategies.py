@@ -54,11 +54,14 @@ def start_first(update: Update, slot: Slot) -> tuple[Action, ...]:
 def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
     """Stop the old task. The new one is prepared meanwhile, and starts after it has terminated."""
     stopping = [task for task in slot.tasks if is_live(task) and has_node(task)]
+    drain_timeout_s = update.service.spec.endpoint.drain_timeout_s
     new = new_task(
         update.service,
         slot=slot.number,
         node_id=slot.node_id,
-        start_after_ms=stop_deadline_ms(stopping, update.now_ms) if stopping else 0,
+        start_after_ms=stop_deadline_ms(stopping, update.now_ms, drain_timeout_s)
+        if stopping
+        else 0,
         stop_first=bool(stopping),
     )
     prefer_pulled_nodes(new, update.status.image_pull)

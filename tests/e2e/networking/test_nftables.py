@@ -59,6 +59,30 @@ networks:
   wide: {driver: overlay}
 """
 
+ONE_REPLICA = r"""
+services:
+  app:
+    image: swarmpy/hello:1
+    entrypoint: ["sh", "-c"]
+    command:
+      - |
+        mkdir -p /tmp/www/cgi-bin && cd /tmp/www/cgi-bin
+        echo '#!/bin/sh
+        echo $$QUERY_STRING >>/tmp/delays; sleep $$QUERY_STRING; echo; echo VERSION' >version
+        echo '#!/bin/sh
+        echo; grep -c 10 /tmp/delays' >started
+        chmod +x * && sleep 2 && exec httpd -f -p 80 -h /tmp/www
+    ports: ["8082:80"]
+    networks: [t_wide]
+    stop_grace_period: 1s
+    healthcheck:
+      test: wget -qO- http://127.0.0.1/cgi-bin/version?0
+      interval: INTERVAL
+      retries: 30
+networks:
+  t_wide: {external: true}
+"""
+
 POLICY = """
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -168,6 +192,46 @@ def test_no_network_gets_the_subnet_that_hosts_are_on(cluster: Cluster) -> None:
     assert LAN not in subnets
     refused = cluster.swarmpy(first, "network", "create", "n", "--subnet", LAN, check=False)
     assert f"'n' requests {LAN}, but node" in refused.stderr
+
+
+def test_an_update_of_one_replica_finishes_slow_requests_and_holds_new_ones(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    first, file = cluster.hosts[0], tmp_path / "one.yaml"
+
+    def deploy(version: int, interval: str) -> None:
+        file.write_text(ONE_REPLICA.replace("VERSION", str(version)).replace("INTERVAL", interval))
+        cluster.swarmpy(first, "stack", "deploy", "-c", str(file), "one", "--timeout", "50s")
+
+    def by_name(host: Host, path: str) -> str:
+        wget = ("timeout", "50", "wget", "-qO-", f"http://one_app/cgi-bin/{path}")
+        return host.docker("exec", container(host, "t_ask"), *wget, check=False).strip()
+
+    def by_port(host: Host, path: str) -> str:
+        curl = ("curl", "-sf", "--max-time", "50", f"http://{host.address}:8082/cgi-bin/{path}")
+        return run("nsenter", f"--net=/run/netns/{FABRIC}", *curl, check=False).strip()
+
+    def until_updated(request: Any, host: Host) -> None:
+        while (version := request(host, "version?0")) == "1" and not has_ended.wait(0.3):
+            pass
+        assert version == "2"
+
+    deploy(1, "1s")
+    clients = [(by_name, cluster.hosts[1]), (by_port, cluster.hosts[2])]
+    until(lambda: all(request(host, "version?0") for request, host in clients), 30, "it serves")
+    has_ended = threading.Event()
+    with ThreadPoolExecutor(4) as pool:
+        slow = [pool.submit(request, host, "version?10") for request, host in clients]
+        fast = [pool.submit(until_updated, *client) for client in clients]
+        try:
+            until(lambda: by_port(first, "started") == "2", 30, "the slow requests have arrived")
+            deploy(2, "10m")  # only an early health check can make it ready in time
+            assert [one.result() for one in slow] == ["1", "1"]
+            for one in fast:
+                one.result(60)
+        finally:
+            has_ended.set()
+    cluster.swarmpy(first, "stack", "rm", "one")
 
 
 def test_a_published_port_works_on_every_host_and_preserves_the_client_address(
