@@ -12,6 +12,7 @@ from swarmpy.pb.control_pb2 import (
     ListServicesRequest,
     ListServicesResponse,
     PauseServiceRequest,
+    PromoteServiceRequest,
     RemoveServiceRequest,
     RestartServiceRequest,
     ResumeServiceRequest,
@@ -99,6 +100,11 @@ class ServiceCalls(Calls):
         """Resume updates, including one that was paused because it failed."""
         request = ResumeServiceRequest(service=ref)
         return await self._connection.write(lambda c: c.ResumeService, request)
+
+    async def promote(self, ref: str) -> Service:
+        """End the service's canary and continue its update. Raises WrongState if it has none."""
+        request = PromoteServiceRequest(service=ref)
+        return await self._connection.write(lambda c: c.PromoteService, request)
 
     async def restart(self, ref: str) -> Service:
         """Replace every task with a rolling update. A job runs again."""

@@ -183,6 +183,7 @@ class SyncClient:
     revisions = _blocking(Client.revisions)
     pause = _blocking(Client.pause)
     resume = _blocking(Client.resume)
+    promote = _blocking(Client.promote)
     restart = _blocking(Client.restart)
     remove_service = _blocking(Client.remove_service)
 

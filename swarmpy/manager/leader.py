@@ -22,6 +22,7 @@ from swarmpy.manager.certs.host_certificates import HostCertificateIssuer
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.autoscaler import Autoscaler
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.controllers.canary import CanarySampler
 from swarmpy.manager.controllers.gossip_keys import GossipKeyRotator
 from swarmpy.manager.controllers.outdated_files import FileVersionReaper
 from swarmpy.manager.controllers.quorum import QuorumReconciler
@@ -87,6 +88,7 @@ class LeaderState:
             group.create_task(GossipKeyRotator(ctx).run(), name="gossip keys")
             group.create_task(CaRotator(ctx).run(), name="ca rotation")
             group.create_task(self.autoscaler.run(), name="autoscaler")
+            group.create_task(CanarySampler(ctx, self.ingress).run(), name="canaries")
             group.create_task(self.metrics.run(), name="metric history")
             group.create_task(self.storage.run(), name="image cleanup")
             group.create_task(self.images.run(), name="pushed images")

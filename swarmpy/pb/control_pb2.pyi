@@ -844,6 +844,26 @@ class ResumeServiceRequest(_message.Message):
 Global___ResumeServiceRequest: _TypeAlias = ResumeServiceRequest  # noqa: Y015
 
 @_typing.final
+class PromoteServiceRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """its canary ends, and its update continues"""
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PromoteServiceRequest: _TypeAlias = PromoteServiceRequest  # noqa: Y015
+
+@_typing.final
 class RestartServiceRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -174,6 +174,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.ResumeServiceRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Service.FromString,
                 _registered_method=True)
+        self.PromoteService = channel.unary_unary(
+                '/swarmpy.v1.Control/PromoteService',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.PromoteServiceRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Service.FromString,
+                _registered_method=True)
         self.RestartService = channel.unary_unary(
                 '/swarmpy.v1.Control/RestartService',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.RestartServiceRequest.SerializeToString,
@@ -728,6 +733,12 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ResumeService(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PromoteService(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1357,6 +1368,11 @@ def add_ControlServicer_to_server(servicer, server):
             'ResumeService': grpc.unary_unary_rpc_method_handler(
                     servicer.ResumeService,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.ResumeServiceRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_objects__pb2.Service.SerializeToString,
+            ),
+            'PromoteService': grpc.unary_unary_rpc_method_handler(
+                    servicer.PromoteService,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.PromoteServiceRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_objects__pb2.Service.SerializeToString,
             ),
             'RestartService': grpc.unary_unary_rpc_method_handler(
@@ -2451,6 +2467,33 @@ class Control:
             target,
             '/swarmpy.v1.Control/ResumeService',
             swarmpy_dot_pb_dot_control__pb2.ResumeServiceRequest.SerializeToString,
+            swarmpy_dot_pb_dot_objects__pb2.Service.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PromoteService(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/PromoteService',
+            swarmpy_dot_pb_dot_control__pb2.PromoteServiceRequest.SerializeToString,
             swarmpy_dot_pb_dot_objects__pb2.Service.FromString,
             options,
             channel_credentials,

@@ -77,6 +77,7 @@ class ControlStub:
     RollbackService: _grpc.UnaryUnaryMultiCallable[_control_pb2.RollbackServiceRequest, _objects_pb2.Service]
     PauseService: _grpc.UnaryUnaryMultiCallable[_control_pb2.PauseServiceRequest, _objects_pb2.Service]
     ResumeService: _grpc.UnaryUnaryMultiCallable[_control_pb2.ResumeServiceRequest, _objects_pb2.Service]
+    PromoteService: _grpc.UnaryUnaryMultiCallable[_control_pb2.PromoteServiceRequest, _objects_pb2.Service]
     RestartService: _grpc.UnaryUnaryMultiCallable[_control_pb2.RestartServiceRequest, _objects_pb2.Service]
     ListRevisions: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListRevisionsRequest, _control_pb2.ListRevisionsResponse]
     RemoveService: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveServiceRequest, _control_pb2.RemoveServiceResponse]
@@ -219,6 +220,7 @@ class ControlAsyncStub(ControlStub):
     RollbackService: _aio.UnaryUnaryMultiCallable[_control_pb2.RollbackServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
     PauseService: _aio.UnaryUnaryMultiCallable[_control_pb2.PauseServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
     ResumeService: _aio.UnaryUnaryMultiCallable[_control_pb2.ResumeServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
+    PromoteService: _aio.UnaryUnaryMultiCallable[_control_pb2.PromoteServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
     RestartService: _aio.UnaryUnaryMultiCallable[_control_pb2.RestartServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
     ListRevisions: _aio.UnaryUnaryMultiCallable[_control_pb2.ListRevisionsRequest, _control_pb2.ListRevisionsResponse]  # type: ignore[assignment]
     RemoveService: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveServiceRequest, _control_pb2.RemoveServiceResponse]  # type: ignore[assignment]
@@ -512,6 +514,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
     def ResumeService(
         self,
         request: _control_pb2.ResumeServiceRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_objects_pb2.Service, _abc.Awaitable[_objects_pb2.Service]]: ...
+
+    @_abc_1.abstractmethod
+    def PromoteService(
+        self,
+        request: _control_pb2.PromoteServiceRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_objects_pb2.Service, _abc.Awaitable[_objects_pb2.Service]]: ...
 

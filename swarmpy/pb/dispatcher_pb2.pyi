@@ -802,6 +802,7 @@ class ServiceEndpoints(_message.Message):
     EXTERNAL_NAME_FIELD_NUMBER: _builtins.int
     PLAINTEXT_FIELD_NUMBER: _builtins.int
     HOLD_S_FIELD_NUMBER: _builtins.int
+    CANARY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the service id"""
     name: _builtins.str
@@ -829,6 +830,10 @@ class ServiceEndpoints(_message.Message):
     def balancer(self) -> Global___BalancerOptions:
         """set for a standalone load balancer"""
 
+    @_builtins.property
+    def canary(self) -> Global___CanarySplit:
+        """set while the service has a canary"""
+
     def __init__(
         self,
         *,
@@ -842,14 +847,43 @@ class ServiceEndpoints(_message.Message):
         external_name: _builtins.str = ...,
         plaintext: _builtins.bool = ...,
         hold_s: _builtins.float = ...,
+        canary: Global___CanarySplit | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "external_name", b"external_name", "frontends", b"frontends", "hold_s", b"hold_s", "id", b"id", "members", b"members", "name", b"name", "networks", b"networks", "plaintext", b"plaintext", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary", "external_name", b"external_name", "frontends", b"frontends", "hold_s", b"hold_s", "id", b"id", "members", b"members", "name", b"name", "networks", b"networks", "plaintext", b"plaintext", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ServiceEndpoints: _TypeAlias = ServiceEndpoints  # noqa: Y015
+
+@_typing.final
+class CanarySplit(_message.Message):
+    """How routers divide a service's requests between its old tasks and all others."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PERCENT_FIELD_NUMBER: _builtins.int
+    OLD_TASK_IDS_FIELD_NUMBER: _builtins.int
+    percent: _builtins.int
+    """for the new tasks"""
+    @_builtins.property
+    def old_task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """a task that is known only from gossip counts as new"""
+
+    def __init__(
+        self,
+        *,
+        percent: _builtins.int = ...,
+        old_task_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["old_task_ids", b"old_task_ids", "percent", b"percent"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CanarySplit: _TypeAlias = CanarySplit  # noqa: Y015
 
 @_typing.final
 class BalancerOptions(_message.Message):

@@ -76,6 +76,43 @@ ROLLOUT_STATE_ROLLING_BACK: RolloutState.ValueType  # 4
 ROLLOUT_STATE_ROLLED_BACK: RolloutState.ValueType  # 5
 Global___RolloutState: _TypeAlias = RolloutState  # noqa: Y015
 
+class _CanaryState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _CanaryStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_CanaryState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    CANARY_STATE_NONE: _CanaryState.ValueType  # 0
+    CANARY_STATE_STARTING: _CanaryState.ValueType  # 1
+    """no new task is ready yet"""
+    CANARY_STATE_RUNNING: _CanaryState.ValueType  # 2
+    CANARY_STATE_PASSED: _CanaryState.ValueType  # 3
+    CANARY_STATE_INCONCLUSIVE: _CanaryState.ValueType  # 4
+    """it had too few requests; the update continued"""
+    CANARY_STATE_FAILED: _CanaryState.ValueType  # 5
+    CANARY_STATE_PROMOTED: _CanaryState.ValueType  # 6
+    """ended by a user"""
+    CANARY_STATE_SKIPPED: _CanaryState.ValueType  # 7
+    CANARY_STATE_BLOCKED: _CanaryState.ValueType  # 8
+    """it cannot run, so the update is paused"""
+
+class CanaryState(_CanaryState, metaclass=_CanaryStateEnumTypeWrapper): ...
+
+CANARY_STATE_NONE: CanaryState.ValueType  # 0
+CANARY_STATE_STARTING: CanaryState.ValueType  # 1
+"""no new task is ready yet"""
+CANARY_STATE_RUNNING: CanaryState.ValueType  # 2
+CANARY_STATE_PASSED: CanaryState.ValueType  # 3
+CANARY_STATE_INCONCLUSIVE: CanaryState.ValueType  # 4
+"""it had too few requests; the update continued"""
+CANARY_STATE_FAILED: CanaryState.ValueType  # 5
+CANARY_STATE_PROMOTED: CanaryState.ValueType  # 6
+"""ended by a user"""
+CANARY_STATE_SKIPPED: CanaryState.ValueType  # 7
+CANARY_STATE_BLOCKED: CanaryState.ValueType  # 8
+"""it cannot run, so the update is paused"""
+Global___CanaryState: _TypeAlias = CanaryState  # noqa: Y015
+
 class _JobState:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -676,6 +713,7 @@ class RolloutStatus(_message.Message):
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
     RESUMED_AT_MS_FIELD_NUMBER: _builtins.int
     IMAGE_PULL_FIELD_NUMBER: _builtins.int
+    CANARY_FIELD_NUMBER: _builtins.int
     state: Global___RolloutState.ValueType
     message: _builtins.str
     started_at_ms: _builtins.int
@@ -688,6 +726,10 @@ class RolloutStatus(_message.Message):
     def image_pull(self) -> Global___ImagePull:
         """unset until the update is about to stop a task"""
 
+    @_builtins.property
+    def canary(self) -> Global___CanaryStatus:
+        """kept after the canary has ended"""
+
     def __init__(
         self,
         *,
@@ -698,10 +740,11 @@ class RolloutStatus(_message.Message):
         spec_version: _builtins.int = ...,
         resumed_at_ms: _builtins.int = ...,
         image_pull: Global___ImagePull | None = ...,
+        canary: Global___CanaryStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["image_pull", b"image_pull"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "image_pull", b"image_pull"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completed_at_ms", b"completed_at_ms", "image_pull", b"image_pull", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "completed_at_ms", b"completed_at_ms", "image_pull", b"image_pull", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -763,6 +806,70 @@ class ImagePull(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ImagePull: _TypeAlias = ImagePull  # noqa: Y015
+
+@_typing.final
+class ResponseCounts(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    requests: _builtins.int
+    errors: _builtins.int
+    """responses with a 5xx status"""
+    def __init__(
+        self,
+        *,
+        requests: _builtins.int = ...,
+        errors: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "requests", b"requests"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResponseCounts: _TypeAlias = ResponseCounts  # noqa: Y015
+
+@_typing.final
+class CanaryStatus(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    PERCENT_FIELD_NUMBER: _builtins.int
+    DURATION_MS_FIELD_NUMBER: _builtins.int
+    OBSERVED_MS_FIELD_NUMBER: _builtins.int
+    NEW_TASKS_FIELD_NUMBER: _builtins.int
+    OLD_TASKS_FIELD_NUMBER: _builtins.int
+    state: Global___CanaryState.ValueType
+    message: _builtins.str
+    """the result, once it has ended"""
+    percent: _builtins.int
+    duration_ms: _builtins.int
+    observed_ms: _builtins.int
+    """the time that the counts cover"""
+    @_builtins.property
+    def new_tasks(self) -> Global___ResponseCounts: ...
+    @_builtins.property
+    def old_tasks(self) -> Global___ResponseCounts: ...
+    def __init__(
+        self,
+        *,
+        state: Global___CanaryState.ValueType = ...,
+        message: _builtins.str = ...,
+        percent: _builtins.int = ...,
+        duration_ms: _builtins.int = ...,
+        observed_ms: _builtins.int = ...,
+        new_tasks: Global___ResponseCounts | None = ...,
+        old_tasks: Global___ResponseCounts | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["new_tasks", b"new_tasks", "old_tasks", b"old_tasks"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_ms", b"duration_ms", "message", b"message", "new_tasks", b"new_tasks", "observed_ms", b"observed_ms", "old_tasks", b"old_tasks", "percent", b"percent", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CanaryStatus: _TypeAlias = CanaryStatus  # noqa: Y015
 
 @_typing.final
 class JobStatus(_message.Message):

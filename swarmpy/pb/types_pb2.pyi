@@ -816,6 +816,7 @@ class UpdateConfig(_message.Message):
     MAX_SURGE_FIELD_NUMBER: _builtins.int
     MAX_UNAVAILABLE_FIELD_NUMBER: _builtins.int
     PROGRESS_DEADLINE_S_FIELD_NUMBER: _builtins.int
+    CANARY_FIELD_NUMBER: _builtins.int
     parallelism: _builtins.int
     """tasks per batch, at least 1; unset: 1"""
     delay_s: _builtins.float
@@ -839,6 +840,10 @@ class UpdateConfig(_message.Message):
     def max_unavailable(self) -> Global___Budget:
         """slots without an available task; a ratio is rounded down"""
 
+    @_builtins.property
+    def canary(self) -> Global___CanaryConfig:
+        """not for rollbacks"""
+
     def __init__(
         self,
         *,
@@ -851,16 +856,42 @@ class UpdateConfig(_message.Message):
         max_surge: Global___Budget | None = ...,
         max_unavailable: Global___Budget | None = ...,
         progress_deadline_s: _builtins.float = ...,
+        canary: Global___CanaryConfig | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_parallelism", b"_parallelism", "max_surge", b"max_surge", "max_unavailable", b"max_unavailable", "parallelism", b"parallelism"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_parallelism", b"_parallelism", "canary", b"canary", "max_surge", b"max_surge", "max_unavailable", b"max_unavailable", "parallelism", b"parallelism"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_parallelism", b"_parallelism", "delay_s", b"delay_s", "failure_action", b"failure_action", "max_failure_ratio", b"max_failure_ratio", "max_surge", b"max_surge", "max_unavailable", b"max_unavailable", "monitor_s", b"monitor_s", "order", b"order", "parallelism", b"parallelism", "progress_deadline_s", b"progress_deadline_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_parallelism", b"_parallelism", "canary", b"canary", "delay_s", b"delay_s", "failure_action", b"failure_action", "max_failure_ratio", b"max_failure_ratio", "max_surge", b"max_surge", "max_unavailable", b"max_unavailable", "monitor_s", b"monitor_s", "order", b"order", "parallelism", b"parallelism", "progress_deadline_s", b"progress_deadline_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__parallelism: _TypeAlias = _typing.Literal["parallelism"]  # noqa: Y015
     _WhichOneofArgType__parallelism: _TypeAlias = _typing.Literal["_parallelism", b"_parallelism"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__parallelism) -> _WhichOneofReturnType__parallelism | None: ...
 
 Global___UpdateConfig: _TypeAlias = UpdateConfig  # noqa: Y015
+
+@_typing.final
+class CanaryConfig(_message.Message):
+    """Before an update replaces any task, new tasks serve a share of the routes' requests."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PERCENT_FIELD_NUMBER: _builtins.int
+    DURATION_S_FIELD_NUMBER: _builtins.int
+    percent: _builtins.int
+    """1 to 99"""
+    duration_s: _builtins.float
+    def __init__(
+        self,
+        *,
+        percent: _builtins.int = ...,
+        duration_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["duration_s", b"duration_s", "percent", b"percent"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CanaryConfig: _TypeAlias = CanaryConfig  # noqa: Y015
 
 @_typing.final
 class GossipKey(_message.Message):

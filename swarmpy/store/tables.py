@@ -18,6 +18,7 @@ from swarmpy.core.model.volumes import mounted_volumes, names_of
 from swarmpy.core.routes.status import match_keys
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import (
+    CANARY_STATE_RUNNING,
     Account,
     Certificate,
     Cluster,
@@ -100,6 +101,8 @@ _FILES: Mapping[str, ValuesOf] = {
 def _rollout_phases(service: Service) -> tuple[str, ...]:
     """Return the unfinished phases of a service's rollout in which the leader does I/O."""
     pull = service.rollout.image_pull
+    if service.rollout.canary.state == CANARY_STATE_RUNNING:
+        return ("canary",)
     return ("pulling",) if pull.node_ids and not pull.complete else ()
 
 

@@ -103,6 +103,7 @@ class Daemon:
             runtime=host.runtime,
             data_plane=host.data_plane,
             overlay=host.overlay,
+            ingress=host.ingress,
             membership=self._neighbours,
             transport=transport,
             disk=host.disk,

@@ -15,6 +15,7 @@ from swarmpy.rpc.peer import Peer
 from swarmpy.security.data_keys import DataKeys
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.fake_data_plane import FakeDataPlane
+from swarmpy.testing.fake_ingress import FakeIngress
 from swarmpy.testing.fake_overlay import FakeOverlay
 from swarmpy.testing.fake_runtime import FakeRuntime
 from swarmpy.testing.faulty_disk import FaultyDisk
@@ -43,6 +44,8 @@ class SimulatedHost:
         self.runtime.on_start = self._check_start
         self.data_plane = FakeDataPlane()
         self.overlay = FakeOverlay()
+        self.ingress: FakeIngress | None = None
+        """Tests set it before the daemon starts, to give the node a router."""
         self.daemon: Daemon | None = None
         """Set while the daemon is running."""
         self._world = world

@@ -12,6 +12,7 @@ from typing import Any
 
 import grpc
 
+from swarmpy.core.update.canary import promote
 from swarmpy.errors import Conflict, InvalidInput, NotFound
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.control_pb2_grpc import ControlServicer, add_ControlServicer_to_server
@@ -173,6 +174,12 @@ class FakeControl(
         self.called("PauseService")
         service: Service = self.find("services", request.service)
         service.paused = True
+        return self.put("services", service)  # type: ignore[no-any-return]
+
+    async def PromoteService(self, request: Any, context: Any) -> Service:
+        self.called("PromoteService")
+        service: Service = self.find("services", request.service)
+        promote(service)
         return self.put("services", service)  # type: ignore[no-any-return]
 
     async def ResumeService(self, request: Any, context: Any) -> Service:

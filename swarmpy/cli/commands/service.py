@@ -108,6 +108,19 @@ def resume(service: ServiceArgument, flags: WaitFlags) -> None:
         wait(client, resumed, flags)
 
 
+@app.command("promote")
+@with_flags
+def promote(service: ServiceArgument, flags: WaitFlags) -> None:
+    """End the canary of a service early and continue its update.
+
+    To end it and return to the previous version, use `swarmpy service rollback`.
+    """
+    with SyncClient.connect() as client:
+        promoted = client.promote(service)
+        render.echo(promoted.spec.name)
+        wait(client, promoted, flags)
+
+
 @app.command("restart")
 @with_flags
 def restart(service: ServiceArgument, flags: WaitFlags) -> None:

@@ -70,6 +70,9 @@ BOUND_VOLUMES: Final = _register(
     fields=("Volume.binding", "Volume.engine_name", "Volume.implicit"),
 )
 CA_ROTATION: Final = _register("ca-rotation", "rotate the CA", fields=("Cluster.ca_rotation",))
+CANARY_UPDATES: Final = _register(
+    "canary-updates", "run a canary", fields=("UpdateConfig.canary", "RolloutStatus.canary")
+)
 CREDENTIAL_REVOCATION: Final = _register(
     "credential-revocation", "revoke a credential", fields=("Credential.revoked_at_ms",)
 )

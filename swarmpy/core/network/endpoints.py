@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
+from swarmpy.core.model.canary import has_active_canary
 from swarmpy.core.model.task import is_serving, reachable_tasks
 from swarmpy.core.network.overlay import needs_subnet
+from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
+    CanarySplit,
     Frontend,
     ServiceEndpoints,
     ServiceMember,
@@ -71,7 +74,15 @@ def service_endpoints(
         stack=stack,
         networks=_networks(service, live, find_network),
         members=members_of(live),
+        canary=_canary_split(service, live),
     )
+
+
+def _canary_split(service: Service, live: Iterable[Task]) -> CanarySplit | None:
+    if not has_active_canary(service):
+        return None
+    old = (task.id for task in live if not is_current(service, task))
+    return CanarySplit(percent=service.rollout.canary.percent, old_task_ids=old)
 
 
 def members_of(live: Iterable[Task]) -> Iterator[ServiceMember]:

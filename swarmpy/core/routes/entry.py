@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from swarmpy.core.model.canary import POOL_SUFFIX
 from swarmpy.core.routes.matcher import Rank, matches_by_rank
 from swarmpy.pb.dispatcher_pb2 import Backend, ServiceEndpoints
 from swarmpy.pb.http_pb2 import HttpRoute, PoolShare, RouteBackend, Upstream, UpstreamPool
@@ -74,13 +75,32 @@ def _pools(
     route: Route, services: Mapping[str, ServiceEndpoints], node_id: str
 ) -> Iterator[tuple[UpstreamPool, int]]:
     """Yield each pool of a route with its weight."""
-    found = [
-        (_pool(route, backend, services[backend.service], node_id), weight)
+    backends = [
+        (backend, services[backend.service], weight)
         for backend, weight in weighted_backends(route.spec.backends)
         if backend.service in services
     ]
+    has_canary = any(endpoints.HasField("canary") for _, endpoints, _ in backends)
+    found = [
+        (pool, weight * percent if has_canary else weight)
+        for backend, endpoints, weight in backends
+        for pool, percent in _versions(route, backend, endpoints, node_id)
+    ]
     with_upstreams = [one for one in found if one[0].upstreams]
     yield from with_upstreams or found
+
+
+def _versions(
+    route: Route, backend: RouteBackend, endpoints: ServiceEndpoints, node_id: str
+) -> list[tuple[UpstreamPool, int]]:
+    """Return a backend's pool and that of its ready canary tasks, if any, with percentages."""
+    pool = _pool(route, backend, endpoints, node_id)
+    if not endpoints.HasField("canary"):
+        return [(pool, 100)]
+    canary = _pool(route, backend, endpoints, node_id, is_canary=True)
+    if not canary.upstreams or not pool.upstreams:
+        return [(canary if canary.upstreams else pool, 100)]
+    return [(pool, 100 - endpoints.canary.percent), (canary, endpoints.canary.percent)]
 
 
 def weighted_backends(backends: Sequence[RouteBackend]) -> list[tuple[RouteBackend, int]]:
@@ -91,13 +111,22 @@ def weighted_backends(backends: Sequence[RouteBackend]) -> list[tuple[RouteBacke
 
 
 def _pool(
-    route: Route, backend: RouteBackend, endpoints: ServiceEndpoints, node_id: str
+    route: Route,
+    backend: RouteBackend,
+    endpoints: ServiceEndpoints,
+    node_id: str,
+    *,
+    is_canary: bool = False,
 ) -> UpstreamPool:
-    """Return the pool for one service port.
+    """Return the pool for one service port. During a canary, it has the old or the new tasks.
 
     Routes without a policy share the pool, and therefore its upstream statistics.
     """
-    port = backend.port_name or str(backend.port)
+    port = (backend.port_name or str(backend.port)) + (POOL_SUFFIX if is_canary else "")
+    upstreams = _upstreams(endpoints, backend, node_id)
+    if endpoints.HasField("canary"):
+        old = set(endpoints.canary.old_task_ids)
+        upstreams = (one for one in upstreams if (one.task_id not in old) == is_canary)
     pool_id = f"{endpoints.id}:{port}"
     has_policy = route.spec.HasField("policy")
     if has_policy:
@@ -106,8 +135,8 @@ def _pool(
         id=pool_id,
         name=f"{endpoints.name}:{port}",
         policy=route.spec.policy if has_policy else None,
-        upstreams=_upstreams(endpoints, backend, node_id),
         hold=endpoints.hold_s > 0,
+        upstreams=upstreams,
     )
 
 

@@ -46,10 +46,6 @@ MAX_PREFERRED_NODES = 32
 """A longer list is not copied to each task."""
 
 
-def no_nodes(_service: Service, _slots: Sequence[Slot]) -> list[str]:
-    return []
-
-
 def is_pulling(service: Service) -> bool:
     """Return whether the service's update is waiting for nodes to pull its images."""
     rollout = service.rollout

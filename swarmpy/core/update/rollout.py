@@ -3,6 +3,7 @@
     batch    `parallelism` slots (1 by default), unavailable slots first
     order    stop-first: the new task is prepared while the old one stops, and starts after it;
              start-first: the old task stops once the new one is stable
+    canary   if configured, new tasks first serve a share of the requests (canary.py)
     images   nodes pull the new images before the first old task is stopped (image_pull.py)
     stable   the new task has been RUNNING for the `monitor` period (1 s by default). A batch ends
              when all its tasks are stable, and the next one starts `delay` later
@@ -24,8 +25,9 @@ run.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
+from typing import NamedTuple
 
 from swarmpy.core.model.actions import (
     NO_ACTION,
@@ -36,14 +38,15 @@ from swarmpy.core.model.actions import (
     SetRollout,
     batch_steps,
 )
+from swarmpy.core.model.canary import has_active_canary
 from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES
 from swarmpy.core.model.slots import slot_key
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.orchestrator.stop_first import start_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
+from swarmpy.core.update.canary import canary_steps, is_canary_due, start_canary
 from swarmpy.core.update.image_pull import (
     NodeSelector,
-    no_nodes,
     pull_deadline_ms,
     pull_failure,
     required_pull,
@@ -56,6 +59,16 @@ from swarmpy.pb.objects_pb2 import Node, RolloutStatus, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 
+class ClusterLookup(NamedTuple):
+    """What an update needs to know about the rest of the swarm, computed only when it does."""
+
+    pull_nodes: NodeSelector
+    canary_obstacle: Callable[[Service], str]
+
+
+NO_LOOKUP = ClusterLookup(lambda _service, _slots: [], lambda _service: "")
+
+
 def roll_out(
     service: Service,
     tasks: Iterable[Task],
@@ -63,7 +76,7 @@ def roll_out(
     now_ms: int,
     *,
     is_delayed: bool = False,
-    select_pull_nodes: NodeSelector = no_nodes,
+    lookup: ClusterLookup = NO_LOOKUP,
 ) -> Decision:
     """Return the next steps of the service's update. `tasks` are all its tasks.
 
@@ -76,14 +89,21 @@ def roll_out(
     if not can_create_tasks(service):
         return batch_steps(start_steps(all_tasks, nodes, now_ms))
     update = current_update(service, all_tasks, nodes, now_ms)
-    cleanup = (
-        *start_steps(all_tasks, nodes, now_ms),
-        *_adopt(service, all_tasks),
-        *_retire(update.progress),
-    )
+    cleanup = (*start_steps(all_tasks, nodes, now_ms), *_adopt(service, all_tasks))
+    if has_active_canary(service):
+        return batch_steps((*cleanup, *canary_steps(update)), update.progress.next_ms)
+    if is_canary_due(update) and update.is_active and not is_delayed:
+        return batch_steps((*cleanup, start_canary(update, lookup.canary_obstacle(service))))
+    cleanup = (*cleanup, *_retire(update.progress))
     if is_delayed or not update.is_active:
         has_superseded = any(entry.superseded for entry in update.progress.slots)
         return batch_steps(cleanup, update.progress.next_ms if has_superseded else None)
+    return _continue(update, lookup.pull_nodes, cleanup)
+
+
+def _continue(
+    update: Update, select_pull_nodes: NodeSelector, cleanup: tuple[tuple[Action, ...], ...]
+) -> Decision:
     if update.has_failed:
         return batch_steps((*cleanup, fail_update(update)))
     if update.is_finished:

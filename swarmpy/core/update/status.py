@@ -76,28 +76,36 @@ def is_known_bad(service: Service, tasks: Sequence[Task]) -> bool:
     )
 
 
-def fail_update(update: Update, cause: str = "") -> tuple[Action, ...]:
+def fail_update(
+    update: Update, cause: str = "", *, must_roll_back: bool = False
+) -> tuple[Action, ...]:
     """Roll back if that is the failure action and a good revision exists; otherwise pause.
 
     A rollback's target is itself the last good revision, so rollbacks cannot alternate.
     Without a `cause`, the message describes the failed tasks.
     """
     service, message = update.service, cause or _failure_message(update.progress)
-    wants_rollback = update.config.failure_action == FAILURE_ACTION_ROLLBACK
+    wants_rollback = must_roll_back or update.config.failure_action == FAILURE_ACTION_ROLLBACK
     if not wants_rollback or service.proven_revision in {0, service.revision}:
-        status = _with_state(update, ROLLOUT_STATE_PAUSED, message)
-        event = events.service_event(
-            service, "RolloutPaused", f"update paused: {message}", warning=True
-        )
-        return (SetRollout(service.id, status), event)
+        return pause_update(update, message)
     status = RolloutStatus(
         state=ROLLOUT_STATE_ROLLING_BACK,
         message=message,
         started_at_ms=update.now_ms,
         spec_version=service.spec_version + 1,
+        canary=update.status.canary if update.status.HasField("canary") else None,
     )
     event = events.service_event(service, "RollingBack", f"rolling back: {message}", warning=True)
     return (SetRollout(service.id, status, service.proven_revision), event)
+
+
+def pause_update(update: Update, message: str) -> tuple[Action, ...]:
+    """Pause the update until a user resumes or replaces it."""
+    status = _with_state(update, ROLLOUT_STATE_PAUSED, message)
+    event = events.service_event(
+        update.service, "RolloutPaused", f"update paused: {message}", warning=True
+    )
+    return (SetRollout(update.service.id, status), event)
 
 
 def complete_update(update: Update) -> tuple[Action, ...]:

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.events import port_name
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.service import GLOBAL, REPLICATED
+from swarmpy.core.update.canary import has_route
 from swarmpy.core.update.strategies import has_budgets
 from swarmpy.core.validation.errors import DURATION_MAX_S, REPLICAS_MAX, ErrorList
-from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_ROLLBACK,
+    MOUNT_TYPE_BIND,
+    MOUNT_TYPE_VOLUME,
     PUBLISH_MODE_HOST,
     UPDATE_ORDER_START_FIRST,
     Budget,
@@ -23,6 +29,7 @@ PRIORITY_MAX = 1_000_000_000
 MOVES_MAX = 1000
 INTERVAL_MIN_S = 5.0
 """Rebalancing more often costs the leader more than the faster spread is worth."""
+_RUNS_TWICE = "runs a new task beside an old one, but the service cannot run twice:"
 
 
 def check_disruption(budget: DisruptionBudget, errors: ErrorList) -> None:
@@ -66,6 +73,57 @@ def check_updates(spec: ServiceSpec, errors: ErrorList) -> None:
             "use pause or continue",
         )
     _check_host_ports(spec, errors)
+    if spec.update.HasField("canary"):
+        _check_canary(spec, errors.under("update"))
+    if spec.rollback.HasField("canary"):
+        errors.reject("rollback.canary", "is set, but a rollback has no canary", "remove it")
+
+
+def check_canaries_in_file(spec: StackSpec, errors: ErrorList) -> None:
+    """Reject the canaries that the routes and networks of a whole Compose file rule out."""
+    host_networks = {network.name for network in spec.networks if network.driver == "host"}
+    for service in spec.services:
+        if not service.update.HasField("canary"):
+            continue
+        at = errors.under(f"services[{service.name}].update")
+        if any(attachment.network in host_networks for attachment in service.task.networks):
+            at.reject("canary", f"{_RUNS_TWICE} it uses the host's network", "remove the canary")
+        elif not _exclusive_use(service)[0] and not has_route(service.name, spec.routes):
+            at.reject(
+                "canary",
+                "needs a route to this service, because only the ingress can split and count "
+                "requests, and a proxy of your own bypasses it",
+                "add x-swarmpy.ingress to this service, or remove the canary",
+            )
+
+
+def _check_canary(spec: ServiceSpec, errors: ErrorList) -> None:
+    canary = spec.update.canary
+    errors.check_number("canary.percent", canary.percent, 1, 99)
+    errors.check_number("canary.duration_s", canary.duration_s, 1, DURATION_MAX_S)
+    reason, remedy = _exclusive_use(spec)
+    if reason:
+        errors.reject("canary", f"{_RUNS_TWICE} {reason}", f"remove the canary{remedy}")
+
+
+def _exclusive_use(spec: ServiceSpec) -> tuple[str, str]:
+    """Return why two tasks of one slot must not run at once, or "", and any further remedy."""
+    mode = spec.WhichOneof("mode")
+    if mode not in {REPLICATED, GLOBAL}:
+        return f"its mode is {(mode or 'missing').replace('_', '-')}", ""
+    if any(attachment.address for attachment in spec.task.networks):
+        return "it has a static address", ""
+    for port in spec.endpoint.ports:
+        if port.mode == PUBLISH_MODE_HOST and port.published:
+            return f"it publishes host port {port_name(port.protocol, port.published)}", ""
+    overlaps = spec.update.order == UPDATE_ORDER_START_FIRST or _is_nonzero(spec.update.max_surge)
+    mounts = (mount for container in all_containers(spec.task) for mount in container.mounts)
+    for mount in () if overlaps else mounts:
+        is_stored = mount.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND} and mount.source
+        if is_stored and not mount.read_only and not is_engine_socket(mount.source):
+            remedy = ", mount it read-only, or set order: start-first if two tasks can share it"
+            return f"it writes to {mount.source}", remedy
+    return "", ""
 
 
 def _check_config(update: UpdateConfig, errors: ErrorList) -> None:

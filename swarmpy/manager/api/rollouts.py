@@ -1,8 +1,10 @@
-"""Handlers that roll back, pause, resume and restart services, and list their revisions."""
+"""Handlers that roll back, pause, resume, promote and restart services, and list revisions."""
 
 from __future__ import annotations
 
+from swarmpy.core.model.canary import can_promote
 from swarmpy.core.model.references import resolve_references
+from swarmpy.core.update.canary import promote
 from swarmpy.errors import NotFound, WrongState
 from swarmpy.manager.api.lookup import reject_stale
 from swarmpy.manager.api.service_changes import (
@@ -14,12 +16,14 @@ from swarmpy.manager.api.service_changes import (
 )
 from swarmpy.manager.api.services import edit_service, names_for
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries.image_pins import digests_of_revision
 from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.pb.control_pb2 import (
     ListRevisionsRequest,
     ListRevisionsResponse,
     PauseServiceRequest,
+    PromoteServiceRequest,
     RestartServiceRequest,
     ResumeServiceRequest,
     RollbackServiceRequest,
@@ -76,6 +80,25 @@ class Rollouts:
         """Resume updates. An update that paused because it failed is retried."""
 
         def change(_tx: Transaction, service: Service) -> None:
+            resume(service, self._ctx.now_ms)
+
+        return await edit_service(self._ctx, request.service, change)
+
+    async def promote_service(self, request: PromoteServiceRequest) -> Service:
+        """End the service's canary and continue its update, even if that is paused.
+
+        Raises:
+            WrongState: the update is not waiting for a canary.
+        """
+
+        def change(tx: Transaction, service: Service) -> None:
+            if not can_promote(service):
+                raise WrongState(
+                    f"service {service.spec.name!r} has no canary to promote",
+                    remedy="a canary runs during an update of a service that has "
+                    "x-swarmpy.update.canary; see swarmpy service ls",
+                )
+            apply_actions(tx, [promote(service)], self._ctx.ids, self._ctx.now_ms)
             resume(service, self._ctx.now_ms)
 
         return await edit_service(self._ctx, request.service, change)

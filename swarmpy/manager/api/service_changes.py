@@ -17,12 +17,15 @@ from swarmpy.core.container.images import (
     restored_pins,
     set_pins,
 )
+from swarmpy.core.model.canary import has_active_canary
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.service import MANUAL_ROLLBACK, is_job, with_current_scale
 from swarmpy.core.routes.takeover import takeover_notice
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
 from swarmpy.pb.objects_pb2 import (
+    CANARY_STATE_BLOCKED,
+    CANARY_STATE_FAILED,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
@@ -36,7 +39,8 @@ from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.table import Table
 from swarmpy.store.view import View
 
-"""The rollout message of a rollback that no failure caused."""
+_RETRIED = frozenset({CANARY_STATE_BLOCKED, CANARY_STATE_FAILED})
+"""The states of a canary that starts again when its update is resumed."""
 
 
 def reject_taken_ports(
@@ -173,6 +177,8 @@ def resume(service: Service, now_ms: int) -> None:
         service.rollout.state = ROLLOUT_STATE_UPDATING
         service.rollout.message = "update resumed"
         service.rollout.resumed_at_ms = now_ms
+    if service.rollout.state == ROLLOUT_STATE_UPDATING and service.rollout.canary.state in _RETRIED:
+        service.rollout.ClearField("canary")
     if service.rollout.HasField("image_pull"):
         service.rollout.ClearField("image_pull")
 
@@ -195,7 +201,7 @@ def _keep_as_previous(service: Service, tasks: Sequence[Task], *, changes_tasks:
     """
     _mark_proven(service, tasks)
     if service.proven_revision != service.revision:
-        if is_known_bad(service, tasks):
+        if is_known_bad(service, tasks) or has_active_canary(service):
             return
         is_uncertain = not changes_tasks or not has_working_task(service, tasks)
         if is_uncertain and service.HasField("previous_spec"):

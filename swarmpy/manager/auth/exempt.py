@@ -36,6 +36,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RollbackServiceRequest": "service revision",
         "PauseServiceRequest": "service",
         "ResumeServiceRequest": "service",
+        "PromoteServiceRequest": "service",
         "RestartServiceRequest": "service",
         "RemoveServiceRequest": "service volumes",
         "RemoveCronJobRequest": "cron_job",
@@ -260,6 +261,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "containers reservations limits restart placement networks force_update "
             "never_preempts init_containers container_restart pod"
         ),
+        "CanaryConfig": "percent duration_s",
         "TaskWeight": "weight",
         "TcpAction": "port",
         "Toleration": "stay_s",
@@ -267,7 +269,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "Ulimit": "name soft hard",
         "UpdateConfig": (
             "parallelism delay_s monitor_s max_failure_ratio failure_action order max_surge "
-            "max_unavailable progress_deadline_s"
+            "max_unavailable progress_deadline_s canary"
         ),
         "UpdateServiceRequest": "version spec reason image_digests",
         "VolumeSpec": "scope per_node when_deleted when_scaled",

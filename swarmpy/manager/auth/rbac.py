@@ -298,6 +298,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
         ("UpdateService", "RollbackService", "PauseService", "ResumeService", "RestartService"),
         _on_service("patch"),
     ),
+    "PromoteService": _on_service("patch"),
     "RemoveService": _on_service("delete"),
     "RunCronJob": _for_run_cron_job,
     "RemoveCronJob": _on_object("delete", "cron_jobs", "cron_job"),

@@ -36,8 +36,9 @@ from swarmpy.core.orchestrator.replicated import reconcile as reconcile_replicat
 from swarmpy.core.orchestrator.restart import restart
 from swarmpy.core.orchestrator.standalone import reconcile as reconcile_bare
 from swarmpy.core.orchestrator.stateful import reconcile as reconcile_stateful
+from swarmpy.core.update.canary import canary_obstacle
 from swarmpy.core.update.image_pull import nodes_to_pull
-from swarmpy.core.update.rollout import is_rollout_idle, roll_out
+from swarmpy.core.update.rollout import ClusterLookup, is_rollout_idle, roll_out
 from swarmpy.core.volumes.relocation import delays_update
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
@@ -254,7 +255,7 @@ class RolloutController(ServiceController):
             nodes_of(view, tasks),
             now_ms,
             is_delayed=is_delayed,
-            select_pull_nodes=partial(_nodes_to_pull, view),
+            lookup=ClusterLookup(partial(_nodes_to_pull, view), partial(_canary_obstacle, view)),
         )
         if decision == NO_ACTION and is_rollout_idle(service, tasks):
             self._converged.add(service.id)
@@ -266,3 +267,10 @@ class RolloutController(ServiceController):
 def _nodes_to_pull(view: View, service: Service, slots: Sequence[Slot]) -> list[str]:
     context = scheduling_context(view)
     return nodes_to_pull(service, slots, view.nodes, view.tasks, context, volume_finder(view))
+
+
+def _canary_obstacle(view: View, service: Service) -> str:
+    """A route's backend is a load balancer, if one has the service's name."""
+    name = service.spec.name
+    routes = () if view.load_balancers.by("name", name) else view.routes.by("backend", name)
+    return canary_obstacle(service, (route.spec for route in routes), view.nodes)

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import TypeVar
 
 from swarmpy.core.validation.stack import stack_errors
+from swarmpy.core.validation.update import check_canaries_in_file
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import DeclaredFile, mentioned_names, read_declared
 from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
@@ -61,7 +62,9 @@ def check_spec(spec: StackSpec, file: Reader, context: Context) -> None:
     owners |= {
         ("routes", route.name): route.backends[0].service for route in spec.routes if route.backends
     }
-    for line in stack_errors(spec).lines:
+    errors = stack_errors(spec)
+    check_canaries_in_file(spec, errors)
+    for line in errors.lines:
         _record(line, file, context, owners)
 
 

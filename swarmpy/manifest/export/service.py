@@ -193,6 +193,9 @@ def _update(config: UpdateConfig | None, extension: dict[str, Any]) -> dict[str,
     if config.progress_deadline_s:
         deadline = {"progress_deadline": duration(config.progress_deadline_s)}
         extension["update"] = {**extension.get("update", {}), **deadline}
+    if config.HasField("canary"):
+        canary = {"percent": config.canary.percent, "for": duration(config.canary.duration_s)}
+        extension["update"] = {**extension.get("update", {}), "canary": canary}
     at_once = {"parallelism": config.parallelism} if given or config.parallelism else {}
     return at_once | non_empty(
         {

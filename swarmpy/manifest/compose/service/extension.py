@@ -2,6 +2,7 @@
 
 x-swarmpy:
   update: {max_surge: 25%, max_unavailable: 0, progress_deadline: 5m}
+  update: {canary: {percent: 10, for: 2m}}
   autoscale: {min: 2, max: 10, cpu: 70%}
   job: {parallelism: 2, backoff_limit: 3, active_deadline: 1h, ttl_after_finish: 1d}
   stateful: {parallel: true, partition: 2, first_ordinal: 1}    # or true
@@ -57,6 +58,9 @@ from swarmpy.pb.types_pb2 import (
     Toleration,
     UpdateConfig,
 )
+
+CANARY_PERCENT = 10
+CANARY_DURATION_S = 120.0
 
 
 def _read_priority_and_disruption(extension: Reader, spec: ServiceSpec) -> None:
@@ -221,6 +225,10 @@ def _read_update(update: Reader, config: UpdateConfig) -> None:
     if update.has("max_unavailable"):
         config.max_unavailable.CopyFrom(update.budget("max_unavailable"))
     config.progress_deadline_s = update.duration_s("progress_deadline")
+    if (canary := update.section("canary")) is not None:
+        config.canary.percent = canary.integer("percent", CANARY_PERCENT, least=1, most=99)
+        config.canary.duration_s = canary.duration_s("for", CANARY_DURATION_S)
+        canary.done()
     update.done()
 
 
