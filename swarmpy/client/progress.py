@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from swarmpy.client.cache import ObjectCache
+from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.service import (
     SETTLED_ROLLOUT_STATES,
@@ -21,6 +22,7 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
+    CanaryStatus,
     Node,
     RolloutState,
     Service,
@@ -77,6 +79,10 @@ class ServiceProgress:
     is_job: bool
     completed: int = 0
     """Number of replicas that have exited with code 0 and are not restarted."""
+    phase: str = ""
+    """What the update does before it replaces tasks: it runs a canary, or pulls the image."""
+    canary: CanaryStatus | None = None
+    """The canary of the awaited update, also after it has ended."""
 
     @property
     def counted(self) -> str:
@@ -148,6 +154,7 @@ def progress_of(
     )
     has_outdated = any(is_live(task) and not is_updated(service, task) for task in replicas.tasks)
     is_paused = service.paused and has_outdated
+    has_canary = rollout.HasField("canary") and service.version > since_version
     ports_ready = service.ports_allocated or not service.spec.endpoint.ports
     return ServiceProgress(
         service_id=service.id,
@@ -159,6 +166,8 @@ def progress_of(
         rollout=ROLLOUT_STATE_PAUSED if is_paused else rollout.state,
         rollout_message=update_pause_reason(service) if is_paused else rollout.message,
         undone=undone,
+        phase=describe_phase(service),
+        canary=rollout.canary if has_canary else None,
         blocked=_blocked(replicas),
         failing=_failing(replicas, since_version),
         done=(

@@ -73,7 +73,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
             CannotBePlaced: tasks have been waiting for a node or a port for `unplaced_s`.
             Unhealthy: a task fails repeatedly, or a rollout is paused.
             RolledBack: an update failed and was rolled back.
-            TimedOut: the services have not converged after `timeout_s`.
+            TimedOut: the services have not converged after `timeout_s`, plus their canaries' time.
             NotFound: a service was removed during the wait.
         """
         if min(timeout_s, unplaced_s, steady_s) < 0:
@@ -88,7 +88,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         watch = self.watch(
             ("services", "tasks", "nodes"), service=target.service, stack=target.stack
         )
-        limits = Limits(timeout_s, unplaced_s, steady_s)
+        limits = Limits(timeout_s + target.canary_s, unplaced_s, steady_s)
         async with (
             aclosing(watch) as changes,
             aclosing(_watch_progress(target, changes, limits)) as updates,
@@ -162,6 +162,8 @@ class _WaitTarget:
             + ([] if isinstance(requested, Service) else [requested.stack.version])
             + [0]
         )
+        self.canary_s = sum(service.spec.update.canary.duration_s for service in services)
+        """The time that canaries add, if they run one after the other."""
         self._known: dict[str, tuple[Service, dict[str, Task], ServiceProgress]] = {}
         """The last progress of each service, after the objects that it was computed from."""
         self._nodes: dict[str, Node] = {}

@@ -10,7 +10,7 @@ from swarmpy.client.client import Client
 from swarmpy.errors import AlreadyExists, Conflict, NotFound, StorageCorrupt, WrongState
 from swarmpy.pb.access_pb2 import AccountSpec
 from swarmpy.pb.control_pb2 import DESCRIPTOR, ApplyObjectsRequest, ObjectName
-from swarmpy.pb.objects_pb2 import Account
+from swarmpy.pb.objects_pb2 import CANARY_STATE_PROMOTED, Account
 from swarmpy.pb.specs_pb2 import (
     ConfigSpec,
     LoadBalancerSpec,
@@ -52,6 +52,7 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     await client.rollback("web")
     assert (await client.pause("web")).paused
     assert not (await client.resume("web")).paused
+    assert (await client.promote("web")).rollout.canary.state == CANARY_STATE_PROMOTED
     assert (await client.restart("web")).spec.task.force_update == 1
     assert (await client.scale("web", 1)).spec.replicated.replicas == 1
     assert [item.id for item in (await client.services()).services] == [service.id]

@@ -2,8 +2,8 @@
 
 import pytest
 
+from swarmpy.core.model.service import is_pulling
 from swarmpy.core.model.task import is_serving
-from swarmpy.core.update.image_pull import is_pulling
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_COMPLETED,

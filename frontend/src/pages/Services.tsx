@@ -34,7 +34,17 @@ interface ServiceRow {
   images: string[];
   endpoints: Endpoint[];
 }
+interface ActiveCanary {
+  percent: number;
+  running: boolean;
+  elapsed_s: number;
+  duration_s: number;
+  new: string;
+  old: string;
+  too_few: boolean;
+}
 interface Rollout {
+  canary: ActiveCanary | { result: string } | null;
   state: string;
   message: string;
   at_ms: number;
@@ -132,6 +142,31 @@ function Problems({ service }: { service: ServiceDetail }) {
   );
 }
 
+function CanaryProgress({ canary }: { canary: ActiveCanary }) {
+  const { percent, running, elapsed_s, duration_s, too_few } = canary;
+  return (
+    <Card
+      title={`Canary: ${percent}% of requests`}
+      aside={
+        <span class="muted">
+          {running ? `${count(elapsed_s)} of ${count(duration_s)} s` : "Waiting for a new task"}
+        </span>
+      }
+    >
+      <div class="column">
+        <Bar value={elapsed_s} max={duration_s} tone="info" />
+        <Facts
+          items={[
+            ["5xx responses from new tasks", canary.new],
+            ["5xx responses from old tasks", canary.old],
+          ]}
+        />
+        {running && too_few && <p class="muted">Too few requests for a verdict so far.</p>}
+      </div>
+    </Card>
+  );
+}
+
 function RolloutProgress({ rollout }: { rollout: Rollout }) {
   const { state, message, updated = 0, total = 0, slots } = rollout;
   return (
@@ -179,6 +214,10 @@ function Summary({ service }: { service: ServiceDetail }) {
               </>
             ),
           ],
+          [
+            "Last canary",
+            rollout?.canary && "result" in rollout.canary && capitalize(rollout.canary.result),
+          ],
           ["Cron job", cron_job && <a href={href(["cronjobs", cron_job])}>{cron_job}</a>],
           ["Reserved per task", describeResources(service.reserved)],
           ["Limits per task", describeResources(service.limits)],
@@ -211,6 +250,9 @@ export function ServicePage({ id }: PageProps) {
         >
           <Problems service={service} />
           <Summary service={service} />
+          {service.rollout?.canary && "percent" in service.rollout.canary && (
+            <CanaryProgress canary={service.rollout.canary} />
+          )}
           {service.rollout?.total ? <RolloutProgress rollout={service.rollout} /> : null}
           <Tabs
             tabs={[

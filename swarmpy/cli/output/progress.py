@@ -12,7 +12,12 @@ from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
 from swarmpy.core.network.ports import closed_ports
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED
+from swarmpy.pb.objects_pb2 import (
+    CANARY_STATE_INCONCLUSIVE,
+    CANARY_STATE_RUNNING,
+    CANARY_STATE_SKIPPED,
+    ROLLOUT_STATE_PAUSED,
+)
 from swarmpy.pb.types_pb2 import TaskState
 
 ROWS_SHOWN = 20
@@ -24,12 +29,25 @@ def wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
     if flags.detach:
         return
     if flags.quiet:
-        client.wait_done(target, timeout_s=flags.timeout)
+        _report_canaries(client.wait_done(target, timeout_s=flags.timeout), is_quiet=True)
         return
     snapshots = client.wait(target, timeout_s=flags.timeout)
     last = _redraw(client, snapshots) if render.is_live() else _print_lines(snapshots)
+    _report_canaries(last)
     render.echo(f"✔ {_summary(last)}")
     _warn_about_closed_ports(client, last)
+
+
+def _report_canaries(progress: Progress, *, is_quiet: bool = False) -> None:
+    """Print how each canary ended. One that checked nothing is a warning."""
+    for service in progress.services:
+        if service.canary is None:
+            continue
+        line = escape_controls(f"{service.name}: {service.canary.message}")
+        if service.canary.state in {CANARY_STATE_INCONCLUSIVE, CANARY_STATE_SKIPPED}:
+            render.warn(line)
+        elif not is_quiet:
+            render.echo(line)
 
 
 def _warn_about_closed_ports(client: SyncClient, progress: Progress) -> None:
@@ -67,8 +85,9 @@ def _redraw(client: SyncClient, snapshots: Iterator[Progress]) -> Progress:
                 for task in sorted(service.tasks, key=lambda task: task.served)
             ]
             hidden = len(rows) - ROWS_SHOWN
+            phases = "".join(f"\n{one.name}: {one.phase}" for one in last.services if one.phase)
             more = f" · {hidden} more tasks" if hidden > 0 else ""
-            update(rows[:ROWS_SHOWN], _summary(last) + more)
+            update(rows[:ROWS_SHOWN], _summary(last) + more + phases)
     return last
 
 
@@ -76,7 +95,15 @@ def _status_key(service: ServiceProgress) -> tuple[object, ...]:
     """Return the status to compare. It stays equal while a task repeats the same failure."""
     missing = _first_unconverged(service)
     reason = missing.reason.removeprefix(BEFORE) if missing is not None else ""
-    return (_counts(service), service.blocked, reason)
+    return (_counts(service), service.blocked, reason, _phase_key(service))
+
+
+def _phase_key(service: ServiceProgress) -> str | int:
+    """A canary's figures change with every sample, but are printed only ten times."""
+    canary = service.canary
+    if canary is not None and canary.state == CANARY_STATE_RUNNING:
+        return 10 * canary.observed_ms // canary.duration_ms
+    return service.phase
 
 
 def _first_unconverged(service: ServiceProgress) -> TaskProgress | None:
@@ -101,7 +128,7 @@ def _line(service: ServiceProgress) -> str:
         return f"{_counts(service)}, {service.blocked}"
     if (task := _first_unconverged(service)) is not None:
         return f"{_counts(service)}, {task.name} {_state(task.state)}: {task.reason}"
-    return _counts(service)
+    return f"{_counts(service)}, {service.phase}" if service.phase else _counts(service)
 
 
 def _summary(progress: Progress) -> str:

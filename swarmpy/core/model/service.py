@@ -225,6 +225,18 @@ def has_unfinished_update(service: Service) -> bool:
     return not is_settled or service.paused or awaits_dependencies(service)
 
 
+def is_pulling(service: Service) -> bool:
+    """Return whether the service's update is waiting for nodes to pull its images."""
+    rollout = service.rollout
+    return (
+        bool(rollout.image_pull.node_ids)
+        and not rollout.image_pull.complete
+        and rollout.spec_version == service.spec_version
+        and rollout.state not in {*SETTLED_ROLLOUT_STATES, ROLLOUT_STATE_PAUSED}
+        and not service.removing
+    )
+
+
 def update_pause_reason(service: Service) -> str:
     """Return why the service's updates are paused, or "" if they are not."""
     if service.paused:

@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from swarmpy.core.container.messages import describe_exit_code
+from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
 from swarmpy.core.model.service import MANUAL_ROLLBACK, is_bare, is_job, recorded_job_status
@@ -117,8 +118,8 @@ def _state(
         *((reason in causes, state, causes.get(reason, "")) for reason, state in _STATE_OF.items()),
         (rollout == ROLLOUT_STATE_ROLLING_BACK, ServiceState.ROLLING_BACK, ""),
         ("RolledBack" in causes, ServiceState.ROLLED_BACK, service.rollout.message),
-        (service.paused, ServiceState.UPDATES_PAUSED, ""),
-        (rollout == ROLLOUT_STATE_UPDATING, ServiceState.UPDATING, ""),
+        (service.paused, ServiceState.UPDATES_PAUSED, describe_phase(service)),
+        (rollout == ROLLOUT_STATE_UPDATING, ServiceState.UPDATING, describe_phase(service)),
         (awaited, ServiceState.WAITING, f"waiting for {', '.join(awaited)}"),
         (is_job(service), ServiceState.RUNNING, ""),
         (replicas.ready < replicas.desired, ServiceState.STARTING, ""),

@@ -51,8 +51,11 @@ def canary_verdict(canary: CanaryStatus) -> Verdict:
         return Verdict.WORSE
     if not has_ended:
         return Verdict.UNDECIDED
-    has_enough = min(new.requests, old.requests) >= MIN_REQUESTS
-    return Verdict.NOT_WORSE if has_enough else Verdict.TOO_FEW_REQUESTS
+    return Verdict.NOT_WORSE if has_enough_requests(canary) else Verdict.TOO_FEW_REQUESTS
+
+
+def has_enough_requests(canary: CanaryStatus) -> bool:
+    return min(canary.new_tasks.requests, canary.old_tasks.requests) >= MIN_REQUESTS
 
 
 def fisher_p_value(new: ResponseCounts, old: ResponseCounts) -> float:

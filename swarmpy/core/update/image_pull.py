@@ -19,7 +19,6 @@ from typing import TypeAlias
 from swarmpy.core.cluster.capabilities import TRANSFERS, has_capability
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.events import format_ms_as_seconds
-from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.volumes import VolumeLookup, volume_affinity_of, volume_uses
@@ -29,7 +28,7 @@ from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import FeasibilityCache, place
 from swarmpy.core.update.update import Update, deadline_ms
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, ImagePull, Node, Service, Task
+from swarmpy.pb.objects_pb2 import ImagePull, Node, Service, Task
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_CONTINUE,
     NODE_STATE_READY,
@@ -41,21 +40,6 @@ from swarmpy.pb.types_pb2 import (
 
 NodeSelector: TypeAlias = Callable[[Service, Sequence[Slot]], list[str]]
 """Returns the ids of the nodes that must pull the images before these slots are updated."""
-
-MAX_PREFERRED_NODES = 32
-"""A longer list is not copied to each task."""
-
-
-def is_pulling(service: Service) -> bool:
-    """Return whether the service's update is waiting for nodes to pull its images."""
-    rollout = service.rollout
-    return (
-        bool(rollout.image_pull.node_ids)
-        and not rollout.image_pull.complete
-        and rollout.spec_version == service.spec_version
-        and rollout.state not in {*SETTLED_ROLLOUT_STATES, ROLLOUT_STATE_PAUSED}
-        and not service.removing
-    )
 
 
 def required_pull(update: Update, select_nodes: NodeSelector) -> ImagePull | None:
@@ -94,12 +78,6 @@ def pull_failure(update: Update, pull: ImagePull) -> str:
     if not pull.complete and pull_deadline_ms(update, pull) <= update.now_ms:
         return f"the new image was not pulled within {format_ms_as_seconds(deadline_ms(config))}"
     return ""
-
-
-def prefer_pulled_nodes(task: Task, pull: ImagePull) -> None:
-    """Make a new task prefer the nodes that have pulled its images."""
-    if task.slot and len(pull.node_ids) <= MAX_PREFERRED_NODES:
-        task.image_node_ids.extend(key for key in pull.node_ids if key not in pull.errors)
 
 
 def nodes_to_pull(

@@ -24,10 +24,13 @@ from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_node, is_live, is_serving
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, stop_deadline_ms
 from swarmpy.core.orchestrator.task_factory import near_data_of, new_task
-from swarmpy.core.update.image_pull import prefer_pulled_nodes
 from swarmpy.core.update.progress import SlotProgress, UpdateStage
 from swarmpy.core.update.update import Update
+from swarmpy.pb.objects_pb2 import ImagePull, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, UPDATE_ORDER_START_FIRST, UpdateConfig
+
+MAX_PREFERRED_NODES = 32
+"""A longer list is not copied to each task."""
 
 
 def next_batch(update: Update) -> Iterator[tuple[Action, ...]]:
@@ -64,12 +67,18 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
         else 0,
         stop_first=bool(stopping),
     )
-    prefer_pulled_nodes(new, update.status.image_pull)
+    _prefer_pulled_nodes(new, update.status.image_pull)
     stops = (SetDesiredState(task.id, TASK_STATE_SHUTDOWN) for task in slot.holders)
     return (
         *stops,
         CreateTask(hold_for_predecessors(near_data_of(new, slot.tasks[-1]), slot.tasks)),
     )
+
+
+def _prefer_pulled_nodes(task: Task, pull: ImagePull) -> None:
+    """Make a new task prefer the nodes that have pulled its images."""
+    if task.slot and len(pull.node_ids) <= MAX_PREFERRED_NODES:
+        task.image_node_ids.extend(key for key in pull.node_ids if key not in pull.errors)
 
 
 def has_budgets(config: UpdateConfig) -> bool:

@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.resources import resource_of
+from swarmpy.core.model.canary import can_promote, describe_counts, has_active_canary
 from swarmpy.core.model.enums import enum_value_name
 from swarmpy.core.model.events import termination_reason
 from swarmpy.core.model.pod import all_containers
@@ -24,6 +25,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key
 from swarmpy.core.model.task import has_failed, is_live, is_serving, occupies_slot, since_ms
 from swarmpy.core.stack.spec_diff import differences
+from swarmpy.core.update.canary_verdict import has_enough_requests
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.endpoints import endpoints_of
 from swarmpy.dashboard.pages.tasks import images_of, is_up_to_date, resources_of, rights_on
@@ -48,6 +50,7 @@ from swarmpy.dashboard.views import (
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import FieldChange
 from swarmpy.pb.objects_pb2 import (
+    CANARY_STATE_RUNNING,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
@@ -168,6 +171,7 @@ def _rollout(state: SwarmState, service: Service, tasks: list[Task]) -> Json | N
         "state": enum_value_name(RolloutState.DESCRIPTOR, rollout.state).replace("-", " "),
         "message": update_pause_reason(service) or rollout.message,
         "at_ms": rollout.completed_at_ms or rollout.started_at_ms,
+        "canary": _canary(service),
         "slots": [],
     }
     is_held = service.paused and not all(
@@ -194,8 +198,29 @@ def _rollout(state: SwarmState, service: Service, tasks: list[Task]) -> Json | N
     return model if model["state"] != "none" else None
 
 
+def _canary(service: Service) -> Json | None:
+    """Return the figures of an active canary, or the result of one that has ended."""
+    canary = service.rollout.canary
+    if not has_active_canary(service):
+        is_repeated = canary.message in service.rollout.message
+        return None if is_repeated else {"result": canary.message}
+    return {
+        "percent": canary.percent,
+        "running": canary.state == CANARY_STATE_RUNNING,
+        "elapsed_s": min(canary.observed_ms, canary.duration_ms) // 1000,
+        "duration_s": canary.duration_ms // 1000,
+        "new": describe_counts(canary.new_tasks),
+        "old": describe_counts(canary.old_tasks),
+        "too_few": not has_enough_requests(canary),
+    }
+
+
 def _slot_status(state: SwarmState, service: Service, tasks: list[Task]) -> Status:
     newest = tasks[-1]
+    if has_active_canary(service) and any(
+        is_up_to_date(service, task) and is_serving(task) for task in tasks
+    ):
+        return Status("canary", "info", "the new version runs beside the previous one")
     if not is_up_to_date(service, newest):
         return Status("waiting", "neutral", "still has the previous version")
     if is_serving(newest) and not any(map(is_live, tasks[:-1])):
@@ -231,6 +256,9 @@ def _offers(state: SwarmState, service: Service) -> Iterator[Offer]:
         )
     effect = "The job runs again." if is_job(service) else "A rolling update replaces every task."
     yield offer("restart_service", "Restart", confirm=effect, danger=True)
+    if can_promote(service):
+        effect = "The canary ends without a verdict, and the update replaces every task."
+        yield offer("promote_service", "Promote", confirm=effect)
     if update_pause_reason(service):
         yield offer("resume_service", "Resume updates")
     elif not is_job(service) and not is_bare(service):
@@ -309,6 +337,11 @@ async def resume(client: Client, params: Params) -> Json:
     return {"message": f"Resumed updates of {updated.spec.name}"}
 
 
+async def promote(client: Client, params: Params) -> Json:
+    updated = await client.promote(params.reference("id"))
+    return {"message": f"Promoted the canary of {updated.spec.name}"}
+
+
 VIEWS = {
     "services": View(services, TABLES, STATUS_REFRESH_S),
     "service": View(service, TABLES, STATUS_REFRESH_S),
@@ -320,4 +353,5 @@ ACTIONS = {
     "roll_back_service": roll_back,
     "pause_service": pause,
     "resume_service": resume,
+    "promote_service": promote,
 }

@@ -20,10 +20,9 @@ from swarmpy.core.container.pushed_images import (
 )
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.pod import all_containers
-from swarmpy.core.model.service import NO_STACK
+from swarmpy.core.model.service import NO_STACK, is_pulling
 from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.core.orchestrator.task_factory import new_task
-from swarmpy.core.update.image_pull import is_pulling
 from swarmpy.core.volumes.hold import writers
 from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
 from swarmpy.pb.objects_pb2 import Service, Task

@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
-from swarmpy.cli.output.progress import _print_lines
+from swarmpy.cli.output.progress import _print_lines, _report_canaries
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_NONE
+from swarmpy.core.model.canary import describe_canary
+from swarmpy.pb.objects_pb2 import (
+    CANARY_STATE_INCONCLUSIVE,
+    CANARY_STATE_RUNNING,
+    ROLLOUT_STATE_NONE,
+    CanaryStatus,
+)
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_FAILED,
     TASK_STATE_PREPARING,
@@ -40,3 +48,33 @@ def test_a_repeated_failure_is_printed_once(capsys: pytest.CaptureFixture[str]) 
         f"web: 0/1 running, web.1 failed: {EXIT}",
         "web: 1/1 running",
     ]
+
+
+def with_canary(canary: CanaryStatus) -> Progress:
+    (service,) = progress_with(TASK_STATE_RUNNING, "").services
+    return Progress((replace(service, canary=canary, phase=describe_canary(canary)),))
+
+
+def test_a_canary_is_printed_once_for_each_tenth(capsys: pytest.CaptureFixture[str]) -> None:
+    _print_lines(
+        with_canary(
+            CanaryStatus(
+                state=CANARY_STATE_RUNNING, percent=10, duration_ms=120_000,
+                observed_ms=1000 * at_s, new_tasks={"requests": at_s, "errors": at_s // 12},
+                old_tasks={"requests": 9 * at_s},
+            )
+        )
+        for at_s in range(0, 120, 2)
+    )  # fmt: skip
+    lines = capsys.readouterr().out.splitlines()
+    assert len(lines) == 10
+    assert lines[1] == (
+        "web: 1/1 running, canary at 10%, 12 of 120 s: "
+        "5xx responses from new tasks 1 of 12 (8.3%), from old tasks 0 of 108 (0.0%)"
+    )
+
+
+def test_too_few_requests_are_a_warning_even_when_quiet(capsys: pytest.CaptureFixture[str]) -> None:
+    canary = CanaryStatus(state=CANARY_STATE_INCONCLUSIVE, message="too few requests")
+    _report_canaries(with_canary(canary), is_quiet=True)
+    assert "web: too few requests" in capsys.readouterr().err

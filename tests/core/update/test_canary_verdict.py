@@ -66,7 +66,10 @@ def is_rolled_back(rng, new_rate, old_rate):
     canary = CanaryStatus(duration_ms=DURATION_MS)
     while (verdict := canary_verdict(canary)) is Verdict.UNDECIDED:
         canary.observed_ms += SAMPLE_INTERVAL_MS
-        for side, requests, rate in (canary.new_tasks, 1, new_rate), (canary.old_tasks, 9, old_rate):
+        for side, requests, rate in (
+            (canary.new_tasks, 1, new_rate),
+            (canary.old_tasks, 9, old_rate),
+        ):
             side.requests += requests
             side.errors += sum(rng.random() < rate for _ in range(requests))
     return verdict is Verdict.WORSE

@@ -38,6 +38,14 @@ services:
 secrets:
   token: {environment: TOKEN}
 """
+TRIAL = """\
+services:
+  web:
+    image: swarmpy/hello:{version}
+    x-swarmpy:
+      ingress: {{host: trial.example, port: 80}}
+      update: {{canary: {{percent: 25, for: 1m}}}}
+"""
 BLOG = """\
 apiVersion: v1
 kind: Namespace
@@ -184,6 +192,25 @@ def test_a_service_is_scaled_with_the_keyboard_and_its_rollout_is_shown(page: Pa
     expect(page.locator(".slots").get_by_text("updated").first).to_be_visible()
     expect(page.locator(".facts")).to_contain_text("completed")
     client.wait_done(client.scale("shop_web", 3))
+
+
+def test_a_canary_shows_its_progress_and_is_promoted(page: Page, swarm, client) -> None:
+    deploy = ("stack", "deploy", "-c", "-", "trial")
+    swarm.must(*deploy, stdin=TRIAL.format(version=1))
+    try:
+        swarm.must(*deploy, "--detach", stdin=TRIAL.format(version=2))
+        go(page, "services/trial_web")
+        expect(page.get_by_text("Canary: 25% of requests")).to_be_visible()
+        expect(page.get_by_text("Too few requests for a verdict so far.")).to_be_visible()
+        expect(page.get_by_text(re.compile(r"^[1-9]\d* of 60 s$"))).to_be_visible()
+        expect(page.locator(".slots").get_by_text("canary")).to_have_count(1)
+        check_page(page, "service-canary")
+        page.get_by_role("button", name="Promote").click()
+        confirm(page, "Promote")
+        expect(page.locator(".facts")).to_contain_text("Canary promoted by a user")
+    finally:
+        client.remove_stack("trial")
+        client.wait_gone(stacks=["trial"])
 
 
 def test_a_stack_is_edited_planned_and_deployed_against_the_plan(page: Page, swarm, client) -> None:

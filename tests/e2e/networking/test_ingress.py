@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import http.client
 import os
+import re
 import signal
 import socket
 import sys
@@ -284,6 +285,61 @@ def test_curl_loses_no_request_to_a_worker_that_is_killed(url: str, routed: Loop
     assert results == {"200 0 1\n": 2, "200 0 0\n": KEEP_ALIVE_REQUESTS - 2}, (
         "all were answered, on two connections"
     )
+
+
+CANARY_HOST = "canary.example"
+CANARY = """
+services:
+  web:
+    image: process
+    entrypoint:
+      - "{python}"
+      - -c
+      - |
+        from swarmpy.testing import hello
+        if {is_broken}:
+            hello.Page.do_GET = lambda page: page.send_error(500)
+        hello.main()
+    environment: {{VERSION: "{version}"}}
+    x-swarmpy:
+      probes: {{readiness: {{tcp: 80, period: 1s}}}}
+      ingress: {{host: canary.example}}
+      update: {{canary: {{percent: 20, for: 10m}}}}
+"""
+
+
+def test_a_failing_canary_is_rolled_back_and_a_good_one_is_promoted(routed: LoopbackSwarm) -> None:
+    def deploy_version(version: int, *flags: str, is_broken: bool = False):
+        file = routed.root / "canary.yaml"
+        file.write_text(CANARY.format(python=sys.executable, version=version, is_broken=is_broken))
+        argv = ("stack", "deploy", "-c", str(file), "trial", *flags)
+        return routed.swarmpy(1, *argv, code=4 if is_broken else 0, timeout_s=100)
+
+    def versions(count: int) -> Counter[str]:
+        responses = [http_get(routed, 2, host=CANARY_HOST) for _ in range(count)]
+        return Counter(
+            page.split()[-1] if status == 200 else str(status) for status, page in responses
+        )
+
+    deploy_version(1)
+    until(lambda: versions(1) == {"1": 1}, 30, "the route serves")
+    with ThreadPoolExecutor(1) as background:
+        deployment = background.submit(deploy_version, 2, is_broken=True)
+        until(lambda: versions(5) and deployment.done(), 100, "the deployment ends")
+    failed = deployment.result()
+    figures = r"canary failed: 5xx responses from new tasks (\d+) of \1 .* old tasks 0 of [1-9]"
+    assert re.search(figures, failed.stderr), failed.stderr
+    assert "canary at 20%" in failed.stdout
+    assert versions(20) == {"1": 20}
+
+    deploy_version(3, "--detach")
+    until(lambda: versions(5).keys() == {"1", "3"}, 30, "the canary serves")
+    shares = versions(200)
+    assert shares.keys() == {"1", "3"}
+    assert abs(shares["3"] - 40) <= 4
+    routed.swarmpy(1, "service", "promote", "trial_web")
+    assert versions(20) == {"3": 20}
+    routed.swarmpy(1, "stack", "rm", "trial")
 
 
 @pytest.mark.timeout(400)
