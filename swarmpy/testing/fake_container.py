@@ -170,6 +170,7 @@ class FakeContainer:
             return None, False
         if self.started_at is None:
             return False, False
-        uptime_s = min(now, self.ended_at) - self.started_at
-        unhealthy = uptime_s >= self._unhealthy_s()
-        return self.is_running(now) and uptime_s >= self._healthy_s() and not unhealthy, unhealthy
+        # These are the sums of `_next_change_s`. A difference would be rounded differently.
+        unhealthy = min(now, self.ended_at) >= self.started_at + self._unhealthy_s()
+        has_passed = now >= self.started_at + self._healthy_s()
+        return self.is_running(now) and has_passed and not unhealthy, unhealthy
