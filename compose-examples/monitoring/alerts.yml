@@ -104,7 +104,7 @@ groups:
           summary: Tasks of {{ $labels.service }} cannot be scheduled
           description: Run swarmpy why {{ $labels.service }}.
       - alert: SwarmPyRolloutFailed
-        expr: max by (namespace, name) (swarmpy_health_problem{reason=~"RolloutPaused|RolledBack"})
+        expr: max by (namespace, name) (swarmpy_health_problem{reason=~"RolloutPaused|RolledBack|UpdateBlocked"})
         for: 1m
         labels: {severity: warning}
         annotations:

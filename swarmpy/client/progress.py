@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.service import (
     SETTLED_ROLLOUT_STATES,
+    dependency_wait,
     is_job,
     recorded_job_status,
     update_pause_reason,
 )
 from swarmpy.core.model.task import is_live, is_terminated
-from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState, is_updated
+from swarmpy.core.status.replicas import (
+    Replica,
+    Replicas,
+    ReplicaState,
+    failing_task_id,
+    is_updated,
+)
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     ROLLOUT_STATE_PAUSED,
@@ -23,6 +30,7 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
     CanaryStatus,
+    DependencyStatus,
     Node,
     RolloutState,
     Service,
@@ -83,6 +91,12 @@ class ServiceProgress:
     """What the update does before it replaces tasks: it runs a canary, or pulls the image."""
     canary: CanaryStatus | None = None
     """The canary of the awaited update, also after it has ended."""
+    waiting_for: tuple[str, ...] = ()
+    """The dependencies that keep the requested version from starting."""
+    dependency_failure: str = ""
+    """Why one of them will not reach its condition without a correction."""
+    failing_task_id: str = field(default="", compare=False)
+    """The task whose logs best explain a failure or delay; empty once it has converged."""
 
     @property
     def counted(self) -> str:
@@ -126,7 +140,8 @@ class Progress:
     @property
     def unplaced(self) -> str:
         """The reason if every unconverged service is waiting for a node or port; else empty."""
-        reasons = [service.unplaced for service in self.services if not service.done]
+        active = (one for one in self.services if not (one.done or one.waiting_for))
+        reasons = [service.unplaced for service in active]
         return reasons[0] if reasons and all(reasons) else ""
 
 
@@ -156,6 +171,17 @@ def progress_of(
     is_paused = service.paused and has_outdated
     has_canary = rollout.HasField("canary") and service.version > since_version
     ports_ready = service.ports_allocated or not service.spec.endpoint.ports
+    wait = dependency_wait(service) or DependencyStatus()
+    done = (
+        not replicas.lacks_tasks
+        and (is_job(service) or replicas.occupied <= replicas.size)
+        and all(replica.is_converged for replica in replicas.slots if replica.is_awaited)
+        and not has_outdated
+        and ports_ready
+        and rollout.state in SETTLED_ROLLOUT_STATES
+        and not undone
+        and not wait.waiting_for
+    )
     return ServiceProgress(
         service_id=service.id,
         name=service.spec.name,
@@ -170,15 +196,12 @@ def progress_of(
         canary=rollout.canary if has_canary else None,
         blocked=_blocked(replicas),
         failing=_failing(replicas, since_version),
-        done=(
-            not replicas.lacks_tasks
-            and (is_job(service) or replicas.occupied <= replicas.size)
-            and all(replica.is_converged for replica in replicas.slots if replica.is_awaited)
-            and not has_outdated
-            and ports_ready
-            and rollout.state in SETTLED_ROLLOUT_STATES
-            and not undone
-        ),
+        done=done,
+        waiting_for=tuple(wait.waiting_for),
+        dependency_failure=wait.failure,
+        failing_task_id=""
+        if done
+        else wait.failed_task_id or failing_task_id(replicas.all_tasks, asked_spec_version),
         is_job=is_job(service),
     )
 

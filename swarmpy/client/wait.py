@@ -25,7 +25,13 @@ from swarmpy.errors import (
     Unhealthy,
 )
 from swarmpy.pb.control_pb2 import DeployStackResponse, GetStackResponse
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Node, Service, Task
+from swarmpy.pb.objects_pb2 import (
+    ROLLOUT_STATE_PAUSED,
+    ROLLOUT_STATE_ROLLING_BACK,
+    Node,
+    Service,
+    Task,
+)
 from swarmpy.pb.types_pb2 import TaskState
 
 Asked: TypeAlias = Service | DeployStackResponse | GetStackResponse
@@ -67,11 +73,13 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
 
         A service has converged when every task of its newest spec has been running (for a job:
         completed) for `steady_s`, its ports are allocated, no task of an older spec remains, and no
-        rollout is in progress. The tasks of a global service on down nodes are not awaited.
+        rollout is in progress. A service that another one awaits to completion must complete. The
+        error's `fields["task"]` is the id of the failing task, if there is one. The tasks of a
+        global service on down nodes are not awaited.
 
         Raises:
             CannotBePlaced: tasks have been waiting for a node or a port for `unplaced_s`.
-            Unhealthy: a task fails repeatedly, or a rollout is paused.
+            Unhealthy: a task fails repeatedly, a dependency has failed, or a rollout is paused.
             RolledBack: an update failed and was rolled back.
             TimedOut: the services have not converged after `timeout_s`, plus their canaries' time.
             NotFound: a service was removed during the wait.
@@ -254,19 +262,35 @@ def _raise_if_failed(progress: Progress) -> None:
                 f"{service.rollout_message}",
                 remedy=f"see swarmpy service ps {service.name} for the cause, then fix the spec "
                 "and update again",
+                fields=_task_field(service),
             )
         if service.rollout == ROLLOUT_STATE_PAUSED:
             raise Unhealthy(
                 f"the update of {service.name} is paused: {service.rollout_message}",
                 remedy=f"continue with swarmpy service resume {service.name}, revert with swarmpy "
                 f"service rollback {service.name}, or update to a working spec",
+                fields=_task_field(service),
             )
         if service.failing:
             raise Unhealthy(
                 f"{service.name} is unhealthy: {service.failing}",
                 remedy=f"see swarmpy service ps {service.name} for each attempt, and swarmpy "
                 f"service logs {service.name} for the output",
+                fields=_task_field(service),
             )
+    if any(service.rollout == ROLLOUT_STATE_ROLLING_BACK for service in progress.services):
+        return  # its own error follows, and names the cause
+    for service in progress.services:
+        if service.dependency_failure:
+            raise Unhealthy(
+                f"the new version of {service.name} was not started: {service.dependency_failure}",
+                remedy="correct the cause and deploy again; running tasks keep their version",
+                fields=_task_field(service),
+            )
+
+
+def _task_field(service: ServiceProgress) -> dict[str, str]:
+    return {"task": service.failing_task_id} if service.failing_task_id else {}
 
 
 def _wait_error(progress: Progress | None, limits: Limits) -> SwarmPyError:
@@ -275,7 +299,8 @@ def _wait_error(progress: Progress | None, limits: Limits) -> SwarmPyError:
             f"no manager reported the current state within {limits.timeout_s:g} s",
             remedy="check the managers with swarmpy doctor",
         )
-    lagging = next(service for service in progress.services if not service.done)
+    unfinished = (service for service in progress.services if not service.done)
+    lagging = min(unfinished, key=lambda service: bool(service.waiting_for))
     if progress.unplaced:
         return CannotBePlaced(
             f"{progress.unplaced}",
@@ -286,10 +311,13 @@ def _wait_error(progress: Progress | None, limits: Limits) -> SwarmPyError:
         f"{progress.wanted} tasks running{_first_pending_task(lagging)}",
         remedy="the operation continues in the background; check with swarmpy service ps "
         f"{lagging.name}, or wait longer with --timeout",
+        fields=_task_field(lagging),
     )
 
 
 def _first_pending_task(lagging: ServiceProgress) -> str:
+    if lagging.waiting_for:
+        return f"; {lagging.name} is waiting for {', '.join(lagging.waiting_for)}"
     for task in lagging.tasks:
         if not task.served:
             state = TaskState.Name(task.state).removeprefix("TASK_STATE_").lower()

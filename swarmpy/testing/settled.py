@@ -14,6 +14,7 @@ from swarmpy.core.model.service import (
     is_bare,
     is_job,
     is_job_finished,
+    is_skipped,
     may_complete,
 )
 from swarmpy.core.model.task import has_completed, is_serving, occupies_slot
@@ -83,7 +84,9 @@ def false_health(view: View, now_ms: int) -> Iterator[str]:
     If nothing changes during the grace period for starting tasks, it must also have a problem. The
     replicas are counted here without core/status/, which is what is being checked.
     """
-    services = [row for row in view.services if not (row.removing or is_job(row))]
+    services = [
+        row for row in view.services if not (row.removing or is_job(row) or is_skipped(row))
+    ]
     lacking = {row.id: row.spec.name for row in services if _lacks_a_replica(view, row)}
     if not lacking:
         return
@@ -138,6 +141,8 @@ def _check_services(view: View) -> Iterator[str]:
             continue  # a bare task that was killed is never restarted
         if service.removing:
             yield f"service {name} is still being removed"
+            continue
+        if is_skipped(service):
             continue
         if is_job(service):
             if not (is_job_finished(service) and service.job.state == JOB_STATE_COMPLETE):

@@ -62,6 +62,20 @@ async def test_a_port_that_is_taken_cannot_be_placed(client: Client, control: Fa
         await waiting
 
 
+async def test_a_failed_dependency_ends_the_wait_and_names_its_task(
+    client: Client, control: FakeControl
+) -> None:
+    service = await client.create_service(web(replicas=1))
+    service.spec.depends_on.add(service="migrate")
+    service.spec_version = service.dependencies.waiting_version = 2
+    service.dependencies.waiting_for.append("migrate")
+    service.dependencies.failure, service.dependencies.failed_task_id = "migrate.1 failed", "t7"
+    control.put("services", service)
+    with pytest.raises(Unhealthy, match=r"web was not started: migrate\.1 failed") as caught:
+        await client.wait_done(service)
+    assert caught.value.fields == {"task": "t7"}
+
+
 async def test_a_task_that_fails_repeatedly_is_unhealthy(client: Client) -> None:
     service = await client.create_service(web(replicas=1, fake="failing: exit code 1"))
     with pytest.raises(Unhealthy, match=r"web\.1 failed 3 times: exit code 1"):

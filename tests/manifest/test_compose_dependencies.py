@@ -54,14 +54,15 @@ def test_a_dependency_in_another_stack_uses_its_full_name(tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     ("said", "condition"),
     [
-        ("", RESTART_CONDITION_ON_FAILURE),
-        (", deploy: {replicas: 1}", RESTART_CONDITION_ON_FAILURE),
+        ("", RESTART_CONDITION_NONE),
+        (", deploy: {replicas: 1}", RESTART_CONDITION_NONE),
+        (", restart: on-failure", RESTART_CONDITION_ON_FAILURE),
         (", restart: 'no'", RESTART_CONDITION_NONE),
         (", restart: always", RESTART_CONDITION_ANY),
         (", deploy: {restart_policy: {condition: any}}", RESTART_CONDITION_ANY),
     ],
 )
-def test_a_service_awaited_to_complete_restarts_only_on_failure_by_default(
+def test_a_service_awaited_to_complete_is_not_restarted_by_default(
     tmp_path: Path, said: str, condition: RestartCondition.ValueType
 ) -> None:
     text = f"""

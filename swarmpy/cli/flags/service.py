@@ -51,7 +51,7 @@ class SpecFlags(ContainerFlags):
         StringList,
         repeatable(
             "SERVICE[:started|healthy|completed]",
-            "Start the first tasks only after another service reaches a condition.",
+            "Start each version only after another service reaches a condition.",
         ),
     ] = empty_list()
     replicas_max_per_node: Annotated[

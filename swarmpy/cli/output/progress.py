@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+import typer
+
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import WaitFlags
 from swarmpy.cli.output import render
@@ -11,7 +13,9 @@ from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
+from swarmpy.core.model.events import task_name
 from swarmpy.core.network.ports import closed_ports
+from swarmpy.errors import SwarmPyError, TimedOut, Unhealthy
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_INCONCLUSIVE,
     CANARY_STATE_RUNNING,
@@ -22,12 +26,43 @@ from swarmpy.pb.types_pb2 import TaskState
 
 ROWS_SHOWN = 20
 """Maximum number of task rows on a terminal. Tasks that are not running come first."""
+LOG_LINES_SHOWN = 20
 
 
 def wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
-    """Wait for `target` to converge, unless --detach is set. Raises as `Client.wait` does."""
+    """Wait for `target` to converge, unless --detach is set. Raises as `Client.wait` does.
+
+    Before an error is raised, the last log lines of the failing task are printed.
+    """
     if flags.detach:
         return
+    try:
+        _wait(client, target, flags)
+    except (Unhealthy, TimedOut) as error:
+        if task_id := error.fields.get("task"):
+            _print_last_lines(client, task_id)
+        raise
+
+
+def _print_last_lines(client: SyncClient, task_id: str) -> None:
+    """Print the end of a task's log on stderr. A failure to read it is only a warning."""
+    try:
+        name = task_name(client.task(task_id))
+        responses = list(client.logs(task_id, tail=LOG_LINES_SHOWN))
+    except SwarmPyError as error:
+        render.warn(f"cannot read the log of task {task_id}: {error.message}")
+        return
+    lines = [line.data for response in responses for line in response.lines]
+    if lines:
+        typer.echo(escape_controls(f"last log lines of {name} (task {task_id}):"), err=True)
+    for line in lines[-LOG_LINES_SHOWN:]:
+        text = line.decode(errors="replace").rstrip().expandtabs()
+        typer.echo(f"  {escape_controls(text)}", err=True)
+    for warning in (warning for response in responses for warning in response.warnings):
+        render.warn(warning)
+
+
+def _wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
     if flags.quiet:
         _report_canaries(client.wait_done(target, timeout_s=flags.timeout), is_quiet=True)
         return
@@ -84,6 +119,9 @@ def _redraw(client: SyncClient, snapshots: Iterator[Progress]) -> Progress:
                 for service in last.services
                 for task in sorted(service.tasks, key=lambda task: task.served)
             ]
+            rows[:0] = [
+                (one.name, "", "", _waiting(one)) for one in last.services if one.waiting_for
+            ]
             hidden = len(rows) - ROWS_SHOWN
             phases = "".join(f"\n{one.name}: {one.phase}" for one in last.services if one.phase)
             more = f" · {hidden} more tasks" if hidden > 0 else ""
@@ -112,9 +150,17 @@ def _first_unconverged(service: ServiceProgress) -> TaskProgress | None:
 
 
 def _counts(service: ServiceProgress) -> str:
+    if service.waiting_for:
+        return f"{service.name}: {_waiting(service)}"
+    if service.completed and not service.wanted:
+        return f"{service.name}: {service.completed}/{service.completed} completed"
     paused = ", paused" if service.rollout == ROLLOUT_STATE_PAUSED else ""
     counts = f"{service.running}/{service.wanted} {service.counted}{_completed([service])}"
     return f"{service.name}: {counts}{paused}"
+
+
+def _waiting(service: ServiceProgress) -> str:
+    return f"waiting for {', '.join(service.waiting_for)}"
 
 
 def _completed(services: Iterable[ServiceProgress]) -> str:

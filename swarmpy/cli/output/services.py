@@ -11,7 +11,12 @@ from swarmpy.cli.flags.ports import format_ports
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.model.service import is_job, recorded_job_status, update_pause_reason
+from swarmpy.core.model.service import (
+    is_job,
+    recorded_job_status,
+    runs_to_completion,
+    update_pause_reason,
+)
 from swarmpy.pb.control_pb2 import ListServicesResponse, ServiceTally
 from swarmpy.pb.objects_pb2 import JOB_STATE_FAILED, Service
 
@@ -28,6 +33,9 @@ def _replicas(row: _Row) -> str:
         paused = " (updates paused)" if update_pause_reason(row.service) else ""
         if tally.completed and not tally.wanted:
             return f"{tally.completed}/{tally.completed} completed{paused}"
+        if runs_to_completion(row.service):
+            total = tally.completed + tally.wanted
+            return f"{tally.completed}/{total} completed, {tally.running} running{paused}"
         completed = f", {tally.completed} completed" if tally.completed else ""
         return f"{tally.running}/{tally.wanted}{completed}{paused}"
     is_failed = recorded_job_status(row.service).state == JOB_STATE_FAILED

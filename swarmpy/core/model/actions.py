@@ -9,6 +9,7 @@ from typing import TypeAlias
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.volumes import NO_AFFINITY, VolumeAffinity
 from swarmpy.pb.objects_pb2 import (
+    DependencyStatus,
     JobStatus,
     NetworkAddress,
     RevisionOutcome,
@@ -264,6 +265,22 @@ class BindVolume:
 
 
 @dataclass(frozen=True, slots=True)
+class SetDependencyStatus:
+    """Record whether a service's dependencies allow its current version to start."""
+
+    service_id: str
+    status: DependencyStatus
+
+
+@dataclass(frozen=True, slots=True)
+class SetAwaitedToCompletion:
+    """Record whether another service waits until this one has completed."""
+
+    service_id: str
+    is_awaited: bool
+
+
+@dataclass(frozen=True, slots=True)
 class SetVolumeError:
     """Record why a service's volume cannot move with it, or with "" clear that."""
 
@@ -333,6 +350,8 @@ Action: TypeAlias = (
     | SetRollout
     | SetReplicas
     | SetJobStatus
+    | SetDependencyStatus
+    | SetAwaitedToCompletion
     | RemoveService
     | CreateRun
     | RecordSchedule

@@ -24,6 +24,7 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_NONE,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLED_BACK,
+    DependencyStatus,
     JobStatus,
     Service,
     Task,
@@ -217,6 +218,26 @@ def awaits_dependencies(service: Service) -> bool:
     """Return whether `depends_on` has yet to allow the current version to start."""
     is_met = service.dependencies.met_version == service.spec_version
     return bool(service.spec.depends_on) and not is_met and not is_restored(service)
+
+
+def dependency_wait(service: Service) -> DependencyStatus | None:
+    """Return what the current version is waiting for, if the leader has recorded a wait."""
+    status = service.dependencies
+    is_current = bool(status.waiting_for) and status.waiting_version == service.spec_version
+    return status if is_current and awaits_dependencies(service) else None
+
+
+def runs_to_completion(service: Service) -> bool:
+    """Return whether this is a migration: it can complete, and another service waits for that."""
+    if not service.awaited_to_completion:
+        return False
+    is_restarted = service.spec.task.restart.condition == RESTART_CONDITION_ANY
+    return is_job(service) or is_bare(service) or not is_restarted
+
+
+def is_skipped(service: Service) -> bool:
+    """Return whether this is a migration that a rollback restored. It counts as completed."""
+    return is_restored(service) and runs_to_completion(service)
 
 
 def has_unfinished_update(service: Service) -> bool:

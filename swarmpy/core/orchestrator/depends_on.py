@@ -1,26 +1,60 @@
-"""Evaluates `depends_on`: finds a service's unmet dependencies, and detects dependency cycles."""
+"""Evaluates `depends_on`: when a version of a service may start, and dependency cycles.
+
+    db       updated ── healthy │
+    migrate                     │ runs ── completed │
+    web      previous version serves ────────────── │ rolling update
+
+Each version waits once. The result is stored in `Service.dependencies`, so an update that has begun
+is not interrupted, and a new leader continues the wait. A version that a rollback restored does not
+wait.
+"""
 
 from __future__ import annotations
 
 import graphlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple, TypeAlias
 
+from swarmpy.core.model import events
+from swarmpy.core.model.actions import Action, SetDependencyStatus
 from swarmpy.core.model.job_status import is_slot_complete
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import desired_replicas, is_job, recorded_job_status
+from swarmpy.core.model.service import (
+    SETTLED_ROLLOUT_STATES,
+    dependency_wait,
+    desired_replicas,
+    is_current_version,
+    is_job,
+    is_restored,
+    is_skipped,
+    recorded_job_status,
+    runs_to_completion,
+)
 from swarmpy.core.model.slots import slots_of
-from swarmpy.core.model.task import has_completed, is_serving, should_run
+from swarmpy.core.model.task import has_completed, is_serving, occupies_slot, should_run
+from swarmpy.core.status.replicas import Replicas, ReplicaState, failing_task_id, is_updated
 from swarmpy.core.validation.errors import ErrorList
-from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, Node, Service, Task
+from swarmpy.pb.objects_pb2 import (
+    JOB_STATE_COMPLETE,
+    JOB_STATE_FAILED,
+    ROLLOUT_STATE_PAUSED,
+    DependencyStatus,
+    Node,
+    Service,
+    Task,
+)
 from swarmpy.pb.specs_pb2 import (
     DEPENDENCY_CONDITION_COMPLETED,
     DEPENDENCY_CONDITION_HEALTHY,
     DEPENDENCY_CONDITION_STARTED,
     Dependency,
-    DependencyCondition,
     ServiceSpec,
 )
-from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING, TASK_STATE_STARTING
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
+
+ServiceByName: TypeAlias = Callable[[str], Service | None]
+TasksOf: TypeAlias = Callable[[Service], Iterable[Task]]
+NodeById: TypeAlias = Callable[[str], Node | None]
 
 
 def reject_dependency_cycle(desired: Sequence[ServiceSpec], existing: Iterable[Service]) -> None:
@@ -53,77 +87,192 @@ def check_dependency_cycles(specs: Iterable[ServiceSpec], errors: ErrorList) -> 
         )
 
 
-_AWAITED = frozenset({TASK_STATE_STARTING, TASK_STATE_RUNNING, TASK_STATE_COMPLETE})
+def is_awaited_to_completion(service: Service, dependents: Iterable[ServiceSpec]) -> bool:
+    """Return whether one of these specs waits until the service has completed."""
+    return any(
+        dependency.service == service.spec.name and _needs_completion(dependency, service)
+        for spec in dependents
+        for dependency in spec.depends_on
+    )
+
+
+def dependencies_of(service: Service, find: ServiceByName) -> list[Dependency]:
+    """Return the entries of `depends_on`, followed by those of the dependencies, recursively."""
+    found = list(service.spec.depends_on)
+    seen = {service.spec.name}
+    for dependency in found:
+        if dependency.service not in seen and (other := find(dependency.service)) is not None:
+            seen.add(dependency.service)
+            found += other.spec.depends_on
+    return found
 
 
 def unmet_dependencies(
-    service: Service,
-    find: Callable[[str], Service | None],
-    tasks_of: Callable[[Service], Iterable[Task]],
-    node_of: Callable[[str], Node | None],
+    service: Service, find: ServiceByName, tasks_of: TasksOf, node_of: NodeById
 ) -> tuple[Dependency, ...]:
-    """Return the unmet entries of `depends_on`, in order.
+    """Return the unmet entries of `depends_on` in order, or else the unmet indirect migrations.
 
-    `find` looks up a service by name and `node_of` a node by id. A dependency on a service with
-    zero
-    replicas is always met; one on a service that does not exist never is.
+    A dependency on a service with zero replicas is always met; one on a service that does not exist
+    never is.
     """
 
-    def is_met(condition: DependencyCondition.ValueType, other: Service) -> bool:
-        tasks = list(tasks_of(other))
-        up = [task for task in tasks if not is_down(node_of(task.node_id))]
-        return _is_met(condition, other, tasks, up)
+    def is_met(dependency: Dependency) -> bool:
+        other = find(dependency.service)
+        return other is not None and _is_met(service, dependency, other, tasks_of(other), node_of)
 
-    return tuple(
-        dependency
-        for dependency in service.spec.depends_on
-        if (other := find(dependency.service)) is None or not is_met(dependency.condition, other)
+    direct = tuple(entry for entry in service.spec.depends_on if not is_met(entry))
+    return direct or tuple(
+        {
+            entry.service: entry
+            for entry in dependencies_of(service, find)[len(service.spec.depends_on) :]
+            if (other := find(entry.service)) is not None
+            and _needs_completion(entry, other)
+            and not is_met(entry)
+        }.values()
     )
+
+
+class _Failure(NamedTuple):
+    message: str = ""
+    task_id: str = ""
+
+
+def record_dependencies(
+    service: Service,
+    find: ServiceByName,
+    tasks_of: TasksOf,
+    node_of: NodeById,
+    *,
+    deployed: Mapping[str, int],
+    now_ms: int,
+) -> list[Action]:
+    """Return the actions that record the wait of a version that has not been allowed to start yet.
+
+    `deployed` holds the spec versions of the newest revision of the service's stack, by name.
+    """
+    tasks, recorded = list(tasks_of(service)), dependency_wait(service)
+    met = DependencyStatus(met_version=service.spec_version, met_at_ms=now_ms)
+    if is_restored(service) or any(is_current_version(service, task) for task in tasks):
+        return [SetDependencyStatus(service.id, met)]
+    failures = dict(_rolled_back(service, find, deployed))
+    for dependency in unmet_dependencies(service, find, tasks_of, node_of):
+        name = dependency.service
+        if (other := find(name)) is not None:
+            failures.setdefault(name, _failure(other, list(tasks_of(other))))
+        elif not tasks:
+            failures[name] = _Failure()
+        elif recorded is not None and name in recorded.waiting_for:
+            failures[name] = _Failure(f"{name} was removed")
+    if not failures:
+        return [SetDependencyStatus(service.id, met)]
+    status = DependencyStatus(met_version=service.dependencies.met_version)
+    if desired_replicas(service) != 0:
+        status.waiting_version = service.spec_version
+        status.waiting_for.extend(failures)
+        failed = (failure for failure in failures.values() if failure.message)
+        status.failure, status.failed_task_id = next(failed, _Failure())
+    if status == service.dependencies:
+        return []
+    actions: list[Action] = [SetDependencyStatus(service.id, status)]
+    if status.failure and (recorded is None or not recorded.failure):
+        message = f"the new version is not started: {status.failure}"
+        actions.append(events.service_event(service, "DependencyFailed", message, warning=True))
+    return actions
+
+
+def _rolled_back(
+    service: Service, find: ServiceByName, deployed: Mapping[str, int]
+) -> Iterator[tuple[str, _Failure]]:
+    """Yield the dependencies that left the revision for which the service is still waiting."""
+    if service.dependencies.met_version >= deployed.get(service.spec.name, 0):
+        return
+    for dependency in dependencies_of(service, find):
+        name, other = dependency.service, find(dependency.service)
+        if (
+            other is not None
+            and is_restored(other)
+            and 0 < deployed.get(name, 0) < other.spec_version
+        ):
+            yield name, _Failure(f"{name} was rolled back")
+
+
+def _failure(service: Service, tasks: Sequence[Task]) -> _Failure:
+    """Return why an unmet dependency will not be met without a correction, if that is known."""
+    if (wait := dependency_wait(service)) is not None:
+        return _Failure(wait.failure, wait.failed_task_id)
+    message = run_failure(service, tasks)
+    if not message and service.rollout.state == ROLLOUT_STATE_PAUSED:
+        message = f"the update of {service.spec.name} is paused: {service.rollout.message}"
+    return _Failure(message, failing_task_id(tasks, service.spec_version) if message else "")
+
+
+def run_failure(service: Service, tasks: Iterable[Task]) -> str:
+    """Return why the current version of a job or migration has failed, or ""."""
+    if is_job(service):
+        job = recorded_job_status(service)
+        is_failed = job.state == JOB_STATE_FAILED and not is_skipped(service)
+        return f"job {service.spec.name} failed: {job.message}" if is_failed else ""
+    slots = Replicas(service, tasks, {}).slots if runs_to_completion(service) else ()
+    unfinished = (replica for replica in slots if replica.state is not ReplicaState.COMPLETED)
+    return next(filter(None, (replica.failure(replica.crashes()) for replica in unfinished)), "")
+
+
+def has_run_to_completion(service: Service, tasks: Iterable[Task]) -> bool:
+    """Return whether the current version has completed in every slot, or need not run."""
+    if is_skipped(service):
+        return True
+    if is_job(service):
+        return recorded_job_status(service).state == JOB_STATE_COMPLETE
+    all_tasks = list(tasks)
+    current = slots_of(task for task in all_tasks if is_current_version(service, task))
+    required = desired_replicas(service) or sum(bool(slot.holders) for slot in slots_of(all_tasks))
+    return 0 < required <= sum(bool(slot.holders) and is_slot_complete(slot) for slot in current)
 
 
 def describe_dependency(dependency: Dependency, other: Service | None) -> str:
     """Describe the awaited condition: "db is ready". `other` is the service, if it exists."""
     if other is None:
         return f"service {dependency.service} exists"
-    if dependency.condition == DEPENDENCY_CONDITION_COMPLETED or is_job(other):
+    if _needs_completion(dependency, other):
         return f"{dependency.service} has completed"
     ready = dependency.condition == DEPENDENCY_CONDITION_HEALTHY
     return f"{dependency.service} {'is ready' if ready else 'is running'}"
 
 
-def may_satisfy_dependency(old: Task | None, new: Task | None) -> bool:
-    """Return whether this task change may satisfy a dependency."""
-    if new is None or new.status.state not in _AWAITED:
-        return False
-    if old is None or old.status.state != new.status.state:
-        return True
-    return old.status.unready != new.status.unready
+def _needs_completion(dependency: Dependency, other: Service) -> bool:
+    return dependency.condition == DEPENDENCY_CONDITION_COMPLETED or is_job(other)
 
 
 def _is_met(
-    condition: DependencyCondition.ValueType,
     service: Service,
-    tasks: list[Task],
-    up: list[Task],
+    dependency: Dependency,
+    other: Service,
+    other_tasks: Iterable[Task],
+    node_of: NodeById,
 ) -> bool:
-    """Evaluate one condition. `up` holds the tasks that are not on a down node."""
-    if service.removing:
+    """Evaluate one dependency of `service`, which names `other`."""
+    if is_job(other):  # its TTL may be removing it
+        return has_run_to_completion(other, ())
+    if other.removing or desired_replicas(other) == 0 or is_skipped(other):
+        return not other.removing
+    tasks = list(other_tasks)
+    up = [task for task in tasks if not is_down(node_of(task.node_id))]
+    if dependency.condition == DEPENDENCY_CONDITION_COMPLETED:
+        known = (task for task in tasks if task.slot or has_completed(task) or task in up)
+        return has_run_to_completion(other, known)
+    is_deployed_together = other.stack_id == service.stack_id and not service.cron_job_id
+    if is_deployed_together and _is_being_updated(other, up):
         return False
-    if is_job(service):
-        return recorded_job_status(service).state == JOB_STATE_COMPLETE
-    if desired_replicas(service) == 0:
-        return True
-    if condition == DEPENDENCY_CONDITION_STARTED:
-        return any(map(_has_started, up)) or any(map(has_completed, tasks))
-    if condition == DEPENDENCY_CONDITION_HEALTHY:
-        return any(map(is_serving, up))
-    return _has_completed(service, tasks)
+    if dependency.condition == DEPENDENCY_CONDITION_STARTED:
+        completed = (task for task in tasks if has_completed(task) and is_updated(other, task))
+        return any(map(_has_started, up)) or any(completed)
+    return any(map(is_serving, up))
 
 
-def _has_completed(service: Service, tasks: list[Task]) -> bool:
-    slots = [slot for slot in slots_of(tasks) if slot.holders]
-    required = desired_replicas(service) or len(slots)
-    return bool(slots) and sum(is_slot_complete(slot) for slot in slots) >= required
+def _is_being_updated(service: Service, tasks: Iterable[Task]) -> bool:
+    return service.rollout.state not in SETTLED_ROLLOUT_STATES or any(
+        occupies_slot(task) and not is_updated(service, task) for task in tasks
+    )
 
 
 def _has_started(task: Task) -> bool:

@@ -5,7 +5,8 @@ has one slot on every eligible node, including nodes that join later. A slot is 
 of its tasks has completed. Failed tasks are retried with backoff, as the restart policy allows.
 
 model/job_status.py computes the run's status. A failed run stops its remaining tasks and starts no
-more. A new version of the service is a new run, and the old run's tasks are removed.
+more. A new version of the service is a new run, and the old run's tasks are removed. If other
+services wait for the job, a version that a rollback restores counts as completed and does not run.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from swarmpy.core.model.job_status import (
 from swarmpy.core.model.service import (
     REPLICATED_JOB,
     is_current_version,
+    is_skipped,
     mode_of,
     recorded_job_status,
 )
@@ -72,8 +74,12 @@ def reconcile(
         return batch_steps(removal_steps(all_tasks))
     current_tasks = [task for task in all_tasks if is_current_version(service, task)]
     slots = slots_of(current_tasks)
+    if is_skipped(service) and recorded_job_status(service).state != JOB_STATE_COMPLETE:
+        return batch_steps((*removal_steps(all_tasks), (_skip(service, now_ms),)))
     may_begin = may_start and can_create_tasks(service)
-    status = compute_job_status(service, slots, now_ms, may_start=may_begin)
+    status = recorded_job_status(service)
+    if not is_skipped(service):
+        status = compute_job_status(service, slots, now_ms, may_start=may_begin)
     expiry_ms = ttl_expiry_ms(service)
     if expiry_ms is not None and now_ms >= expiry_ms:
         return Decision((RemoveService(service.id),))
@@ -92,6 +98,18 @@ def reconcile(
             next_taint_eviction_ms(slots, nodes, now_ms),
         ),
     )
+
+
+def _skip(service: Service, now_ms: int) -> Action:
+    status = JobStatus(
+        state=JOB_STATE_COMPLETE,
+        started_at_ms=now_ms,
+        ended_at_ms=now_ms,
+        spec_version=service.spec_version,
+        iteration=service.job_iteration,
+        completions=service.spec.replicated_job.completions,
+    )
+    return SetJobStatus(service.id, status)
 
 
 def _earliest(*times_ms: int | None) -> int | None:
@@ -114,7 +132,9 @@ def _advance(
     if status.state == JOB_STATE_FAILED:
         yield from _stop(slots)
         return
-    ends_once = bool(service.cron_job_id) or mode_of(service) == REPLICATED_JOB
+    ends_once = (
+        bool(service.cron_job_id) or is_skipped(service) or mode_of(service) == REPLICATED_JOB
+    )
     is_final = status.state == JOB_STATE_COMPLETE and ends_once
     if status.started_at_ms and not is_final and can_create_tasks(service):
         yield from _fill(service, slots, nodes, now_ms)

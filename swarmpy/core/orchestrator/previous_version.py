@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarmpy.core.model.service import awaits_dependencies, is_skipped, runs_to_completion
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_serving, occupies_slot
 from swarmpy.core.orchestrator.task_factory import is_current
@@ -38,6 +39,18 @@ def previous_version(service: Service, tasks: Iterable[Task]) -> Service | None:
     previous.ClearField("ports")
     previous.ports.extend(task.ports)
     return previous
+
+
+def version_to_start(service: Service, tasks: Iterable[Task]) -> tuple[Service, bool]:
+    """Return the version whose tasks fill the service's empty slots, and whether any may start.
+
+    While the current version waits for its dependencies, that is the previous one. An earlier
+    version of a migration is never run again.
+    """
+    if not awaits_dependencies(service):
+        return service, not is_skipped(service)
+    previous = None if runs_to_completion(service) else previous_version(service, tasks)
+    return previous or service, previous is not None
 
 
 def previous_task(service: Service, tasks: Iterable[Task]) -> Task | None:

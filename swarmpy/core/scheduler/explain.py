@@ -16,7 +16,14 @@ from swarmpy.core.model.events import (
     termination_reason,
 )
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import desired_replicas, is_bare, is_stateful, update_pause_reason
+from swarmpy.core.model.service import (
+    dependency_wait,
+    desired_replicas,
+    is_bare,
+    is_skipped,
+    is_stateful,
+    update_pause_reason,
+)
 from swarmpy.core.model.slots import slot_key
 from swarmpy.core.model.task import (
     has_failed,
@@ -197,6 +204,9 @@ def explain_service(service: Service, state: ExplainInput) -> Explanation:
     summary = _summary(service, kept, tasks, view)
     if pause_reason := update_pause_reason(service):
         summary += f"; updates are paused: {pause_reason}"
+    if (wait := dependency_wait(service)) is not None:
+        summary += f"; its update waits for {', '.join(wait.waiting_for)}" if kept else ""
+        summary += f"; {wait.failure}" if wait.failure else ""
     if service.volume_error:
         summary += f"; {service.volume_error}"
     return Explanation(summary=summary, tasks=tasks)
@@ -244,6 +254,8 @@ def _vip_note(service: Service) -> str:
 
 
 def _no_tasks_reason(service: Service, state: ExplainInput) -> str:
+    if is_skipped(service):
+        return "it is a migration that a rollback restored, so it counts as completed"
     named = {other_service.spec.name: other_service for other_service in state.services}
     waits_for = unmet_dependencies(
         service,

@@ -14,7 +14,7 @@ from itertools import count, islice
 from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import desired_replicas, desired_slots, mode_of
+from swarmpy.core.model.service import desired_replicas, desired_slots, is_skipped, mode_of
 from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, mounted_volumes, volume_uses
@@ -131,6 +131,8 @@ class _Change:
         name = service.spec.name
         if service.removing:
             return cls(name, existing, ())
+        if is_skipped(service):
+            return cls(name, (), ())
         slots = set(_slots(service, existing, cluster.nodes))
         up_to_date = {slot_key(task) for task in existing if is_current(service, task)} & slots
         waiting = {(0, node.id) for node in cluster.nodes if is_down(node)}

@@ -95,14 +95,14 @@ def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
         is_same = (
             has_same_manifest(revision, current) and revision.image_digests == current.image_digests
         )
-        if _is_good(revision) and not is_same:
+        if is_good(revision) and not is_same:
             return revision
     return None
 
 
 def expired(revisions: Sequence[StackRevision]) -> list[StackRevision]:
     """Return the revisions to delete: the old ones, except those that a rollback may need."""
-    needed = [rollback_target(revisions), next(filter(_is_good, reversed(revisions)), None)]
+    needed = [rollback_target(revisions), next(filter(is_good, reversed(revisions)), None)]
     kept = {revision.number for revision in needed if revision is not None}
     newest = revisions[-1].number
     return [
@@ -112,7 +112,7 @@ def expired(revisions: Sequence[StackRevision]) -> list[StackRevision]:
     ]
 
 
-def _is_good(revision: StackRevision) -> bool:
+def is_good(revision: StackRevision) -> bool:
     """Older releases recorded no outcome; their revisions count unless known to have failed."""
     return revision.outcome in {REVISION_OUTCOME_SUCCEEDED, REVISION_OUTCOME_UNKNOWN}
 

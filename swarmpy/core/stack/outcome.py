@@ -3,7 +3,7 @@
 | outcome     | when                                                                               |
 |-------------|------------------------------------------------------------------------------------|
 | in progress | a service is being updated, or some of its tasks are not ready yet                 |
-| succeeded   | every service has all its tasks ready, and every job has completed                 |
+| succeeded   | every service has all its tasks ready, and every job and migration has completed   |
 | failed      | an update was paused or rolled back, a job failed, or tasks do not come or stay up |
 | superseded  | the stack or one of its services was changed again while it was in progress        |
 
@@ -20,8 +20,11 @@ from swarmpy.core.model.events import format_ms_as_seconds, task_name
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.service import (
     SETTLED_ROLLOUT_STATES,
+    dependency_wait,
+    has_unfinished_update,
     is_job,
     recorded_job_status,
+    runs_to_completion,
 )
 from swarmpy.core.model.task import readiness_since_ms
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
@@ -37,6 +40,7 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
+    DependencyStatus,
     Node,
     Revision,
     RevisionOutcome,
@@ -147,13 +151,27 @@ class _ServiceEvaluator:
                 message = f"{name} was rolled back: {rollout.message}"
                 return Verdict(REVISION_OUTCOME_FAILED, message)
             return Verdict(REVISION_OUTCOME_SUPERSEDED, f"{name} was updated separately")
-        if is_job(service):
-            return self._job()
+        if (wait := dependency_wait(service)) is not None:
+            return self._dependencies(wait)
+        return self._job() if is_job(service) else self._rollout()
+
+    def _rollout(self) -> Verdict:
+        service, name, rollout = self.service, self.service.spec.name, self.service.rollout
         if rollout.state == ROLLOUT_STATE_PAUSED:
             return _paused(service)
         if rollout.state not in SETTLED_ROLLOUT_STATES:
             return Verdict(REVISION_OUTCOME_IN_PROGRESS, f"{name} was still being updated")
         return self._tasks()
+
+    def _dependencies(self, wait: DependencyStatus) -> Verdict:
+        """A dependency that is being deployed has its own verdict, so no deadline applies here."""
+        name, reason = self.service.spec.name, f"waiting for {', '.join(wait.waiting_for)}"
+        if wait.failure:
+            return Verdict(REVISION_OUTCOME_FAILED, f"{name} was not deployed: {wait.failure}")
+        others = map(self.state.services.get, wait.waiting_for)
+        if any(row and (runs_to_completion(row) or has_unfinished_update(row)) for row in others):
+            return Verdict(REVISION_OUTCOME_IN_PROGRESS, f"{name} was still {reason}")
+        return self._waiting(reason)
 
     def _job(self) -> Verdict:
         job, name = recorded_job_status(self.service), self.service.spec.name
@@ -179,7 +197,7 @@ class _ServiceEvaluator:
             return SUCCEEDED
         crashes = [other for other in replica.crashes() if other.updated_at_ms >= since_ms]
         steady_at_ms = None
-        if replica.state is ReplicaState.READY:
+        if replica.is_converged:
             steady_at_ms = readiness_since_ms(task) + (RECOVERY_MS if crashes else STEADY_MS)
             if self.is_final or steady_at_ms <= self.now_ms:
                 return SUCCEEDED
@@ -187,14 +205,18 @@ class _ServiceEvaluator:
         if failure := replica.failure(crashes):
             return Verdict(REVISION_OUTCOME_FAILED, failure, steady_at_ms, has_crashes)
         reason = task.pending_reason or f"{task_name(task)} is not ready"
-        if steady_at_ms is not None:
+        if replica.state is ReplicaState.READY:  # a running migration has no deadline
             return Verdict(REVISION_OUTCOME_IN_PROGRESS, reason, steady_at_ms, has_crashes)
         return self._waiting(reason, has_crashes=has_crashes)
 
     def _waiting(self, reason: str, *, has_crashes: bool = False) -> Verdict:
         """Return "in progress" until the service's progress deadline, and "failed" after it."""
         name, limit_ms = self.service.spec.name, deadline_ms(self.service.spec.update)
-        at_ms = max(self.revision.created_at_ms, self.service.rollout.completed_at_ms) + limit_ms
+        at_ms = limit_ms + max(
+            self.revision.created_at_ms,
+            self.service.rollout.completed_at_ms,
+            self.service.dependencies.met_at_ms,
+        )
         if self.now_ms < at_ms or self.service.paused:
             requeue_at_ms = None if self.service.paused else at_ms
             message = f"{name} was not ready yet: {reason}"

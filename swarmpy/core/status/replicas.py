@@ -23,15 +23,18 @@ from swarmpy.core.model.service import (
     is_current_version,
     is_job,
     is_rolled_out,
+    is_skipped,
     may_complete,
     mode_of,
     recorded_job_status,
+    runs_to_completion,
 )
-from swarmpy.core.model.slots import SlotKey, slot_key, slots_of
+from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key, slots_of
 from swarmpy.core.model.task import (
     has_completed,
     has_failed,
     is_live,
+    is_ready,
     is_terminated,
     is_unschedulable,
     is_up,
@@ -39,6 +42,7 @@ from swarmpy.core.model.task import (
     should_run,
 )
 from swarmpy.pb.objects_pb2 import Node, Service, Task
+from swarmpy.pb.types_pb2 import TASK_STATE_REJECTED, TASK_STATE_STARTING
 
 FAILURES_ALLOWED = 3
 """A replica that crashes this often during a deployment fails the deployment."""
@@ -82,6 +86,28 @@ def is_updated(service: Service, task: Task) -> bool:
     )
 
 
+def failing_task_id(tasks: Iterable[Task], spec_version: int) -> str:
+    """Return the task whose logs best explain why a version fails or takes long, or ""."""
+    started = (
+        task
+        for task in tasks
+        if task.spec_version == spec_version and task.status.state >= TASK_STATE_STARTING
+    )
+    task = max(
+        started,
+        key=lambda task: (
+            task.status.state != TASK_STATE_REJECTED,
+            has_failed(task),
+            has_completed(task) and not occupies_slot(task),
+            is_live(task),
+            not is_ready(task),
+            oldest_first(task),
+        ),
+        default=None,
+    )
+    return "" if task is None else task.id
+
+
 @dataclass(frozen=True, slots=True)
 class Replica:
     """One occupied slot, as a deployment judges it: by its newest task."""
@@ -99,8 +125,9 @@ class Replica:
 
     @property
     def is_converged(self) -> bool:
-        """Whether it is updated and has completed, or is ready and not part of a job."""
-        is_serving = self.state is ReplicaState.READY and not is_job(self.service)
+        """Whether it is updated and has completed, or is ready and need not complete."""
+        must_complete = is_job(self.service) or runs_to_completion(self.service)
+        is_serving = self.state is ReplicaState.READY and not must_complete
         return self.is_updated and (is_serving or self.state is ReplicaState.COMPLETED)
 
     @property
@@ -141,6 +168,8 @@ class Replicas:
         self.service = service
         self.nodes = nodes
         self._is_job = is_job(service)
+        self._is_skipped = is_skipped(service)
+        tasks = () if self._is_skipped else tasks
         self.all_tasks = [
             task for task in tasks if not self._is_job or is_current_version(service, task)
         ]
@@ -161,6 +190,8 @@ class Replicas:
         self.completed = len(finished - active)
         if self._is_job:  # its record outlives its tasks
             self.completed = max(self.completed, recorded_job_status(service).completions)
+        if self._is_skipped:
+            self.completed = self.size
 
     @cached_property
     def size(self) -> int:
@@ -195,6 +226,8 @@ class Replicas:
     @property
     def lacks_tasks(self) -> bool:
         """Whether a replica has no task. A global service needs at least one to be deployed."""
+        if self._is_skipped:
+            return False
         if desired_replicas(self.service) is None and mode_of(self.service) != REPLICATED_JOB:
             return not any(replica.is_awaited for replica in self.slots)
         return max(self.occupied, self.completed) < self.size

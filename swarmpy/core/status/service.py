@@ -15,7 +15,15 @@ from swarmpy.core.container.messages import describe_exit_code
 from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
-from swarmpy.core.model.service import MANUAL_ROLLBACK, is_bare, is_job, recorded_job_status
+from swarmpy.core.model.service import (
+    MANUAL_ROLLBACK,
+    dependency_wait,
+    has_unfinished_update,
+    is_bare,
+    is_job,
+    recorded_job_status,
+    runs_to_completion,
+)
 from swarmpy.core.model.task import is_running, is_terminated, readiness_since_ms, should_run
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
@@ -98,7 +106,12 @@ def service_status(service: Service, lookup: ServiceLookup, now_ms: int) -> Serv
     if service.removing:
         return ServiceStatus(replicas, (), ServiceState.REMOVING, "")
     awaited = _awaited(replicas, lookup)
-    problems = _problems(replicas, now_ms, _dependency_delay(replicas, awaited, lookup, now_ms))
+    delay = _dependency_delay(replicas, awaited, lookup, now_ms)
+    problems = _problems(replicas, now_ms, "" if replicas.all_tasks else delay)
+    if delay and replicas.all_tasks:
+        name = service.spec.name
+        remedy = f"correct the dependency and deploy again, or: swarmpy service rollback {name}"
+        problems.append(Problem(SEVERITY_WARNING, "UpdateBlocked", delay, remedy))
     return ServiceStatus(replicas, problems, *_state(replicas, problems, awaited))
 
 
@@ -111,7 +124,7 @@ def _state(
     candidates = (
         (job.state == JOB_STATE_FAILED, ServiceState.FAILED, job.message),
         (
-            not causes and (job.state == JOB_STATE_COMPLETE or has_completed),
+            not (causes or awaited) and (job.state == JOB_STATE_COMPLETE or has_completed),
             ServiceState.COMPLETE,
             "",
         ),
@@ -121,7 +134,7 @@ def _state(
         (service.paused, ServiceState.UPDATES_PAUSED, describe_phase(service)),
         (rollout == ROLLOUT_STATE_UPDATING, ServiceState.UPDATING, describe_phase(service)),
         (awaited, ServiceState.WAITING, f"waiting for {', '.join(awaited)}"),
-        (is_job(service), ServiceState.RUNNING, ""),
+        (is_job(service) or runs_to_completion(service), ServiceState.RUNNING, ""),
         (replicas.ready < replicas.desired, ServiceState.STARTING, ""),
         (not replicas.size, ServiceState.NO_REPLICAS, ""),
     )
@@ -136,13 +149,18 @@ _STATE_OF: Final = {
     "TasksPending": ServiceState.PENDING,
     "TasksNotReady": ServiceState.NOT_READY,
     "RolloutPaused": ServiceState.UPDATE_PAUSED,
+    "UpdateBlocked": ServiceState.BLOCKED,
 }
 
 
 def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> list[Problem]:
     """Return the problems of a service or job. A cron job's failed run is the cron job's."""
     service, name = replicas.service, replicas.service.spec.name
-    is_outage = not is_job(service) and replicas.desired and not replicas.ready
+    is_outage = (
+        not (is_job(service) or runs_to_completion(service))
+        and replicas.desired
+        and not replicas.ready
+    )
     severity = SEVERITY_CRITICAL if is_outage else SEVERITY_WARNING
     problems = []
     if error := service.allocation_error or service.virtual_address_error:
@@ -155,10 +173,9 @@ def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> li
         problems.append(Problem(severity, "TasksPending", cause, f"swarmpy why {name}"))
     if service.cron_job_id:
         return problems
-    done, total = replicas.progress
-    counts = f"{done} of {total} " + (
-        "tasks have completed" if is_job(service) else "replicas are ready"
-    )
+    counts = f"{replicas.ready} of {replicas.desired} replicas are ready"
+    if is_job(service) or runs_to_completion(service):
+        counts = f"{replicas.completed} of {replicas.size} tasks have completed"
     failures = (_failure(task, now_ms) for task in replicas.unsteady)
     if recorded_job_status(service).state == JOB_STATE_FAILED:
         remedy = f"swarmpy service logs {name}; then update or remove the job"
@@ -236,7 +253,9 @@ def _delay(replicas: Replicas, now_ms: int) -> str:
 
 
 def _awaited(replicas: Replicas, lookup: ServiceLookup) -> list[str]:
-    """Return the names of the dependencies that keep a service from getting its first task."""
+    """Return the names of the dependencies that keep the current version from starting."""
+    if (wait := dependency_wait(replicas.service)) is not None:
+        return list(wait.waiting_for)
     if replicas.all_tasks or not replicas.desired:
         return []
     unmet = unmet_dependencies(
@@ -253,7 +272,9 @@ def _dependency_delay(
 ) -> str:
     """Describe a wait for dependencies if it is overdue, or one of them has a problem."""
     waiting = f"waiting for {', '.join(awaited)}"
-    queue, seen = list(awaited), set(awaited)
+    if (wait := dependency_wait(replicas.service)) is not None and wait.failure:
+        return f"{waiting}; {wait.failure}"
+    queue, seen, is_progressing = list(awaited), set(awaited), False
     for name in queue:
         if (other := lookup.find(name)) is None:
             continue
@@ -263,7 +284,10 @@ def _dependency_delay(
             seen.update(indirect)
         elif problems := _problems(others, now_ms):
             return f"{waiting}; {name} has a problem ({problems[0].reason})"
-    return waiting if awaited and _is_overdue(replicas.service.updated_at_ms, now_ms) else ""
+        elif replicas.all_tasks and (runs_to_completion(other) or has_unfinished_update(other)):
+            is_progressing = True  # the previous version serves, however long this takes
+    is_overdue = bool(awaited) and _is_overdue(replicas.service.updated_at_ms, now_ms)
+    return waiting if is_overdue and not is_progressing else ""
 
 
 def _rollout_problems(service: Service) -> Iterator[Problem]:

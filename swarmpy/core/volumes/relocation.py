@@ -19,7 +19,12 @@ from typing import Final
 from swarmpy.core.allocator.volume_reattach import owner_id
 from swarmpy.core.model.actions import Action
 from swarmpy.core.model.node import is_down, is_drained, is_ready
-from swarmpy.core.model.service import is_current_version, is_job_finished, update_pause_reason
+from swarmpy.core.model.service import (
+    awaits_dependencies,
+    is_current_version,
+    is_job_finished,
+    update_pause_reason,
+)
 from swarmpy.core.model.task import has_node, is_unschedulable, occupies_slot
 from swarmpy.core.model.volumes import (
     follows_tasks,
@@ -111,7 +116,7 @@ def _cause(service: Service, node: Node, state: ClusterState) -> str:
     """Return why a service has to leave a node, as a phrase about the node, or ""."""
     tasks = list(filter(occupies_slot, state.tasks_of(service.id)))
     outdated = [task for task in tasks if not is_current_version(service, task)]
-    is_updating = not update_pause_reason(service)
+    is_updating = not (update_pause_reason(service) or awaits_dependencies(service))
     spec = service.spec.task if is_updating or not outdated else outdated[0].spec
     if (not tasks or is_job_finished(service)) and not is_drained(node):
         return ""

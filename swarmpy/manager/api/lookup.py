@@ -6,13 +6,24 @@ from collections.abc import Iterable
 
 from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
 from swarmpy.core.model.references import task_spec
+from swarmpy.core.model.service import awaits_dependencies
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.stack.objects import KINDS
 from swarmpy.errors import Ambiguous, Conflict, InUse, NotFound
 from swarmpy.manager.auth.admission import CALLER, NAME_LABEL
-from swarmpy.pb.objects_pb2 import Config, CronJob, Network, Node, Secret, Service, Task
+from swarmpy.pb.objects_pb2 import (
+    ROLLOUT_STATE_PAUSED,
+    Config,
+    CronJob,
+    Network,
+    Node,
+    Secret,
+    Service,
+    Task,
+)
+from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -54,7 +65,11 @@ def reject_if_file_used(view: View, kind: str, versions: Iterable[Config | Secre
         users = [
             user
             for user in (*view.services, *view.cron_jobs)
-            if any(refers_to(file, row) for file in REFERENCES[kind](task_spec(user)))
+            if any(
+                refers_to(file, row)
+                for spec in _task_specs(user)
+                for file in REFERENCES[kind](spec)
+            )
         ]
         _reject_if_used(kind, family_of(row), users)
 
@@ -65,11 +80,21 @@ def reject_if_network_used(view: View, row: Network) -> None:
         user
         for user in (*view.services, *view.cron_jobs)
         if any(
-            attachment.network in {row.id, row.spec.name} for attachment in task_spec(user).networks
+            attachment.network in {row.id, row.spec.name}
+            for spec in _task_specs(user)
+            for attachment in spec.networks
         )
         and not (user.removing and is_attachment(task_spec(user)))
     ]
     _reject_if_used("network", row.spec.name, users)
+
+
+def _task_specs(user: Service | CronJob) -> tuple[TaskSpec, ...]:
+    """Return the templates in use. The previous one serves while an update waits or has failed."""
+    if isinstance(user, Service) and not user.spec.HasField("docker"):  # Docker checks only one
+        is_stalled = awaits_dependencies(user) or user.rollout.state == ROLLOUT_STATE_PAUSED
+        return (user.spec.task, user.previous_spec.task) if is_stalled else (user.spec.task,)
+    return (task_spec(user),)
 
 
 def _reject_if_used(kind: str, name: str, users: list[Service | CronJob]) -> None:

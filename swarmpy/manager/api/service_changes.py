@@ -19,7 +19,14 @@ from swarmpy.core.container.images import (
 )
 from swarmpy.core.model.canary import has_active_canary
 from swarmpy.core.model.events import port_name
-from swarmpy.core.model.service import MANUAL_ROLLBACK, is_job, with_current_scale
+from swarmpy.core.model.service import (
+    MANUAL_ROLLBACK,
+    awaits_dependencies,
+    is_job,
+    is_skipped,
+    with_current_scale,
+)
+from swarmpy.core.orchestrator.depends_on import is_awaited_to_completion
 from swarmpy.core.routes.takeover import takeover_notice
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
@@ -170,6 +177,27 @@ def restore_revision(
     _apply_rollback(service, spec, digests, now_ms)
 
 
+def prepare_deployment(
+    service: Service,
+    stored: Service | None,
+    dependents: Iterable[ServiceSpec],
+    *,
+    is_rollback: bool,
+) -> None:
+    """Set what orders a service within a deployment. `stored` is the service before it.
+
+    This belongs to the deployment's transaction, so that no controller or client acts on the record
+    of the previous deployment.
+    """
+    is_new_version = stored is None or stored.spec_version != service.spec_version
+    is_awaited = is_awaited_to_completion(service, dependents)
+    service.awaited_to_completion = is_awaited or is_skipped(service)
+    if is_rollback and (is_new_version or is_awaited or awaits_dependencies(service)):
+        service.restored_version = service.spec_version
+    if service.dependencies.failure:
+        service.dependencies.failure = service.dependencies.failed_task_id = ""
+
+
 def resume(service: Service, now_ms: int) -> None:
     """Resume updates, whether they were paused by a user or by a failure."""
     service.paused = False
@@ -226,7 +254,8 @@ def _apply_rollback(
     _replace(service, spec, pins, changes_tasks=changes_tasks)
     if changes_tasks:
         service.restored_version = service.spec_version
-        _start_rollback(service, now_ms)
+        if not is_job(service):
+            _start_rollback(service, now_ms)
 
 
 def _start_rollback(service: Service, now_ms: int) -> None:

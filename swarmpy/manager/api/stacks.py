@@ -11,6 +11,7 @@ from swarmpy.core.container.images import NO_DIGESTS, validate_digests
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.images import with_digests
+from swarmpy.core.stack.migrations import with_migrations
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.volume_notes import VolumeNote
@@ -21,6 +22,7 @@ from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.file_versions import update_followers
 from swarmpy.manager.api.service_changes import (
     init_service,
+    prepare_deployment,
     reject_taken_ports,
     set_spec,
     warn_of_takeover,
@@ -50,8 +52,8 @@ from swarmpy.pb.control_pb2 import (
     StackSummary,
     TaskForecast,
 )
-from swarmpy.pb.objects_pb2 import Network, Stack
-from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
+from swarmpy.pb.objects_pb2 import Network, Service, Stack
+from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -101,22 +103,28 @@ class StackChanges:
         stack_id: str,
         pruning: Pruning = PRUNE_ALL,
         digests: Mapping[str, str] = NO_DIGESTS,
+        *,
+        is_rollback: bool = False,
     ) -> StackPlan:
         """Write the changes that make the stack match `spec`, and return the plan. Raises as
         `plan`.
 
-        `digests` maps images to the digests that the services are to run.
+        `digests` maps images to the digests that the services are to run. With `is_rollback`, no
+        migration runs and no service waits for its dependencies.
         """
         validate_route_certificates(self.tx.view, spec, self.ctx.clock.now())
         planned = self._plan(spec, stack_id, pruning)
         _check_ports(self.tx.view, planned)
         tasks_of = partial(self.tx.view.tasks.by, "service_id")
-        stored = (
+        stored = [
             row for one in spec.services for row in self.tx.view.services.by("name", one.name)
-        )
+        ]
         planned = with_digests(planned, stored, tasks_of, digests)
+        if not is_rollback:
+            planned = with_migrations(planned, stored, tasks_of)
         _write(self.ctx, self.tx, planned, stack_id, self.reason, digests)
         update_followers(self.ctx, self.tx, [*planned.create_configs, *planned.create_secrets])
+        _order(self.tx, spec, [*stored, *planned.create_services], is_rollback=is_rollback)
         return planned
 
     def remove(self, stack: Stack, *, volumes: bool) -> None:
@@ -215,6 +223,33 @@ def _write(
     apply_actions(tx, planned.delete, ctx.ids, ctx.now_ms)
 
 
+def _order(
+    tx: Transaction, spec: StackSpec, services: Sequence[Service], *, is_rollback: bool
+) -> None:
+    """Call `prepare_deployment` for the services of `spec`, and write those that it changes."""
+    dependents: dict[str, list[ServiceSpec]] = {one.name: [] for one in spec.services}
+    for one in spec.services:
+        for dependency in one.depends_on:
+            dependents.get(dependency.service, []).append(one)
+    for row in services:
+        others = tx.view.services.by("depends_on", row.spec.name)
+        specs = dependents[row.spec.name] + [
+            other.spec
+            for other in others
+            if not (other.spec.name in dependents or other.cron_job_id)
+        ]
+        if not (specs or is_rollback or row.awaited_to_completion or row.dependencies.failure):
+            continue
+        written = tx.services.find(row.id)
+        assert written is not None, "a deployment deletes no service at once"
+        service = Service()
+        service.CopyFrom(written)
+        prepare_deployment(service, tx.view.services.find(row.id), specs, is_rollback=is_rollback)
+        if service != written:
+            with tx.services.edit(row.id) as edited:
+                edited.CopyFrom(service)
+
+
 def _write_volumes(tx: Transaction, planned: StackPlan, stack_id: str, now_ms: int) -> None:
     for volume in planned.create_volumes:
         tx.volumes.create(volume)
@@ -272,7 +307,10 @@ class Stacks:
             _check_index(spec.name, index, request.check_index)
             with tx.stacks.edit(stack.id) as edited:
                 edited.source = spec.source
-            planned = changes.apply(spec, stack.id, digests=digests)
+            is_rollback = bool(request.revision) and stack_revisions.has_succeeded(
+                tx.view, stack.id, request.revision
+            )
+            planned = changes.apply(spec, stack.id, digests=digests, is_rollback=is_rollback)
             stack_revisions.record(self._ctx, tx, stack, spec, planned, request.reason)
             notes = planned_volumes(tx, spec)
             for note in notes:

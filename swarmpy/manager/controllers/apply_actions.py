@@ -34,6 +34,8 @@ from swarmpy.core.model.actions import (
     ReleaseVolume,
     RemoveService,
     RemoveVolume,
+    SetAwaitedToCompletion,
+    SetDependencyStatus,
     SetDesiredState,
     SetJobStatus,
     SetMaintenance,
@@ -208,6 +210,8 @@ def apply_actions(tx: Transaction, actions: Iterable[Action], ids: IdSource, now
                 | SetRollout()
                 | SetReplicas()
                 | SetJobStatus()
+                | SetDependencyStatus()
+                | SetAwaitedToCompletion()
                 | SetVolumeError()
                 | RemoveService()
             ):
@@ -401,7 +405,7 @@ def _edit_other(
                 node.in_maintenance = is_open
 
 
-def _edit_service(
+def _edit_service(  # noqa: C901  # one case per action
     tx: Transaction,
     action: (
         AllocatePorts
@@ -409,6 +413,8 @@ def _edit_service(
         | SetRollout
         | SetReplicas
         | SetJobStatus
+        | SetDependencyStatus
+        | SetAwaitedToCompletion
         | SetVolumeError
         | RemoveService
     ),
@@ -433,6 +439,10 @@ def _edit_service(
                 resize(service.spec, replicas)
             case SetJobStatus(_, job):
                 service.job.CopyFrom(job)
+            case SetDependencyStatus(_, dependencies):
+                service.dependencies.CopyFrom(dependencies)
+            case SetAwaitedToCompletion(_, is_awaited):
+                service.awaited_to_completion = is_awaited
             case SetVolumeError(_, error):
                 service.volume_error = error
             case RemoveService():

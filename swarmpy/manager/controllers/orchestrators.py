@@ -19,6 +19,8 @@ from swarmpy.core.model.service import (
     LONG_RUNNING_MODES,
     REPLICATED,
     STATEFUL,
+    awaits_dependencies,
+    runs_to_completion,
 )
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import (
@@ -32,6 +34,8 @@ from swarmpy.core.orchestrator.cron import reconcile as reconcile_cron
 from swarmpy.core.orchestrator.eviction import orphan_tasks
 from swarmpy.core.orchestrator.global_mode import reconcile as reconcile_global_mode
 from swarmpy.core.orchestrator.jobs import reconcile as reconcile_jobs
+from swarmpy.core.orchestrator.previous_version import version_to_start
+from swarmpy.core.orchestrator.replacement import fall_back, update_migration
 from swarmpy.core.orchestrator.replicated import reconcile as reconcile_replicated
 from swarmpy.core.orchestrator.restart import restart
 from swarmpy.core.orchestrator.standalone import reconcile as reconcile_bare
@@ -64,7 +68,7 @@ class BareController(SlotController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        may_start = self.may_start(view, service, tasks)
+        service, may_start = version_to_start(service, tasks)
         return reconcile_bare(service, tasks, nodes_of(view, tasks), now_ms, may_start=may_start)
 
 
@@ -92,7 +96,7 @@ class GlobalController(SlotController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        may_start = self.may_start(view, service, tasks)
+        service, may_start = version_to_start(service, tasks)
         return reconcile_global_mode(
             service, tasks, view.nodes.by_id(), now_ms, may_start=may_start
         )
@@ -136,13 +140,12 @@ class JobController(SlotController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        may_start = self.may_start(view, service, tasks)
         return reconcile_jobs(
             service,
             tasks,
             view.nodes.by_id(),
             now_ms,
-            may_start=may_start,
+            may_start=not awaits_dependencies(service),
             find_volume=view.volumes.find,
         )
 
@@ -194,7 +197,7 @@ class ReplicatedController(SlotController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        may_start = self.may_start(view, service, tasks)
+        service, may_start = version_to_start(service, tasks)
         return reconcile_replicated(
             service,
             tasks,
@@ -212,7 +215,8 @@ class StatefulController(SlotController):
 
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
-        may_start, nodes = self.may_start(view, service, tasks), nodes_of(view, tasks)
+        service, may_start = version_to_start(service, tasks)
+        nodes = nodes_of(view, tasks)
         return reconcile_stateful(
             service, tasks, nodes, now_ms, may_start=may_start, find_volume=view.volumes.find
         )
@@ -246,17 +250,17 @@ class RolloutController(ServiceController):
     def decide_for(self, view: View, service: Service, now_ms: int) -> Decision:
         tasks = tasks_of(view, service)
         volumes = filter(None, map(volume_finder(view), mounted_volumes(service.spec.task)))
-        is_delayed = any(
+        is_delayed = awaits_dependencies(service) or any(
             delays_update(service, volume, view.nodes.find(owner_id(volume))) for volume in volumes
         )
-        decision = roll_out(
-            service,
-            tasks,
-            nodes_of(view, tasks),
-            now_ms,
-            is_delayed=is_delayed,
-            lookup=ClusterLookup(partial(_nodes_to_pull, view), partial(_canary_obstacle, view)),
-        )
+        nodes = nodes_of(view, tasks)
+        if runs_to_completion(service):
+            self._converged.discard(service.id)
+            return update_migration(service, tasks, nodes, now_ms, is_delayed=is_delayed)
+        lookup = ClusterLookup(partial(_nodes_to_pull, view), partial(_canary_obstacle, view))
+        decision = roll_out(service, tasks, nodes, now_ms, is_delayed=is_delayed, lookup=lookup)
+        if not decision.actions and (fallback := fall_back(service, tasks, nodes, now_ms)).actions:
+            decision = fallback
         if decision == NO_ACTION and is_rollout_idle(service, tasks):
             self._converged.add(service.id)
         else:

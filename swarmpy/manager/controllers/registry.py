@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from swarmpy.manager.controllers.allocator import Allocator
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.controllers.dependencies import DependencyController
 from swarmpy.manager.controllers.nodes import (
     MaintenanceController,
     PreemptionController,
@@ -35,6 +36,7 @@ PLACEMENT_CONTROLLERS: tuple[type[Controller], ...] = (Allocator, Scheduler, Pre
 
 
 ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
+    DependencyController,
     ReplicatedController,
     GlobalController,
     StatefulController,

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Decision
-from swarmpy.core.model.node import is_down, is_drained
+from swarmpy.core.model.node import is_drained
 from swarmpy.core.model.service import mode_of
 from swarmpy.core.model.task import (
     just_assigned,
@@ -17,7 +17,6 @@ from swarmpy.core.model.task import (
     slot_occupancy_changed,
 )
 from swarmpy.core.model.volumes import follows_tasks
-from swarmpy.core.orchestrator.depends_on import may_satisfy_dependency, unmet_dependencies
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
@@ -89,51 +88,7 @@ class ServiceController(Controller):
         return self.decide_for(view, service, now_ms)
 
 
-class DependencyAwareController(ServiceController):
-    """Creates a service's first tasks, so it also runs when a dependency becomes ready."""
-
-    def affected_keys(self, change: RowChange) -> Iterable[str]:
-        affected = super().affected_keys(change)
-        if change.table == "services":
-            return (*affected, *self._dependents_of((change.new or change.old).spec.name))
-        if (
-            change.table == "nodes"
-            and is_down(change.old)
-            and change.new is not None
-            and not is_down(change.new)
-        ):
-            node_tasks = self.store.view.tasks.by("node_id", change.id)
-            names = {task.service_name for task in node_tasks}
-            return (
-                *affected,
-                *(dependent_id for name in names for dependent_id in self._dependents_of(name)),
-            )
-        return affected
-
-    def affected_keys_for_tasks(
-        self, service_id: str, changes: Sequence[RowChange]
-    ) -> Iterable[str]:
-        affected = super().affected_keys_for_tasks(service_id, changes)
-        dependents = self._dependents_of((changes[0].new or changes[0].old).service_name)
-        if dependents and any(may_satisfy_dependency(old, new) for _, _, old, new in changes):
-            return (*affected, *dependents)
-        return affected
-
-    def may_start(self, view: View, service: Service, tasks: list[Task]) -> bool:
-        """Return whether the service has already started, or all of its dependencies are ready."""
-
-        def find(name: str) -> Service | None:
-            return next(iter(view.services.by("name", name)), None)
-
-        return bool(tasks) or not unmet_dependencies(
-            service, find, lambda other: tasks_of(view, other), view.nodes.find
-        )
-
-    def _dependents_of(self, name: str) -> Iterable[str]:
-        return [service.id for service in self.store.view.services.by("depends_on", name)]
-
-
-class SlotController(DependencyAwareController):
+class SlotController(ServiceController):
     """Keeps slots filled. It runs when a slot is taken or released, or a task is to be evicted.
 
     Evictions wait for the service's disruption budget, so while one is pending the controller also

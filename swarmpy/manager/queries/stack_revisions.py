@@ -8,6 +8,7 @@ from swarmpy.core.container.images import common_digests, images_of
 from swarmpy.core.stack.history import (
     expired,
     has_same_manifest,
+    is_good,
     new_stack_revision,
     restore_stack_spec,
     stack_fingerprint,
@@ -149,6 +150,11 @@ def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, s
     raise NotFound(
         f"stack {stack!r} has no revision {number}", remedy=f"swarmpy stack history {stack}"
     )
+
+
+def has_succeeded(view: View, stack_id: str, number: int) -> bool:
+    """Return whether a revision was deployed successfully, so that its migrations have run."""
+    return any(row.number == number and is_good(row) for row in history(view, stack_id))
 
 
 def referenced_file_ids(view: View, stack_id: str) -> frozenset[str]:

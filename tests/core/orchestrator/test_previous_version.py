@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.model.actions import DeleteTask
+from swarmpy.core.model.actions import CreateTask, DeleteTask
 from swarmpy.core.orchestrator.previous_version import previous_version
 from swarmpy.core.orchestrator.reaper import reap
+from swarmpy.core.orchestrator.replacement import fall_back
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current, new_task
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED as FAILED
@@ -76,3 +77,24 @@ def test_a_task_of_the_proven_version_is_kept_until_the_update_has_ended(state, 
     tasks = history((1, SHUTDOWN, SHUTDOWN), *[(2, FAILED, SHUTDOWN)] * 21)
     actions = reap("s1", current, tasks, {}, 20).actions
     assert actions == tuple(map(DeleteTask, deleted))
+
+
+@pytest.mark.parametrize(
+    ("state", "ran_ms", "has_anonymous_volumes", "expected"),
+    [
+        (FAILED, 500, False, [1]),
+        (STARTING, 0, False, [1]),
+        (RUNNING, 500, False, []),
+        (FAILED, 60_000, False, []),
+        (FAILED, 500, True, []),
+    ],
+    ids=["crashed", "never ready", "ready", "worked for a minute", "anonymous volume"],
+)
+def test_when_a_paused_update_falls_back(state, ran_ms, has_anonymous_volumes, expected):
+    current = version(2, proven=1)
+    current.rollout.state = ROLLOUT_STATE_PAUSED
+    old, new = history((1, SHUTDOWN, SHUTDOWN), (2, state, RUNNING))
+    new.status.since_ms = new.status.started_at_ms + ran_ms
+    new.status.has_anonymous_volumes = has_anonymous_volumes
+    actions = fall_back(current, [old, new], {}, new.status.since_ms).actions
+    assert [one.task.spec_version for one in actions if isinstance(one, CreateTask)] == expected

@@ -12,7 +12,7 @@ from swarmpy.client.slots import slots_of
 from swarmpy.core.model.task import readiness_since_ms
 from swarmpy.core.network.endpoints import service_endpoints
 from swarmpy.core.network.gossip_endpoints import endpoint_of
-from swarmpy.core.orchestrator.depends_on import may_satisfy_dependency, unmet_dependencies
+from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_COMPLETED,
     ROLLOUT_STATE_PAUSED,
@@ -179,8 +179,6 @@ def test_a_healthy_dependency_must_be_ready(
 
     assert is_met(listening_task(unready=True)) is not waits
     assert is_met(listening_task())
-    assert may_satisfy_dependency(listening_task(unready=True), listening_task())
-    assert not may_satisfy_dependency(listening_task(), listening_task())
 
 
 def test_the_reported_readiness_time_is_clamped() -> None:

@@ -174,12 +174,12 @@ def test_a_pause_ends_with_the_next_version() -> None:
 
 
 def test_while_paused_a_crashed_old_task_comes_back_as_it_was() -> None:
-    cluster, spec = deployed(2, behaviors={"web:2": exits(0)})
+    cluster, spec = deployed(3, behaviors={"web:2": exits(0)})
     cluster.deploy(spec)
     cluster.settle(20_000)
     cluster.kill(cluster.running()[0])
     cluster.settle(1000)
-    assert cluster.images() == ["web:1"]
+    assert cluster.images() == ["web:1", "web:1"]
 
 
 @pytest.mark.parametrize("order", [UPDATE_ORDER_STOP_FIRST, UPDATE_ORDER_START_FIRST])

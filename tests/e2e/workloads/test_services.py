@@ -14,6 +14,7 @@ import pytest
 from swarmpy import SyncClient
 from swarmpy.core.model.task import is_serving
 from tests.e2e.cluster import until
+from tests.e2e.command_line import CommandResult
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
@@ -127,6 +128,47 @@ def test_a_bad_version_is_rolled_back_with_at_most_one_task_unavailable(
     assert min(counts) >= 2
     assert "version 1" in swarm.nodes[0].get(PORT)
     assert len(swarm.tasks("web")) == 3
+
+
+MIGRATED = """
+services:
+  migrate: {{image: {image}, network_mode: none, command: [sh, -c, "{migration}"]}}
+  web:
+    image: {image}
+    network_mode: none
+    command: [sh, -c, "{web}"]
+    stop_grace_period: 0s
+    environment: {{RELEASE: "{release}"}}
+    depends_on: {{migrate: {{condition: service_completed_successfully}}}}
+"""
+
+
+def test_a_failed_deployment_shows_the_log_and_leaves_the_previous_version(
+    swarm: LocalSwarm,
+) -> None:
+    def deploy(release: int, migration: str, web: str = "sleep 600") -> CommandResult:
+        text = MIGRATED.format(image=HELLO, release=release, migration=migration, web=web)
+        flags = ("--resolve-image", "never", "-c", "-")
+        return swarm.run("stack", "deploy", *flags, "gate", stdin=text)
+
+    def release() -> str:
+        return swarm.run("task", "exec", "gate_web.1", "--", "sh", "-c", "echo $RELEASE").stdout
+
+    result = deploy(1, "true")
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "gate_migrate: 1/1 completed" in result.stdout
+
+    result = deploy(2, r"sleep 2; printf 'no such \\033[2Jcolumn\\n'; exit 1")
+    assert result.returncode == 4, result.stdout + result.stderr
+    assert "gate_web: waiting for gate_migrate" in result.stdout
+    assert r"  no such \x1b[2Jcolumn" in result.stderr
+    assert release() == "1\n"
+
+    result = deploy(3, "true", web="echo invalid setting; exit 1")
+    assert result.returncode == 4, result.stdout + result.stderr
+    assert "  invalid setting" in result.stderr
+    until(lambda: release() == "1\n", 30, "the previous version runs again")
+    swarm.must("stack", "rm", "gate")
 
 
 # --- stateful services

@@ -11,6 +11,7 @@ import pytest
 from swarmpy.core.model.actions import Decision
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.ids import IdSource
+from swarmpy.manager.controllers.dependencies import DependencyController
 from swarmpy.manager.controllers.orchestrators import ReplicatedController
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_STARTED
@@ -46,10 +47,12 @@ async def controller() -> AsyncIterator[CountingController]:
         tx.nodes.create(node("n1"))
         tx.services.create(service("s1", service_spec("web", replicas=2)))
     controller = CountingController(store, ManualClock(), IdSource(random.Random(1)))
-    running = asyncio.create_task(controller.run())
+    dependencies = DependencyController(store, ManualClock(), IdSource(random.Random(2)))
+    running = asyncio.gather(controller.run(), dependencies.run())
     await settle()
     yield controller
     running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
 
 
 async def assign(store: Store, task_id: str) -> None:

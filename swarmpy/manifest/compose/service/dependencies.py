@@ -16,7 +16,7 @@ from swarmpy.pb.specs_pb2 import (
     Dependency,
     ServiceSpec,
 )
-from swarmpy.pb.types_pb2 import RESTART_CONDITION_ON_FAILURE
+from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE
 
 CONDITIONS = {
     "service_started": DEPENDENCY_CONDITION_STARTED,
@@ -41,7 +41,9 @@ def read_dependencies(
         for name, section in service.sections("depends_on"):
             condition = section.choice("condition", CONDITIONS, DEPENDENCY_CONDITION_STARTED)
             is_required = section.boolean("required", default=True)
-            section.warn_ignored({"restart": "dependencies apply only to the first start"})
+            section.warn_ignored(
+                {"restart": "a service is not restarted when a dependency is updated"}
+            )
             section.done()
             if is_required or name in services:
                 found[name] = Dependency(condition=condition)
@@ -75,7 +77,7 @@ def read_links(service: Reader) -> dict[str, str]:
 def default_awaited_restart_policy(
     specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]
 ) -> None:
-    """Default to restarting on failure for services whose completion others wait for.
+    """Default to no restart, as Compose does, for services whose completion others wait for.
 
     Both mappings are keyed by the names in the file.
     """
@@ -89,7 +91,7 @@ def default_awaited_restart_policy(
         deploy = sections[name].section("deploy")
         has_policy = sections[name].has("restart") or (deploy and deploy.has("restart_policy"))
         if spec.name in awaited and not has_policy:
-            spec.task.restart.condition = RESTART_CONDITION_ON_FAILURE
+            spec.task.restart.condition = RESTART_CONDITION_NONE
 
 
 def apply_links(specs: Mapping[str, ServiceSpec], links: Mapping[str, Mapping[str, str]]) -> None:

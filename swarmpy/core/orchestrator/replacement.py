@@ -1,0 +1,157 @@
+"""Replaces tasks outside of a rolling update: for a migration, and after a failed update.
+
+A migration is a service that another one awaits to completion. Running is no success for it, so it
+has no rollout. Like a job, each new version runs once, and a version that a rollback restores does
+not run at all.
+
+If a failed update leaves a service without a ready task, its slots get the previous version again
+and the update stays paused. A service with writable volumes is left to its operator, because the
+new version may have converted the data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from swarmpy.core.model import events
+from swarmpy.core.model.actions import (
+    NO_ACTION,
+    Action,
+    AdoptTask,
+    CreateTask,
+    Decision,
+    SetDesiredState,
+    SetRollout,
+    batch_steps,
+)
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_bare, is_skipped
+from swarmpy.core.model.slots import Slot, occupied_slots
+from swarmpy.core.model.task import (
+    has_completed,
+    has_node,
+    is_live,
+    is_running,
+    is_up,
+    occupies_slot,
+    ran_ms,
+    readiness_since_ms,
+    should_run,
+    since_ms,
+)
+from swarmpy.core.orchestrator.previous_version import previous_version
+from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
+from swarmpy.core.orchestrator.stop_first import (
+    hold_for_predecessors,
+    start_steps,
+    stop_deadline_ms,
+)
+from swarmpy.core.orchestrator.task_factory import (
+    can_create_tasks,
+    is_current,
+    near_data_of,
+    new_task,
+)
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Node, RolloutStatus, Service, Task
+from swarmpy.pb.specs_pb2 import TaskSpec
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME, TASK_STATE_SHUTDOWN
+
+
+def update_migration(
+    service: Service,
+    tasks: Sequence[Task],
+    nodes: Mapping[str, Node],
+    now_ms: int,
+    *,
+    is_delayed: bool = False,
+) -> Decision:
+    """Return the actions that run a migration's current version. `tasks` are all its tasks."""
+    if service.removing:
+        return NO_ACTION
+    steps = list(start_steps(tasks, nodes, now_ms))
+    if service.rollout.state not in SETTLED_ROLLOUT_STATES:  # from before it was awaited
+        steps.append((SetRollout(service.id, RolloutStatus()),))
+    if is_skipped(service):
+        steps += (
+            (SetDesiredState(task.id, TASK_STATE_SHUTDOWN),)
+            for task in tasks
+            if occupies_slot(task) and not (has_completed(task) and is_current(service, task))
+        )
+        return batch_steps(steps)
+    may_run = not (is_delayed or service.paused) and can_create_tasks(service)
+    for slot in _reachable_slots(tasks, nodes):
+        current = [task for task in slot.holders if is_current(service, task)]
+        steps += (
+            (AdoptTask(task.id, service.spec_version),)
+            for task in current
+            if task.spec_version < service.spec_version
+        )
+        if may_run and not current:
+            steps.append(_replace(service, slot, now_ms))
+    return batch_steps(steps)
+
+
+def fall_back(
+    service: Service, tasks: Sequence[Task], nodes: Mapping[str, Node], now_ms: int
+) -> Decision:
+    """Return the actions that start the previous version if a failed update caused an outage."""
+    if service.rollout.state != ROLLOUT_STATE_PAUSED or service.removing or is_bare(service):
+        return NO_ACTION
+    if any(is_up(task, nodes.get(task.node_id)) for task in tasks):
+        return NO_ACTION
+    if any(is_current(service, task) and _was_stable(task, now_ms) for task in tasks):
+        return NO_ACTION  # the new version has worked since, so this outage has another cause
+    previous = previous_version(service, tasks)
+    if previous is None or _writes_volumes(service.spec.task, previous.spec.task, tasks=tasks):
+        return NO_ACTION
+    steps = [
+        _replace(previous, slot, now_ms)
+        for slot in _reachable_slots(tasks, nodes)
+        if any(is_current(service, task) for task in slot.holders)
+        and not any(should_run(task) and not is_current(service, task) for task in slot.holders)
+    ]
+    if steps:
+        message = "no task is ready; starting the previous version while the update stays paused"
+        event = events.service_event(service, "PreviousVersionStarted", message, warning=True)
+        steps[0] = (*steps[0], event)
+    return batch_steps(steps)
+
+
+def _reachable_slots(tasks: Sequence[Task], nodes: Mapping[str, Node]) -> Iterator[Slot]:
+    """Yield the occupied slots, except those of a global service on down nodes."""
+    return (slot for slot in occupied_slots(tasks).values() if not is_down(nodes.get(slot.node_id)))
+
+
+def _replace(version: Service, slot: Slot, now_ms: int) -> tuple[Action, ...]:
+    """Stop the slot's tasks, and create one of `version` that starts after they have terminated."""
+    stopping = [task for task in slot.tasks if is_live(task) and has_node(task)]
+    task = new_task(
+        version,
+        slot=slot.number,
+        node_id=slot.node_id,
+        start_after_ms=stop_deadline_ms(stopping, now_ms) if stopping else 0,
+        stop_first=bool(stopping),
+    )
+    return (
+        *(SetDesiredState(holder.id, TASK_STATE_SHUTDOWN) for holder in slot.holders),
+        CreateTask(hold_for_predecessors(near_data_of(task, slot.tasks[-1]), slot.tasks)),
+    )
+
+
+def _was_stable(task: Task, now_ms: int) -> bool:
+    """Return whether a task has been ready for long enough to rule out a crash loop."""
+    if not is_running(task):
+        return not task.status.unready and ran_ms(task) >= BACKOFF_RESET_MS
+    if task.status.unready:
+        return readiness_since_ms(task) - since_ms(task) >= BACKOFF_RESET_MS
+    return now_ms - readiness_since_ms(task) >= BACKOFF_RESET_MS
+
+
+def _writes_volumes(*specs: TaskSpec, tasks: Sequence[Task]) -> bool:
+    return any(task.status.has_anonymous_volumes for task in tasks) or any(
+        mount.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND} and not mount.read_only
+        for spec in specs
+        for container in all_containers(spec)
+        for mount in container.mounts
+    )
