@@ -181,18 +181,19 @@ async def test_no_packet_is_dropped_during_key_rotation(tmp_path: Path) -> None:
             after = next_ring(ring, bytes([number]) * 32, due_at_ms(ring))
             assert after is not None
             ring = after
-            a.set_keys(ring)
-            a.put_all([endpoint(f"t{number}")])
-            await wait_for_view(b, partial(has_only_task, f"t{number}"))
-            b.set_keys(ring)
+            # A process applies commands in order, so its new endpoint shows that it has the ring.
+            for node, other, task_id in ((a, b, f"a{number}"), (b, a, f"b{number}")):
+                node.set_keys(ring)
+                node.put_all([endpoint(task_id)])
+                await wait_for_view(other, partial(has_task, task_id))
         await wait_for_view(b, lambda seen: seen.members["a"].member.key_id == ring.primary_id)
         for node in (a, b):
             assert node.picture.dropped["foreign"] == 0
             assert node.picture.dropped["forged"] == 0
 
 
-def has_only_task(task_id: str, seen: GossipSnapshot) -> bool:
-    return [entry.task_id for entry in seen.endpoints.values()] == [task_id]
+def has_task(task_id: str, seen: GossipSnapshot) -> bool:
+    return any(entry.task_id == task_id for entry in seen.endpoints.values())
 
 
 async def test_probe_fails_before_the_process_starts(tmp_path: Path) -> None:

@@ -45,7 +45,7 @@ def test_a_failed_setup_is_explained_and_can_be_repeated(machines, tmp_path):
 
     write_wheel(tmp_path, "unrelated", "1", {})
     incomplete = laptop.swarmpy(*init, "--wheelhouse", str(tmp_path), code=1).stderr
-    assert "No matching distribution" in incomplete
+    assert "pysyncobj==" in incomplete  # pip names the first missing dependency
     assert "error: h1: cannot install SwarmPy" in incomplete
     assert host.exec("find", "/opt/swarmpy/versions", "/var/tmp", "-mindepth", "1") == ""
 
