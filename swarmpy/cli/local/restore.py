@@ -30,8 +30,8 @@ def restore(
     passphrase.
 
     The managers in the backup are removed and must join again. Workers reconnect automatically if
-    this manager is at an address that they know. Pinned and slot volumes are reattached when the
-    hosts that hold them have joined.
+    this manager is at an address that they know. Bound, pinned and slot volumes are reattached when
+    the hosts that hold them have joined.
     """
     from swarmpy.cli.local.start import run_in_foreground, start_node  # noqa: PLC0415  keeps --help fast
     from swarmpy.daemon.disaster_recovery import prepare_restored  # noqa: PLC0415
