@@ -17,7 +17,7 @@ FAULT_PERIOD_S = 300.0
 MINUTE_MS = 60_000
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in (1, 2))])
 def test_no_scheduled_time_runs_twice_or_is_skipped(seed: int) -> None:
     outcome = run_seed(1000 + seed, trouble_s=FAULT_PERIOD_S)
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])

@@ -161,7 +161,7 @@ def test_a_volume_moves_with_its_task_and_back(stateful):
 PHASES = ["COPYING", "STOPPING", "SYNCING", "COMMITTING", "STARTING", "COMPLETED"]
 
 
-@pytest.mark.parametrize("how", ["crash", "stop"])
+@pytest.mark.parametrize("how", ["crash", pytest.param("stop", marks=pytest.mark.long)])
 @pytest.mark.parametrize("victim", ["source", "target", "leader"])
 @pytest.mark.parametrize("phase", PHASES)
 def test_killing_a_node_in_any_phase_leaves_one_authoritative_copy(phase, victim, how):
