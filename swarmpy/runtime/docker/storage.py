@@ -36,7 +36,8 @@ from swarmpy.runtime.docker.images.records import PullRecord, PullRecords
 from swarmpy.runtime.docker.volumes import STOPPED
 
 MEASURE_TIMEOUT_S = 10
-"""The engine reads every volume and writable layer to measure them."""
+"""The engine reads every volume and writable layer to measure them. This time includes listing the
+images, so that a slow engine's report reaches the leader without sizes rather than too late."""
 CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")
 CONTAINERD_ROOT = "/var/lib/containerd"
@@ -66,10 +67,12 @@ class EngineStorage:
         return await asyncio.to_thread(_file_systems, self._roots)
 
     async def inventory(self, *, measure: bool) -> NodeStorage:
+        deadline_s = self._clock.monotonic() + MEASURE_TIMEOUT_S
         disks = await self.disks()
         data_root = Path((self._roots or [""])[-1])
         storage = await self._engine.call(
-            "list images", lambda client: self._inventory(client, data_root, measure=measure)
+            "list images",
+            lambda client: self._inventory(client, data_root, deadline_s, measure=measure),
         )
         storage.file_systems.extend(
             FileSystemUsage(path=one.path, total_bytes=one.total_bytes, free_bytes=one.free_bytes)
@@ -84,7 +87,9 @@ class EngineStorage:
             pool=self._engine.removals,
         )
 
-    def _inventory(self, client: APIClient, data_root: Path, *, measure: bool) -> NodeStorage:
+    def _inventory(
+        self, client: APIClient, data_root: Path, deadline_s: float, *, measure: bool
+    ) -> NodeStorage:
         records = self._records.all()  # before the listing, which must not miss a newer pull
         containers: list[Json] = client.containers(all=True)
         images = _list_images(client) if records or measure else []
@@ -93,7 +98,7 @@ class EngineStorage:
         self._records.mark_used(users)
         parents, now_s = {image.get("ParentId") for image in images}, self._clock.now()
         storage = NodeStorage()
-        sizes = _measure(client, storage) if measure else {}
+        sizes = _measure(client, storage, deadline_s - self._clock.monotonic()) if measure else {}
         for image in images:
             key, names, record = image["Id"], _names(image), records.get(image["Id"])
             is_pulled = key not in parents and is_only_pulled(names, record)
@@ -186,11 +191,13 @@ def _stored(container: Json, size_bytes: int, log_bytes: int) -> StoredContainer
     )
 
 
-def _measure(client: APIClient, storage: NodeStorage) -> Mapping[str, int]:
+def _measure(client: APIClient, storage: NodeStorage, timeout_s: float) -> Mapping[str, int]:
     """Set the totals of `storage`, and return the unshared size of each image and container."""
-    try:
-        response = client.get(engine_url(client, "/system/df"), timeout=MEASURE_TIMEOUT_S)
-    except Timeout:
+    response = None
+    if timeout_s > 0:
+        with contextlib.suppress(Timeout):
+            response = client.get(engine_url(client, "/system/df"), timeout=timeout_s)
+    if response is None:
         storage.warnings.append(f"the engine measured no sizes within {MEASURE_TIMEOUT_S} s")
         return {}
     if not response.ok:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -151,6 +152,24 @@ async def test_containers_get_log_limits_and_are_measured(docker_runtime, node_i
     assert not image.pulled
     assert storage.images_bytes > 0
     assert storage.volumes.count >= 1
+
+
+@pytest.mark.engine
+async def test_a_slow_listing_counts_towards_the_time_for_measuring(
+    docker_runtime, node_id, monkeypatch
+):
+    """Otherwise the report misses the leader's deadline, and a busy node cannot be pruned."""
+    list_images = APIClient.images
+
+    def list_slowly(client, **options):
+        time.sleep(1)
+        return list_images(client, **options)
+
+    monkeypatch.setattr("swarmpy.runtime.docker.storage.MEASURE_TIMEOUT_S", 1)
+    monkeypatch.setattr(APIClient, "images", list_slowly)
+    storage = await docker_runtime(node_id).storage(measure=True)
+    assert storage.warnings == ["the engine measured no sizes within 1 s"]
+    assert any(IMAGE in image.names for image in storage.images)
 
 
 @pytest.mark.engine
