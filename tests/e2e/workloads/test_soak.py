@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import random
 import subprocess
+import time
 from pathlib import Path
 
 import psutil
@@ -66,6 +67,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
             client.deploy(spec, image_digests=client.resolve_stack_images(spec).digests)
 
         def is_cleaned_up():
+            time.sleep(5)  # a prune makes the engine measure everything, which delays the removals
             [left] = client.prune(dry_run=True, keep_containers=True)
             return not left.images and not left.errors
 
