@@ -22,12 +22,13 @@ _WHITESPACE = f"{_BLANKS}\n\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(
     map(chr, range(0x2000, 0x200B))
 )
 """Unicode white space. `str.strip` and `\\s` would also match U+001C to U+001F."""
-_SKIPPED = re.compile(rf"(?:[{_WHITESPACE}]++|#[^\n]*+)*+")
+_SKIPPED = re.compile(rf"(?>(?:[{_WHITESPACE}]++|#[^\n]*+)*)")
 _NAME = re.compile(
-    rf"(?:export[ \t\n\f\r]++[{_BLANKS}]*+)?+([\w.\[\]{_BLANKS}-]*+)(?:([=:])[{_BLANKS}]*+|\n|\Z)"
+    rf"(?>(?:export[ \t\n\f\r]++[{_BLANKS}]*+)?)"
+    rf"([\w.\[\]{_BLANKS}-]*+)(?:([=:])[{_BLANKS}]*+|\n|\Z)"
 )
 _QUOTED = {
-    quote: re.compile(rf"{quote}((?:[^{quote}\\]++|\\.)*+){quote}", re.DOTALL) for quote in "'\""
+    quote: re.compile(rf"{quote}((?>(?:[^{quote}\\]++|\\.)*)){quote}", re.DOTALL) for quote in "'\""
 }
 _SLASH_COMMENT = re.compile(r"[ \t]*//[^\n]*")
 _ESCAPE = re.compile(r"\\(0[0-9]{0,3}|.)", re.DOTALL)

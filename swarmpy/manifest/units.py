@@ -12,7 +12,7 @@ _SECONDS = {
     "ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3,
     "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "w": 604800.0,
 }  # fmt: skip
-_DIGITS = "[0-9]++(?:_[0-9]++)*+"
+_DIGITS = "[0-9]++(?>(?:_[0-9]++)*)"
 _SIZE = re.compile(
     rf"\+?((?:{_DIGITS}\.?+(?:{_DIGITS})?|\.{_DIGITS})(?:e[-+]?[0-9]+)?)\s*([kmgtp]?)i?b?",
     re.IGNORECASE | re.ASCII,

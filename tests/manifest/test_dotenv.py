@@ -35,3 +35,10 @@ F=
 def test_an_invalid_line_is_reported_with_its_number(line: str) -> None:
     with pytest.raises(InvalidManifest, match=r"\.env:2:1"):
         read_dotenv(f"OK=1\n{line}\n", ".env")
+
+
+def test_a_name_may_begin_with_export() -> None:
+    assert read_dotenv("export_dir=/x\nexport exported=1\n", ".env") == {
+        "export_dir": "/x",
+        "exported": "1",
+    }

@@ -51,6 +51,12 @@ def test_no_module_deserializes_or_runs_untrusted_code() -> None:
     assert [named(path) for path in SOURCES if BANNED.search(path.read_text())] == []
 
 
+def test_no_pattern_has_a_possessive_group() -> None:
+    """Before Python 3.11.5, and so on Debian 12, it keeps a partial match. Use (?>(?:...)*)."""
+    possessive = re.compile(r"(?<!\()\)[*+?]\+")
+    assert [named(path) for path in SOURCES if possessive.search(path.read_text())] == []
+
+
 def test_no_modules_import_each_other() -> None:
     """This includes imports inside functions and for type checking, except in the simulations."""
     graph = grimp.build_graph("swarmpy", cache_dir=None)

@@ -14,13 +14,13 @@ _TOKEN = re.compile(
       (?P<space>[ \t\r\n]+)
     | (?P<operator>[;&|<>])
     | '(?P<single>[^']*)'
-    | "(?P<double>(?:[^"\\]++|\\.)*+)"
+    | "(?P<double>(?>(?:[^"\\]++|\\.)*))"
     | (?P<escape>\\.)
-    | (?P<text>`(?:[^`\\]++|\\.)*+`|[^ \t\r\n;&|<>'"\\`(]+|[`(])
+    | (?P<text>`(?>(?:[^`\\]++|\\.)*)`|[^ \t\r\n;&|<>'"\\`(]+|[`(])
     """,
     re.VERBOSE | re.DOTALL,
 )
-_PARENTHESES = re.compile(r"\((?:[^()\\]++|\\.)*+\)", re.DOTALL)
+_PARENTHESES = re.compile(r"\((?>(?:[^()\\]++|\\.)*)\)", re.DOTALL)
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
 
 
