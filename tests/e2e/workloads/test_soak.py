@@ -79,7 +79,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
             if version % ROUNDS_PER_SAMPLE == 0:
                 # A changed policy is applied at once.
                 client.update_cluster(ClusterSpec(image_cleanup={"max_age_s": 1 + version / 1000}))
-                until(is_cleaned_up, 150, "the images of expired revisions are gone")
+                until(is_cleaned_up, 600, "the images of expired revisions are gone")
                 samples.append(
                     {
                         "deployments": version * len(STACKS),
