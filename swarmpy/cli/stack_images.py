@@ -1,4 +1,7 @@
-"""Builds the images of a stack, and pushes those that name no registry to the swarm."""
+"""Builds, pushes and resolves the images of a stack, for a deployment and for its plan.
+
+Both call `prepare_images`. A plan differs only in that it predicts the result of each push.
+"""
 
 from __future__ import annotations
 
@@ -7,46 +10,101 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags.resolve_image import digests_of
 from swarmpy.cli.output import render
 from swarmpy.cli.output.push_progress import push_with_progress
-from swarmpy.core.container.images import has_registry, replace_image
+from swarmpy.core.container.images import (
+    ImageBuild,
+    bind_pushed_images,
+    has_registry,
+    replace_image,
+)
+from swarmpy.core.container.pushed_images import resolved_image, validate_name
 from swarmpy.errors import EngineUnavailable, NotFound, WrongState
+from swarmpy.pb.images_pb2 import PushedImage
 
 if TYPE_CHECKING:
     from swarmpy.manifest.load import LoadedStack
 
 
-def build_images(loaded: LoadedStack) -> dict[str, str]:
+def prepare_images(
+    client: SyncClient, loaded: LoadedStack, *, mode: str, builds: bool, dry_run: bool
+) -> dict[str, str]:
+    """Make the stack's spec refer to its images, and return the digests to deploy it with.
+
+    `mode` is the value of --resolve-image. Without `builds`, the images that the local engine
+    already has are used. With `dry_run`, nothing is sent to the swarm or to a registry.
+    """
+    spec, tags = loaded.spec, _build(loaded) if builds else {}
+    predicted = _to_registries(loaded, tags, dry_run=dry_run)
+    pushed: dict[str, PushedImage] = {}
+    private: set[str] = set()  # names that no registry knows
+    for build in (one for one in loaded.builds if not has_registry(one.image)):
+        image = _to_swarm(client, spec.name, build, tags.get(build.image, ""), dry_run=dry_run)
+        name = tags.get(build.image, build.image) if image is None else image.name
+        replace_image(spec, build.image, name)
+        if image is not None:
+            pushed[name] = image
+        if image is not None or build.image in tags:
+            private.add(name)
+    response = client.resolve_stack_images(
+        spec, only_changed=mode == "changed", skip=private | predicted.keys()
+    )
+    nodes = client.nodes().nodes if pushed else ()
+    for name, image in pushed.items():
+        response.pushed[name].CopyFrom(resolved_image(nodes, image))
+        response.digests[name] = image.content_id
+    if mode != "never":
+        bind_pushed_images(spec, response.pushed)
+    return predicted | digests_of(response)
+
+
+def _build(loaded: LoadedStack) -> dict[str, str]:
     """Build the manifest's images. Return image in the manifest -> its tag on the local engine."""
     if not loaded.builds:
         return {}
-    from swarmpy.runtime.docker.build import build_image  # noqa: PLC0415
+    from swarmpy.runtime.docker.build import build_image, check_build  # noqa: PLC0415
 
+    for build in loaded.builds:
+        check_build(build)
+        if not has_registry(build.image):
+            validate_name(loaded.spec.name, build.image)
     return {build.image: build_image(build) for build in loaded.builds}
 
 
-def push_images(client: SyncClient, loaded: LoadedStack, tags: Mapping[str, str]) -> dict[str, str]:
-    """Push the images of `build:` sections, and update the stack's containers to use them.
+def _to_registries(
+    loaded: LoadedStack, tags: Mapping[str, str], *, dry_run: bool
+) -> dict[str, str]:
+    """Push the built images that name a registry. A dry run returns their digests instead."""
+    builds = [one for one in loaded.builds if one.image in tags and has_registry(one.image)]
+    if not builds:
+        return {}
+    from swarmpy.runtime.docker.build import push_to_registry, registry_digest  # noqa: PLC0415
 
-    `tags` is the result of `build_images`. An image that was not built is pushed if the local
-    engine has it. Returns the content id of each pushed image, by its name in the stack.
+    if dry_run:
+        return {build.image: registry_digest(build) for build in builds}
+    for build in builds:
+        push_to_registry(build)
+    return {}
+
+
+def _to_swarm(
+    client: SyncClient, namespace: str, build: ImageBuild, tag: str, *, dry_run: bool
+) -> PushedImage | None:
+    """Push an image to the swarm, and return it unless that is not possible.
+
+    `tag` is empty if the image was not built. It is then pushed if the local engine has it.
     """
-    digests = {}
-    for build in loaded.builds:
-        name, is_built = tags.get(build.image, build.image), build.image in tags
-        if has_registry(build.image) or not (is_built or shutil.which("docker")):
-            continue
-        repository = build.image if is_built and not build.is_named else ""
-        try:
-            pushed = push_with_progress(
-                client, name, loaded.spec.name, built=True, repository=repository
-            )
-        except WrongState as error:
-            render.warn(f"{build.image} exists only on this host's engine: {error.message}")
-        except (NotFound, EngineUnavailable):
-            if is_built:
-                raise
-        else:
-            name, digests[pushed.name] = pushed.name, pushed.content_id
-        replace_image(loaded.spec, build.image, name)
-    return digests
+    if not (tag or shutil.which("docker")):
+        return None
+    name, repository = tag or build.image, build.image if tag and not build.is_named else ""
+    try:
+        if dry_run:
+            return client.preview_push(name, namespace=namespace, repository=repository)
+        return push_with_progress(client, name, namespace, built=True, repository=repository)
+    except WrongState as error:
+        render.warn(f"{build.image} exists only on this host's engine: {error.message}")
+    except (NotFound, EngineUnavailable):
+        if tag:
+            raise
+    return None

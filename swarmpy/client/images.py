@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 
 from swarmpy.client.services import ServiceCalls
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import NotFound, WrongState
-from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
+from swarmpy.pb.control_pb2 import ListNodesRequest, ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.pb.images_pb2 import (
     ImageOffer,
     ListPushedImagesRequest,
@@ -48,17 +48,20 @@ class ImageCalls(ServiceCalls):
             return ResolveImagesResponse(errors=dict.fromkeys(request.images, error))
 
     async def resolve_stack_images(
-        self, spec: StackSpec, *, only_changed: bool = False
+        self, spec: StackSpec, *, only_changed: bool = False, skip: Collection[str] = ()
     ) -> ResolveImagesResponse:
         """Call `resolve_images` for the services of a stack.
 
-        With `only_changed`, an image that the deployed stack already runs keeps its digest.
+        With `only_changed`, an image that the deployed stack already runs keeps its digest. The
+        images in `skip` are not looked up.
         """
         from swarmpy.core.container.images import common_digests, resolvable_images, unpinned_images  # noqa: PLC0415
 
         images = {image for service in spec.services for image in resolvable_images(service)}
         request = ResolveImagesRequest(
-            images=sorted(images), namespace=spec.name, pushed_only=sorted(unpinned_images(spec))
+            images=sorted(images.difference(skip)),
+            namespace=spec.name,
+            pushed_only=sorted(unpinned_images(spec).difference(skip)),
         )
         if not only_changed:
             return await self._resolve(request)
@@ -67,7 +70,7 @@ class ImageCalls(ServiceCalls):
         except NotFound:
             deployed = []
         known = {image for service in deployed for image in resolvable_images(service.spec)}
-        request.images[:] = sorted(images - known)
+        request.images[:] = sorted(images.difference(known, skip))
         request.pushed_only.extend(sorted(images & known))
         response = await self._resolve(request)
         kept = common_digests(deployed)
@@ -106,10 +109,32 @@ class ImageCalls(ServiceCalls):
                 layer_sizes=map(archive.max_size, config.layers),
                 engine_tag=engine_tag,
             )
-            short_id = config.content_id.removeprefix("sha256:")[:12]
-            name = f"{repository}:{short_id}" if repository else image
+            name = _pushed_name(image, repository, config.content_id)
             start = PushImageStart(namespace=namespace, name=name, offer=offer, built=built)
             return await upload(self._connection, start, archive, on_progress)
+
+    async def preview_push(
+        self, image: str, *, namespace: str = NO_STACK, repository: str = ""
+    ) -> PushedImage:
+        """Return the name, content id and platform that `push_image` would store. Nothing is sent.
+
+        Raises as `push_image`. It needs the permission to list nodes.
+        """
+        from swarmpy.client.image_upload import exported  # noqa: PLC0415
+        from swarmpy.core.container.pushed_images import check_nodes, validate_name  # noqa: PLC0415
+
+        validate_name(namespace, repository or image)
+        async with exported(image) as (archive, _):
+            config = archive.config
+        preview = PushedImage(
+            namespace=namespace,
+            name=_pushed_name(image, repository, config.content_id),
+            content_id=config.content_id,
+            platform=config.platform,
+        )
+        listed = await self._connection.read(lambda c: c.ListNodes, ListNodesRequest())
+        check_nodes(listed.nodes, preview)
+        return preview
 
     async def pushed_images(self, namespace: str = "") -> ListPushedImagesResponse:
         """Return the images that were pushed to a namespace; by default, to any."""
@@ -127,3 +152,7 @@ class ImageCalls(ServiceCalls):
         """
         request = RemovePushedImageRequest(namespace=namespace, name=image, force=force)
         return list((await self._connection.write(lambda c: c.RemovePushedImage, request)).images)
+
+
+def _pushed_name(image: str, repository: str, content_id: str) -> str:
+    return f"{repository}:{content_id.removeprefix('sha256:')[:12]}" if repository else image

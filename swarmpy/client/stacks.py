@@ -60,9 +60,12 @@ class StackCalls(Calls):
         *,
         image_digests: Mapping[str, str] | None = None,
         keep_content: Sequence[tuple[str, str]] = (),
+        check_index: int = 0,
     ) -> DeployStackResponse:
         """Return what `deploy` would change and where new tasks would run, without deploying."""
-        request = DeployStackRequest(spec=spec, dry_run=True, image_digests=image_digests)
+        request = DeployStackRequest(
+            spec=spec, dry_run=True, image_digests=image_digests, check_index=check_index
+        )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
         response = await self._connection.read(lambda c: c.DeployStack, request)
         if keep_content and not response.kept_content:

@@ -253,6 +253,7 @@ class SyncClient:
     stack_revisions = _blocking(Client.stack_revisions)
     last_good_revision = _blocking(Client.last_good_revision)
     push_image = _blocking(Client.push_image)
+    preview_push = _blocking(Client.preview_push)
     pushed_images = _blocking(Client.pushed_images)
     remove_pushed_image = _blocking(Client.remove_pushed_image)
     resolve_images = _blocking(Client.resolve_images)

@@ -304,6 +304,7 @@ class FakeControl(
 
     async def DeployStack(self, request: Any, context: Any) -> api.DeployStackResponse:
         self.called("DeployStack")
+        self.stack_requests.append(request)
         if request.dry_run:
             return self.planned
         spec = request.spec

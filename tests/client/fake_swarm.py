@@ -78,6 +78,7 @@ class FakeSwarm:
         """The passwords received by LoginRegistry."""
         self.failures: dict[str, list[SwarmPyError]] = {}
         self.calls: list[str] = []
+        self.stack_requests: list[api.DeployStackRequest] = []
         self.planned = api.DeployStackResponse()
         """The response to every dry-run deployment."""
         self.gossip: list[api.NodeGossip] = []

@@ -9,14 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Annotated
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import ListFlags, WaitFlags, with_flags
-from swarmpy.cli.flags.resolve_image import ResolveImageOption, apply_mode, stack_digests
+from swarmpy.cli.flags.resolve_image import ResolveImageOption, apply_mode
 from swarmpy.cli.flags.stack import (
     FilesOption,
     NameArgument,
@@ -35,17 +36,24 @@ from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.volumes import listed_volumes, report_removed
-from swarmpy.cli.stack_images import build_images, push_images
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc import call_warnings
+
+if TYPE_CHECKING:
+    from swarmpy.manifest.load import LoadedStack
 
 app = group_app("Manage stacks.\n\nSTACK is the name of a stack.")
 
 
 CHANGES_EXIT_CODE = 2
 """Exit code of a plan that would change something."""
+
+NoBuildOption = Annotated[
+    bool, typer.Option("--no-build", help="Do not build images; use the existing ones.")
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,9 +77,7 @@ class DeployFlags(WaitFlags):
     """Objects missing from the manifest are always removed; false refuses to remove workloads."""
     with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
     """Accepted for Docker compatibility: nodes use the logins from `swarmpy registry login`."""
-    no_build: Annotated[
-        bool, typer.Option("--no-build", help="Do not build images; use the existing ones.")
-    ] = False
+    no_build: NoBuildOption = False
 
 
 def _refuse_to_prune(planned: DeployStackResponse) -> None:
@@ -85,6 +91,25 @@ def _refuse_to_prune(planned: DeployStackResponse) -> None:
         )
     for change in removed:
         render.warn(f"--prune=false does not keep {change.kind} {change.name}")
+
+
+def _submit(client: SyncClient, loaded: LoadedStack, flags: DeployFlags) -> DeployStackResponse:
+    """Deploy a stack, or with `flags.dry_run` return what that would change."""
+    from swarmpy.cli.stack_images import prepare_images  # noqa: PLC0415  slow to import
+
+    spec, index = loaded.spec, flags.check_index
+    apply_mode(spec, flags.resolve_image)
+    if loaded.builds or not flags.prune:  # find the errors that need no image before building
+        with call_warnings.handled_by(lambda _text: None):  # the second call repeats them
+            planned = client.plan_stack(spec, check_index=index)
+        if not flags.prune:
+            _refuse_to_prune(planned)
+    digests = prepare_images(
+        client, loaded, mode=flags.resolve_image, builds=not flags.no_build, dry_run=flags.dry_run
+    )
+    if flags.dry_run:
+        return client.plan_stack(spec, check_index=index, image_digests=digests)
+    return client.deploy(spec, reason=flags.reason, check_index=index, image_digests=digests)
 
 
 @app.command("deploy")
@@ -104,19 +129,11 @@ def deploy(
     if flags.with_registry_auth:
         render.warn(unsupported.REGISTRY_AUTH_WARNING)
     if flags.dry_run:
-        plan(name, files, profiles, flags.resolve_image)
+        _show_plan(name, files, profiles, flags)
         return
     loaded = load_compose_files(files, name, profiles)
-    apply_mode(loaded.spec, flags.resolve_image)
-    tags = {} if flags.no_build else build_images(loaded)
     with SyncClient.connect() as client:
-        pushed = push_images(client, loaded, tags)
-        digests = stack_digests(client, loaded.spec, flags.resolve_image) | pushed
-        if not flags.prune:
-            _refuse_to_prune(client.plan_stack(loaded.spec, image_digests=digests))
-        response = client.deploy(
-            loaded.spec, reason=flags.reason, check_index=flags.check_index, image_digests=digests
-        )
+        response = _submit(client, loaded, flags)
         for change in response.changes:
             render.echo(f"{change.action:9} {change.kind} {change.name}")
         wait(client, response, flags)
@@ -190,17 +207,26 @@ def plan(
     files: FilesOption = None,
     profiles: ProfilesOption = None,
     resolve_image: ResolveImageOption = "always",
+    no_build: NoBuildOption = False,
 ) -> None:
     """Show what a deployment would change.
 
-    The plan includes the tasks that would be replaced and the nodes that would run them.
+    The plan includes the tasks that would be replaced and the nodes that would run them. Images
+    with a build section are built on the local engine, but not pushed.
 
     Exit codes: 0 no changes, 2 changes, 1 error.
     """
+    flags = DeployFlags(dry_run=True, resolve_image=resolve_image, no_build=no_build)
+    _show_plan(name, files, profiles, flags)
+
+
+def _show_plan(
+    name: str | None, files: list[Path] | None, profiles: list[str] | None, flags: DeployFlags
+) -> None:
     with _exit_1_on_error():
         loaded = load_compose_files(files, name, profiles)
         with SyncClient.connect() as client:
-            response = _plan(client, loaded.spec, resolve_image)
+            response = _submit(client, loaded, flags)
     differs = show_changes(response.changes)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
@@ -220,6 +246,7 @@ def diff(
     files: FilesOption = None,
     profiles: ProfilesOption = None,
     resolve_image: ResolveImageOption = "always",
+    no_build: NoBuildOption = False,
 ) -> None:
     """Show how a stack differs from a manifest.
 
@@ -229,17 +256,13 @@ def diff(
     """
     with _exit_1_on_error(), SyncClient.connect() as client:
         if files or not name:
-            response = _plan(client, load_compose_files(files, name, profiles).spec, resolve_image)
+            flags = DeployFlags(dry_run=True, resolve_image=resolve_image, no_build=no_build)
+            response = _submit(client, load_compose_files(files, name, profiles), flags)
         else:
             response = client.return_stack(
                 name, _latest_revision(client, name).number, dry_run=True
             )
     _finish_plan(differs=show_changes(response.changes))
-
-
-def _plan(client: SyncClient, spec: StackSpec, resolve_image: str) -> DeployStackResponse:
-    apply_mode(spec, resolve_image)
-    return client.plan_stack(spec, image_digests=stack_digests(client, spec, resolve_image))
 
 
 _REVISION_COLUMNS: Columns[StackRevision] = {

@@ -6,10 +6,8 @@ from typing import Annotated
 
 import typer
 
-from swarmpy import SyncClient
 from swarmpy.cli.flags.base import parse_choice
 from swarmpy.cli.output import render
-from swarmpy.core.container.images import bind_pushed_images
 from swarmpy.pb.control_pb2 import ResolveImagesResponse
 from swarmpy.pb.specs_pb2 import StackSpec
 
@@ -30,17 +28,6 @@ def apply_mode(spec: StackSpec, mode: str) -> None:
     if parse_choice(_DISABLES_PINNING, mode, "--resolve-image"):
         for service in spec.services:
             service.no_resolve_image = True
-
-
-def stack_digests(client: SyncClient, spec: StackSpec, mode: str) -> dict[str, str]:
-    """Return the digests to deploy a stack with, and warn of failed lookups.
-
-    It also adapts `spec` to its pushed images: see `bind_pushed_images`.
-    """
-    response = client.resolve_stack_images(spec, only_changed=mode == "changed")
-    if mode != "never":
-        bind_pushed_images(spec, response.pushed)
-    return digests_of(response)
 
 
 def digests_of(response: ResolveImagesResponse) -> dict[str, str]:

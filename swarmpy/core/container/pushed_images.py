@@ -16,13 +16,15 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from swarmpy.core.cluster.capabilities import PUSHED_IMAGES, require_capability
 from swarmpy.core.container.cleanup import Workloads, image_key, task_specs
 from swarmpy.core.container.images import canonical_repository, images_of, is_tagged_name
-from swarmpy.core.model.node import is_drained, is_ready
+from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.node import is_down, is_drained, is_ready
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.core.validation.errors import NAME
-from swarmpy.errors import InvalidInput
-from swarmpy.pb.images_pb2 import PushedImage
+from swarmpy.errors import CannotBePlaced, InvalidInput, WrongState
+from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import Platform
 
@@ -180,6 +182,40 @@ def can_run(node: Platform, image: Platform) -> bool:
     """Return whether a node's platform runs an image's without emulation."""
     architectures = {node.architecture, _ALSO_RUNS.get(node.architecture)}
     return node.os == image.os and image.architecture in architectures
+
+
+def check_nodes(all_nodes: Iterable[Node], image: PushedImage) -> list[str]:
+    """Raise unless the swarm can run the image. Return warnings about the nodes that cannot."""
+    nodes = list(filter(has_engine, all_nodes))
+    if not nodes:
+        raise WrongState(
+            "cannot push an image: no node has a container engine",
+            remedy="add a node that runs Docker",
+        )
+    require_capability((node for node in nodes if not is_down(node)), PUSHED_IMAGES)
+    unable = [node for node in nodes if not can_run(node.description.platform, image.platform)]
+    built_for = f"image {image.name} is for {platform_name(image.platform)}"
+    platforms = sorted({platform_name(node.description.platform) for node in unable})
+    if len(unable) == len(nodes):
+        raise CannotBePlaced(
+            f"{built_for}, but the swarm's nodes are {', '.join(platforms)}",
+            remedy=f"build it with --platform {platforms[0]}; in a Compose file, "
+            f"set build.platforms: [{platforms[0]}]",
+        )
+    names = sorted(map(node_display_name, unable))
+    more = f" and {len(names) - 5} more" if len(names) > 5 else ""
+    return [f"{built_for} and cannot run on {', '.join(names[:5])}{more}"] if unable else []
+
+
+def resolved_image(nodes: Iterable[Node], image: PushedImage) -> ResolvedPushedImage:
+    """Return an image's content id, and the platforms to restrict its tasks to."""
+    platforms = [node.description.platform for node in nodes if has_engine(node)]
+    able = {platform_name(one): one for one in platforms if can_run(one, image.platform)}
+    is_mixed = any(platform_name(one) not in able for one in platforms)
+    return ResolvedPushedImage(
+        content_id=image.content_id,
+        platforms=[able[name] for name in sorted(able)] if is_mixed else (),
+    )
 
 
 def platform_name(platform: Platform) -> str:

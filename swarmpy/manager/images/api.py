@@ -5,24 +5,19 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Callable
 
-from swarmpy.core.cluster.capabilities import PUSHED_IMAGES, require_capability
 from swarmpy.core.container.cleanup import image_key
 from swarmpy.core.container.pushed_images import (
     CHUNK_BYTES,
     FORMAT,
-    can_run,
+    check_nodes,
     copy_candidates,
-    has_engine,
     parse_config,
-    platform_name,
     subject_of,
     validate_name,
 )
 from swarmpy.core.model.events import node_display_name
-from swarmpy.core.model.node import is_down
 from swarmpy.errors import (
     Ambiguous,
-    CannotBePlaced,
     InUse,
     InvalidInput,
     NotFound,
@@ -30,7 +25,6 @@ from swarmpy.errors import (
     StorageFull,
     SwarmPyError,
     Unavailable,
-    WrongState,
 )
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.manager.context import ManagerContext
@@ -53,7 +47,6 @@ from swarmpy.pb.images_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.store.transaction import Transaction
-from swarmpy.store.view import View
 
 IMAGES_MAX = 2000
 """Per namespace."""
@@ -81,7 +74,7 @@ class PushedImages:
         if not first.HasField("start"):
             raise InvalidInput("the first frame of a push must describe the image")
         image, keeper = _describe(first.start), self._leader_state().images
-        result = PushImageResult(warnings=_check_nodes(await self._ctx.read(), image))
+        result = PushImageResult(warnings=check_nodes((await self._ctx.read()).nodes, image))
         await self._ctx.write(lambda tx: self._enable(tx, image))
         with keeper.uploading(subject_of(image)):
             node, result.sent_bytes = await self._upload(image, first.start.offer, frames, send)
@@ -208,29 +201,6 @@ def _describe(start: PushImageStart) -> PushedImage:
         size_bytes=sum(dict(zip(config.layers, sizes, strict=True)).values()),
         built=start.built,
     )
-
-
-def _check_nodes(view: View, image: PushedImage) -> list[str]:
-    """Raise unless the swarm can run the image. Return warnings about the nodes that cannot."""
-    nodes = list(filter(has_engine, view.nodes))
-    if not nodes:
-        raise WrongState(
-            "cannot push an image: no node has a container engine",
-            remedy="add a node that runs Docker",
-        )
-    require_capability((node for node in nodes if not is_down(node)), PUSHED_IMAGES)
-    unable = [node for node in nodes if not can_run(node.description.platform, image.platform)]
-    built_for = f"image {image.name} is for {platform_name(image.platform)}"
-    platforms = sorted({platform_name(node.description.platform) for node in unable})
-    if len(unable) == len(nodes):
-        raise CannotBePlaced(
-            f"{built_for}, but the swarm's nodes are {', '.join(platforms)}",
-            remedy=f"build it with --platform {platforms[0]}; in a Compose file, "
-            f"set build.platforms: [{platforms[0]}]",
-        )
-    names = sorted(map(node_display_name, unable))
-    more = f" and {len(names) - 5} more" if len(names) > 5 else ""
-    return [f"{built_for} and cannot run on {', '.join(names[:5])}{more}"] if unable else []
 
 
 async def _relay(frames: AsyncIterator[PushImageRequest], stream: TransferStream, left: int) -> int:

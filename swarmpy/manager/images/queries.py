@@ -10,11 +10,9 @@ from swarmpy.core.container.cleanup import MAX_AGE_S, Workloads
 from swarmpy.core.container.images import images_of
 from swarmpy.core.container.pushed_images import (
     ENGINE_HOST,
-    can_run,
     expirable_images,
     find_pushed,
-    has_engine,
-    platform_name,
+    resolved_image,
     subject_of,
     used_ids,
 )
@@ -51,15 +49,7 @@ def stack_id_of(view: View, namespace: str) -> str:
 def resolve_pushed(view: View, namespace: str, name: str) -> ResolvedPushedImage | None:
     """Return what a name refers to among a namespace's pushed images."""
     image = find_pushed(view.pushed_images.by("namespace", namespace), name, {})
-    if image is None:
-        return None
-    platforms = [node.description.platform for node in view.nodes if has_engine(node)]
-    able = {platform_name(one): one for one in platforms if can_run(one, image.platform)}
-    is_mixed = any(platform_name(one) not in able for one in platforms)
-    return ResolvedPushedImage(
-        content_id=image.content_id,
-        platforms=[able[name] for name in sorted(able)] if is_mixed else (),
-    )
+    return None if image is None else resolved_image(view.nodes, image)
 
 
 def images_of_task(view: View, task: Task) -> dict[str, PushedImage]:

@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from swarmpy.core.container.images import ImageBuild, has_registry
+from swarmpy.core.container.images import ImageBuild, repository_of
 from swarmpy.errors import EngineUnavailable, ImageMissing
 
 TAG_LENGTH = 12
@@ -23,7 +23,7 @@ def build_image(build: ImageBuild) -> str:
 
     Raises:
         EngineUnavailable: the docker CLI is not installed.
-        ImageMissing: the build or the push failed.
+        ImageMissing: the build failed.
     """
     with tempfile.TemporaryDirectory() as directory:  # readable only by this user
         for name, path in _secret_files(build, Path(directory)).items():
@@ -31,12 +31,39 @@ def build_image(build: ImageBuild) -> str:
         _run(build, build_argv(build, Path(directory)), build.dockerfile)
         digest = Path(directory, ID_FILE).read_text().strip().removeprefix("sha256:")
     if build.is_named:
-        if has_registry(build.image):
-            _run(build, ["docker", "push", "--quiet", build.image])
         return build.image
     reference = f"{build.image}:{digest[:TAG_LENGTH]}"
     _run(build, ["docker", "tag", digest, reference])
     return reference
+
+
+def push_to_registry(build: ImageBuild) -> None:
+    """Push a built image to the registry in its name. Raises as `build_image`."""
+    _run(build, ["docker", "push", "--quiet", build.image])
+
+
+def registry_digest(build: ImageBuild) -> str:
+    """Return the digest that `push_to_registry` would give a built image. Raises as `build_image`.
+
+    An engine may know it only for content that it has pushed. New content gets the image's id,
+    which like its future digest differs from that of any other content.
+    """
+    argv = ["docker", "image", "inspect", '--format={{.Id}} {{join .RepoDigests " "}}', build.image]
+    image_id, *references = _run(build, argv, output=subprocess.PIPE).split()
+    own = (one for one in references if repository_of(one) == repository_of(build.image))
+    return next((reference.partition("@")[2] for reference in own), image_id)
+
+
+def check_build(build: ImageBuild) -> None:
+    """Raise ImageMissing if the build lacks its local context or the Dockerfile that it names."""
+    if not Path(build.context).is_absolute():  # a URL
+        return
+    for path in (build.context, *build.options.get("file", ())):
+        if not Path(path).exists():
+            raise ImageMissing(
+                f"cannot build image {build.image}: {path} does not exist",
+                remedy="correct build.context or build.dockerfile",
+            )
 
 
 def _secret_files(build: ImageBuild, directory: Path) -> dict[str, Path]:
@@ -55,12 +82,14 @@ def build_argv(build: ImageBuild, directory: Path) -> list[str]:
     return [*argv, *(["--file", "-"] if build.dockerfile else []), build.context]
 
 
-def _run(build: ImageBuild, argv: list[str], stdin: str = "") -> None:
+def _run(build: ImageBuild, argv: list[str], stdin: str = "", *, output: int = 2) -> str:
     environment = dict(os.environ)
     if build.secrets or "ssh" in build.options:  # older CLIs use BuildKit only on request
         environment.setdefault("DOCKER_BUILDKIT", "1")
     try:
-        result = subprocess.run(argv, input=stdin.encode(), stdout=2, env=environment, check=False)
+        result = subprocess.run(
+            argv, input=stdin.encode(), stdout=output, env=environment, check=False
+        )
     except FileNotFoundError:
         raise EngineUnavailable(
             f"cannot build image {build.image}: the docker command was not found",
@@ -72,3 +101,4 @@ def _run(build: ImageBuild, argv: list[str], stdin: str = "") -> None:
             f"with exit code {result.returncode}",
             remedy="see its output above",
         )
+    return (result.stdout or b"").decode(errors="replace")

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.cli.output.push_progress import ProgressBar
-from swarmpy.errors import CannotBePlaced, WrongState
+from swarmpy.errors import CannotBePlaced, InUse, WrongState
+from swarmpy.pb.objects_pb2 import Node
 from tests.images import SampleImage, install_docker
 
 IMAGE = SampleImage(b"layer")
@@ -105,3 +106,30 @@ def test_the_progress_bar_redraws_one_line_on_a_terminal(capsys, monkeypatch):
     monkeypatch.setenv("TERM", "xterm")
     ProgressBar("pushing app").update(5_000_000, 10_000_000)
     assert capsys.readouterr() == ("", f"\r\x1b[Kpushing app [{'=' * 15:30}] 5MB/10MB")
+
+
+@pytest.mark.parametrize("service", ["{build: .}", "{build: ., image: 'app:1'}"])
+@pytest.mark.parametrize("flags", [[], ["--no-build"], ["--resolve-image", "never"]])
+def test_a_plan_submits_what_the_deployment_submits(deploy, control, docker_calls, service, flags):
+    description = {"engine": "docker 28", "capabilities": ["pushed-images"]}
+    control.rows["nodes"].clear()
+    for architecture in ("amd64", "arm64"):
+        platform = {"os": "linux", "architecture": architecture}
+        control.put("nodes", Node(description={**description, "platform": platform}))
+    deploy(service, "--dry-run", *flags)
+    assert control.pushed == []
+    planned = control.stack_requests[-1]
+    deploy(service, *flags)
+    planned.dry_run = False
+    assert planned == control.stack_requests[-1]
+    assert list(planned.image_digests.values()) == [IMAGE.content_id]
+    assert "ResolveImages" not in control.calls
+
+
+def test_errors_that_need_no_image_are_reported_before_building(deploy, control, docker_calls):
+    missing = deploy("{build: .}, api: {build: nowhere}")
+    assert missing.exit_code == 1
+    assert "nowhere does not exist" in missing.stderr
+    control.failures["DeployStack"] = [InUse("port 80 is published by service 'other'")]
+    assert deploy("{build: .}").exit_code == 6
+    assert not docker_calls.exists()

@@ -95,8 +95,13 @@ def test_an_image_that_is_built_is_pushed_and_pulled_back(
         image = f"{address}/shop/web:1"
         stack = tmp_path / "stack.yaml"
         stack.write_text(f"services: {{web: {{build: ., image: '{image}'}}}}")
+        assert swarm.run("stack", "plan", "-c", str(stack), "shop").returncode == 2
+        assert not registry.manifests, "a plan pushes nothing"
         swarm.must("stack", "deploy", "-c", str(stack), "shop")
         assert "shop/web:1" in registry.manifests, "it was pushed"
+        planned = swarm.run("stack", "plan", "-c", str(stack), "shop").returncode
+        deployed = swarm.must("stack", "deploy", "-c", str(stack), "shop")
+        assert planned == (0 if "unchanged service" in deployed else 2), deployed
         swarm.must("stack", "rm", "shop")
         _remove_image(image)
         swarm.must("service", "create", "--name", "back", "--timeout", "30s", image)
@@ -120,7 +125,18 @@ def test_a_single_node_takes_a_built_image_from_the_engine_that_it_shares(
     deploy("first")
     assert "unchanged service own_web" in deploy("first")
     until(lambda: docker("ps", "-q", "--filter", "name=own_web"), 30, "the task runs")
+    for command in (["plan"], ["diff"], ["deploy", "--dry-run"]):
+        same = swarm.run("stack", *command, "-c", str(stack), "own")
+        assert (same.returncode, same.stdout) == (0, "nothing would change\n")
+        assert "cannot resolve" not in same.stderr
+    (tmp_path / "Dockerfile").write_text("FROM swarmpy/hello:1\nENV MADE=second\n")
+    planned = swarm.run("stack", "plan", "-c", str(stack), "own")
+    assert planned.returncode == 2
+    assert "cannot resolve" not in planned.stderr
+    assert len(swarm.rows("image", "ls")) == 1, "a plan pushes nothing"
     assert "updated   service own_web" in deploy("second")
+    [service] = swarm.rows("stack", "services", "own")
+    assert f"-> {service['spec']['task']['containers'][0]['image']}\n" in planned.stdout
     assert len(swarm.rows("image", "ls")) == 2
     assert not list(swarm.nodes[0].state_dir.rglob("*.layer"))
 
