@@ -58,6 +58,8 @@ async def _run(call: Call, runtime: Runtime, request: ExecRequest, stdin: Input)
     except (SwarmPyError, OSError) as error:
         await call.send(ExecOutput(error=str(error)))
     await call.finish()
+    while True:  # input that the command never read must not block `_forward_input`
+        await stdin.get()
 
 
 async def _forward_input(call: Call, stdin: Input | None) -> None:

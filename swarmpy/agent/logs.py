@@ -115,7 +115,7 @@ async def _read(source: LogSource, task_id: str, request: LogRequest, lines: Lin
     requested = request.options.container
     starts_later = request.options.follow and _is_being_created(source.status(task_id))
     async with TaskGroup() as group:
-        for name in await _container_names(source, task_id, follow=request.options.follow):
+        for name in await _container_names(source, task_id, lines, follow=request.options.follow):
             if not requested or not name or name == requested:
                 options = LogOptions()
                 options.CopyFrom(request.options)
@@ -125,7 +125,9 @@ async def _read(source: LogSource, task_id: str, request: LogRequest, lines: Lin
                 group.create_task(_read_one(source, task_id, options, lines))
 
 
-async def _container_names(source: LogSource, task_id: str, *, follow: bool) -> list[str]:
+async def _container_names(
+    source: LogSource, task_id: str, lines: LineBuffer, *, follow: bool
+) -> list[str]:
     """Return the names of a pod's containers, [""] for a plain task. When following, wait until
     all of them are created.
     """
@@ -137,7 +139,7 @@ async def _container_names(source: LogSource, task_id: str, *, follow: bool) -> 
                 return sorted({*await source.runtime.inspect_pod(task_id)} - {SANDBOX}) or [""]
             except (SwarmPyError, OSError) as error:
                 if not may_wait:
-                    log.warning("logs_not_read", task=task_id, error=str(error))
+                    await _report_unread(source, task_id, lines, error)
                     return []
         await source.clock.sleep(POLL_S)
 
@@ -145,7 +147,7 @@ async def _container_names(source: LogSource, task_id: str, *, follow: bool) -> 
 async def _read_one(
     source: LogSource, task_id: str, options: LogOptions, lines: LineBuffer
 ) -> None:
-    """Put the lines of one container, or a warning if its log driver cannot be read."""
+    """Put the lines of one container, or a warning if its log driver or the engine fails."""
     try:
         if options.follow:
             await _follow(source, task_id, options, lines)
@@ -154,7 +156,18 @@ async def _read_one(
     except TaskRefused as error:
         lines.warn(f"cannot read the logs of task {task_id}: {error.message}")
     except (SwarmPyError, OSError) as error:
-        log.warning("logs_not_read", task=task_id, error=str(error))
+        await _report_unread(source, task_id, lines, error)
+
+
+async def _report_unread(
+    source: LogSource, task_id: str, lines: LineBuffer, error: Exception
+) -> None:
+    """Warn the client if the engine is the cause. Otherwise the task has no container or logs."""
+    log.warning("logs_not_read", task=task_id, error=str(error))
+    try:
+        await source.runtime.check()
+    except SwarmPyError as failure:
+        lines.warn(f"cannot read the logs of task {task_id}: {failure.message}")
 
 
 async def _follow(source: LogSource, task_id: str, options: LogOptions, lines: LineBuffer) -> None:

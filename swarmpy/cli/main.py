@@ -14,7 +14,7 @@ import typer
 
 from swarmpy import __version__
 from swarmpy.cli.context_flag import check_host_command, use_context
-from swarmpy.cli.kubectl import VERBS, KubectlGroup
+from swarmpy.cli.kubectl import VERB_GROUPS, VERBS, KubectlGroup, with_flags_after_verb
 from swarmpy.cli.lazy import LazyGroup, load_command
 from swarmpy.cli.output.messages import escaped_lines, warn
 from swarmpy.errors import SwarmPyError
@@ -114,6 +114,8 @@ class RootGroup(LazyGroup):
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if not ctx.resilient_parsing:
             check_host_command(args, ctx.params.get("context"))
+        if args[0] in VERB_GROUPS:
+            args = with_flags_after_verb(args)
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:

@@ -1,10 +1,10 @@
-"""Streaming client methods: watch, logs, exec and port forwarding."""
+"""Streaming client methods: watch, logs, exec, one-off tasks and port forwarding."""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import TypeAlias
@@ -22,6 +22,9 @@ from swarmpy.pb.control_pb2 import (
     LogsResponse,
     PortForwardFrame,
     RemovedRow,
+    RunTaskFrame,
+    RunTaskRequest,
+    RunTaskResponse,
     WatchBatch,
     WatchRequest,
 )
@@ -234,6 +237,57 @@ class StreamCalls(Calls):
         async with aclosing(self._connection.converse(lambda c: c.Exec, frames)) as outputs:
             async for output in outputs:
                 yield output
+
+    async def run_task(  # noqa: PLR0913  # one parameter per option of `service run`
+        self,
+        ref: str,
+        argv: Sequence[str] = (),
+        *,
+        stdin: bytes | AsyncIterable[bytes | TerminalSize] | None = None,
+        tty: bool = False,
+        container: str = "",
+        environment: Mapping[str, str] | None = None,
+        user: str = "",
+        working_dir: str = "",
+        entrypoint: str | None = None,
+    ) -> AsyncGenerator[RunTaskResponse, None]:
+        """Run `argv` in a one-off task of a service. The last item's `output` has the exit code.
+
+        The task has the service's image, environment, secrets, networks and volumes, and receives
+        none of its traffic. If `ref` names a task, it gets the volumes of that task's slot. It is
+        stopped and removed when the call ends, which includes a change of leader.
+
+        Raises:
+            CannotBePlaced: no node can take the task.
+            TaskRefused: the container could not be started.
+            WrongState: the task was stopped, or a manager or its node cannot run one.
+            Unavailable: the connection, the leader or the task's node was lost.
+        """
+        start = RunTaskRequest(
+            target=ref,
+            argv=argv,
+            tty=tty,
+            stdin=stdin is not None,
+            container=container,
+            environment=environment,
+            user=user,
+            working_dir=working_dir,
+            entrypoint=entrypoint,
+        )
+        attached = asyncio.Event()
+
+        async def frames() -> AsyncIterator[RunTaskFrame]:
+            yield RunTaskFrame(start=start)
+            if stdin is not None:
+                await attached.wait()  # an attempt that is retried must not have consumed input
+                async for item in _inputs(stdin):
+                    yield RunTaskFrame(input=item)
+
+        async with aclosing(self._connection.converse(lambda c: c.RunTask, frames)) as events:
+            async for event in events:
+                if event.task_id:
+                    attached.set()
+                yield event
 
     async def port_forward(
         self, ref: str, port: int, data: AsyncIterable[bytes]

@@ -281,4 +281,5 @@ class SyncClient:
     watch = _blocking_iterator(Client.watch)
     logs = _blocking_iterator(Client.logs)
     exec = _blocking_iterator(Client.exec)
+    run_task = _blocking_iterator(Client.run_task)
     port_forward = _blocking_iterator(Client.port_forward)

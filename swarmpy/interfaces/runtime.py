@@ -276,7 +276,8 @@ class Runtime(Protocol):
         """Run `argv` in the container and yield its output; the last item has the exit code.
 
         With an empty `argv`, attach to the container's main process and replay its output from the
-        start. The container's spec then decides whether there is a terminal.
+        start. The container's spec then decides whether there is a terminal. A container that was
+        created but not started can be attached to; the first item then has `awaits_start`.
 
         Raises:
             WrongState: the container is not running.

@@ -12,6 +12,7 @@ from swarmpy.manager.brokers.connectivity import ConnectivityBroker
 from swarmpy.manager.brokers.exec import ExecBroker
 from swarmpy.manager.brokers.ingress import IngressBroker
 from swarmpy.manager.brokers.logs import LogBroker
+from swarmpy.manager.brokers.one_off import OneOffBroker
 from swarmpy.manager.brokers.stats import StatsCollector
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.brokers.transfer import TransferBroker
@@ -60,6 +61,7 @@ class LeaderState:
         self.clock_skew = ClockSkewMonitor(ctx)
         self.logs = LogBroker(ctx, self.sessions)
         self.execs = ExecBroker(ctx, self.sessions)
+        self.one_offs = OneOffBroker(ctx, self.execs)
         self.transfers = TransferBroker(ctx, self.sessions)
         self.images = ImageKeeper(ctx, self.transfers)
         self.connectivity = ConnectivityBroker(ctx, self.sessions)
@@ -84,6 +86,7 @@ class LeaderState:
             group.create_task(self.sessions.renew_tokens(), name="task tokens")
             group.create_task(self.statuses.run(), name="statuses")
             group.create_task(self.liveness.run(), name="liveness")
+            group.create_task(self.one_offs.run(), name="one-off tasks")
             group.create_task(QuorumReconciler(ctx).run(), name="quorum")
             group.create_task(GossipKeyRotator(ctx).run(), name="gossip keys")
             group.create_task(CaRotator(ctx).run(), name="ca rotation")

@@ -564,6 +564,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.ExecClientFrame.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_dispatcher__pb2.ExecOutput.FromString,
                 _registered_method=True)
+        self.RunTask = channel.stream_stream(
+                '/swarmpy.v1.Control/RunTask',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.RunTaskFrame.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.RunTaskResponse.FromString,
+                _registered_method=True)
         self.PortForward = channel.stream_stream(
                 '/swarmpy.v1.Control/PortForward',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.SerializeToString,
@@ -1230,6 +1235,14 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RunTask(self, request_iterator, context):
+        """Runs a one-off task of a service and streams its output. The task is removed when the call
+        ends, for any reason.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def PortForward(self, request_iterator, context):
         """Carries one TCP connection to a declared port of a task. The first response is empty.
         """
@@ -1759,6 +1772,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.Exec,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.ExecClientFrame.FromString,
                     response_serializer=swarmpy_dot_pb_dot_dispatcher__pb2.ExecOutput.SerializeToString,
+            ),
+            'RunTask': grpc.stream_stream_rpc_method_handler(
+                    servicer.RunTask,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.RunTaskFrame.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.RunTaskResponse.SerializeToString,
             ),
             'PortForward': grpc.stream_stream_rpc_method_handler(
                     servicer.PortForward,
@@ -4574,6 +4592,33 @@ class Control:
             '/swarmpy.v1.Control/Exec',
             swarmpy_dot_pb_dot_control__pb2.ExecClientFrame.SerializeToString,
             swarmpy_dot_pb_dot_dispatcher__pb2.ExecOutput.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RunTask(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/swarmpy.v1.Control/RunTask',
+            swarmpy_dot_pb_dot_control__pb2.RunTaskFrame.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.RunTaskResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -180,6 +180,10 @@ class ControlStub:
     not an error.
     """
     Exec: _grpc.StreamStreamMultiCallable[_control_pb2.ExecClientFrame, _dispatcher_pb2.ExecOutput]
+    RunTask: _grpc.StreamStreamMultiCallable[_control_pb2.RunTaskFrame, _control_pb2.RunTaskResponse]
+    """Runs a one-off task of a service and streams its output. The task is removed when the call
+    ends, for any reason.
+    """
     PortForward: _grpc.StreamStreamMultiCallable[_control_pb2.PortForwardFrame, _control_pb2.PortForwardFrame]
     """Carries one TCP connection to a declared port of a task. The first response is empty."""
 
@@ -323,6 +327,10 @@ class ControlAsyncStub(ControlStub):
     not an error.
     """
     Exec: _aio.StreamStreamMultiCallable[_control_pb2.ExecClientFrame, _dispatcher_pb2.ExecOutput]  # type: ignore[assignment]
+    RunTask: _aio.StreamStreamMultiCallable[_control_pb2.RunTaskFrame, _control_pb2.RunTaskResponse]  # type: ignore[assignment]
+    """Runs a one-off task of a service and streams its output. The task is removed when the call
+    ends, for any reason.
+    """
     PortForward: _aio.StreamStreamMultiCallable[_control_pb2.PortForwardFrame, _control_pb2.PortForwardFrame]  # type: ignore[assignment]
     """Carries one TCP connection to a declared port of a task. The first response is empty."""
 
@@ -1087,6 +1095,16 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_control_pb2.ExecClientFrame],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_dispatcher_pb2.ExecOutput], _abc.AsyncIterator[_dispatcher_pb2.ExecOutput]]: ...
+
+    @_abc_1.abstractmethod
+    def RunTask(
+        self,
+        request_iterator: _MaybeAsyncIterator[_control_pb2.RunTaskFrame],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_control_pb2.RunTaskResponse], _abc.AsyncIterator[_control_pb2.RunTaskResponse]]:
+        """Runs a one-off task of a service and streams its output. The task is removed when the call
+        ends, for any reason.
+        """
 
     @_abc_1.abstractmethod
     def PortForward(

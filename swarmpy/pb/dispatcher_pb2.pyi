@@ -1861,6 +1861,7 @@ class ExecOutput(_message.Message):
     EXITED_FIELD_NUMBER: _builtins.int
     EXIT_CODE_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    AWAITS_START_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     """in the first frame"""
     stdout: _builtins.bytes
@@ -1869,6 +1870,8 @@ class ExecOutput(_message.Message):
     exit_code: _builtins.int
     error: _builtins.str
     """set if the command could not be run"""
+    awaits_start: _builtins.bool
+    """attached to a container that has not started; no output can be lost"""
     def __init__(
         self,
         *,
@@ -1878,10 +1881,11 @@ class ExecOutput(_message.Message):
         exited: _builtins.bool = ...,
         exit_code: _builtins.int = ...,
         error: _builtins.str = ...,
+        awaits_start: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "exit_code", b"exit_code", "exited", b"exited", "request_id", b"request_id", "stderr", b"stderr", "stdout", b"stdout"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaits_start", b"awaits_start", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "request_id", b"request_id", "stderr", b"stderr", "stdout", b"stdout"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -14,6 +14,7 @@ from swarmpy.core.model.kubernetes_index import index_terms
 from swarmpy.core.model.kubernetes_object import key_of
 from swarmpy.core.model.labels import first_label, label_strings
 from swarmpy.core.model.references import files_of, networks_of
+from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.volumes import mounted_volumes, names_of
 from swarmpy.core.routes.status import match_keys
 from swarmpy.pb.images_pb2 import PushedImage
@@ -120,7 +121,9 @@ SCHEMAS: tuple[Schema, ...] = (
         Service,
         {
             "name": _SPEC_NAME,
-            "stack_id": _STACK,
+            # A one-off task is in a stack's namespace, but is not one of the stack's services.
+            "stack_id": lambda service: () if is_one_off(service) else _STACK(service),
+            "one_off": lambda service: ("yes",) if is_one_off(service) else (),
             "depends_on": lambda service: {wait.service for wait in service.spec.depends_on},
             "cron_job_id": lambda service: (service.cron_job_id,) if service.cron_job_id else (),
             "file": lambda service: files_of((service.spec, service.previous_spec)),

@@ -341,6 +341,14 @@ class FakeRuntime:
         self._check_available()
         now = self._clock.monotonic()
         fake = self._lookup(task_id, container)
+        if fake is not None and not argv and fake.started_at is None:
+            yield ExecOutput(awaits_start=True)
+            ended = await self.wait(task_id, container)
+            for line in fake.printed(LogOptions(stdout=True, stderr=True, tail=-1)):
+                data = line.data + b"\n"
+                yield ExecOutput(stderr=data) if line.stderr else ExecOutput(stdout=data)
+            yield ExecOutput(exited=True, exit_code=ended.code)
+            return
         if fake is None or not fake.is_running(now):
             raise WrongState(f"task {task_id} is not running")
         if len(argv) == 1 and argv[0] in QUESTIONS:

@@ -7,7 +7,7 @@ import asyncio
 from swarmpy.agent.logs import LineBuffer
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions, LogRequest, ManagerMessage
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.pb.types_pb2 import TASK_STATE_PREPARING
+from swarmpy.pb.types_pb2 import TASK_STATE_PREPARING, TASK_STATE_RUNNING
 from tests.agent.harness import AgentHarness, agent_test, task
 
 
@@ -39,6 +39,20 @@ async def test_a_container_that_starts_after_an_init_container_is_followed(harne
 @agent_test
 async def test_following_a_task_that_is_rejected_ends(harness):
     assert await follow_to_the_end(harness, task(prepare_s="2", refuse_start="no")) == []
+
+
+@agent_test
+async def test_an_engine_that_does_not_answer_causes_a_warning(harness):
+    await harness.start_manager()
+    harness.manager.assign(task(log="one"))
+    harness.start_agent()
+    await harness.until_state("t1", TASK_STATE_RUNNING)
+    harness.runtime.available = False
+    options = LogOptions(tail=-1, stdout=True)
+    harness.manager.send(ManagerMessage(logs=LogRequest(id="r1", task_ids=["t1"], options=options)))
+    await harness.until(lambda: harness.manager.log_requests_ended == ["r1"])
+    [warning] = harness.manager.warnings
+    assert "does not answer" in warning
 
 
 async def test_long_lines_wait_for_a_slow_client_instead_of_filling_memory():

@@ -12,6 +12,7 @@ from typing import Any
 
 import grpc
 
+from swarmpy.core.model.node import is_down
 from swarmpy.core.update.canary import promote
 from swarmpy.errors import Conflict, InvalidInput, NotFound
 from swarmpy.pb import control_pb2 as api
@@ -389,9 +390,21 @@ class FakeControl(
             LogLine(task_id=task.id, node_id=task.node_id, at_ms=index, data=b"hello %d" % index)
             for index, task in enumerate(tasks, start=1)
         ]
+        down = {key for key, row in self.rows["nodes"].items() if is_down(row)}
+        lines = [line for line in lines if line.node_id not in down]
         kept = lines if request.options.tail < 0 else lines[-request.options.tail :]
         yield api.LogsResponse(lines=kept)
         yield api.LogsResponse(warnings=["beta does not answer: its lines are missing"])
+
+    async def RunTask(self, requests: Any, context: Any) -> AsyncIterator[api.RunTaskResponse]:
+        self.called("RunTask")
+        frames = aiter(requests)
+        self.find("services", (await anext(frames)).start.target)
+        yield api.RunTaskResponse(task_id="t-one-off")
+        async for frame in frames:
+            if frame.input.stdin:
+                yield api.RunTaskResponse(output=ExecOutput(stdout=frame.input.stdin))
+        yield api.RunTaskResponse(output=ExecOutput(exited=True))
 
     async def Exec(self, requests: Any, context: Any) -> AsyncIterator[ExecOutput]:
         self.called("Exec")

@@ -131,6 +131,8 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert [change.action for change in deleted] == ["removed"]
     assert [chunk async for chunk in client.logs("shop_web")]
     assert [chunk async for chunk in client.exec("shop_web.1", ["true"])]
+    *_, copied, last = [one.output async for one in client.run_task("shop_web", stdin=b"in")]
+    assert (copied.stdout, last.exited) == (b"in", True)
     async for _ in client.watch():
         break
     with pytest.raises(WrongState):  # the fake stands for a swarm with an older manager

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import sys
+from contextlib import ExitStack
+from dataclasses import dataclass
 from typing import Annotated
 
 import typer
@@ -16,11 +19,20 @@ from swarmpy.cli.flags.base import (
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.logs import LogFlags, print_logs
+from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
+from swarmpy.cli.output.terminal import (
+    can_have_terminal,
+    exec_in_task,
+    forwarded_input,
+    raw_terminal,
+    write_output,
+)
 from swarmpy.cli.output.volumes import listed_volumes, report_removed
+from swarmpy.cli.task_lookup import pick_task
 from swarmpy.pb.objects_pb2 import Revision
 
 app = group_app(
@@ -168,7 +180,138 @@ def inspect(
 def logs(service: ServiceArgument, flags: LogFlags) -> None:
     """Fetch the logs of a service, merged in time order."""
     with SyncClient.connect() as client:
-        print_logs(client, service, client.tasks(service=service, ended=True), flags)
+        print_logs(client, client.service(service), flags)
+
+
+@dataclass(frozen=True, slots=True)
+class CommandFlags:
+    """Flags of `service exec`, which `service run` also has."""
+
+    interactive: Annotated[
+        bool,
+        typer.Option("--interactive/--no-interactive", "-i", help="Pass stdin to the command."),
+    ] = True
+    tty: Annotated[
+        bool | None,
+        typer.Option(
+            "--tty/--no-tty",
+            "-t/-T",
+            help="Allocate a pseudo-TTY. Default: if stdin and stdout are terminals.",
+            show_default=False,
+        ),
+    ] = None
+    container: Annotated[
+        str,
+        typer.Option(
+            "--container", "-c", help="Container name, in a pod. Default: the first container."
+        ),
+    ] = ""
+
+    @property
+    def wants_terminal(self) -> bool:
+        is_usable = self.interactive and sys.stdin.isatty() and sys.stdout.isatty()
+        return is_usable if self.tty is None else self.tty
+
+
+@dataclass(frozen=True, slots=True)
+class RunFlags(CommandFlags):
+    """Flags of `service run`."""
+
+    env: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--env",
+            "-e",
+            metavar="NAME=VALUE",
+            help="Set an environment variable. Can be repeated.",
+        ),
+    ] = None
+    user: Annotated[str, typer.Option("--user", "-u", help="User name or UID[:GID].")] = ""
+    workdir: Annotated[str, typer.Option("--workdir", "-w", help="Working directory.")] = ""
+    entrypoint: Annotated[
+        str | None, typer.Option(metavar="PROGRAM", help="Replace the entrypoint; '' removes it.")
+    ] = None
+    removes: Annotated[bool, typer.Option("--rm", hidden=True)] = True
+    """Accepted for Compose compatibility: the task is always removed."""
+
+
+def _command_line(words: list[str] | None) -> list[str]:
+    """Return the words after SERVICE. Flags end there, so that the command keeps its own."""
+    first, *rest = words or ["--"]
+    if first == "--":
+        return rest
+    if first.startswith("-"):
+        raise typer.BadParameter(
+            f"{first} follows SERVICE: put flags of swarmpy before it, or -- before the command"
+        )
+    return [first, *rest]
+
+
+@app.command("run", context_settings={"allow_interspersed_args": False})
+@with_flags
+def run(
+    service: ServiceArgument,
+    argv: Annotated[list[str] | None, typer.Argument(metavar="[--] [COMMAND...]")] = None,
+    *,
+    flags: RunFlags,
+) -> None:
+    """Run a command in a one-off task of a service.
+
+    The task has the service's image, environment, secrets, networks and volumes, but not its ports,
+    routes or health check. It is removed afterwards. The exit code is that of the command.
+
+    SERVICE.SLOT selects the volumes of one replica. Example: service run shop_web -- rails console
+    """
+    from swarmpy.cli.flags.parse import pairs  # noqa: PLC0415  slow to import
+
+    command, environment = _command_line(argv), pairs(flags.env or [])
+    tty = can_have_terminal(interactive=flags.interactive, tty=flags.wants_terminal)
+    with (
+        SyncClient.connect() as client,
+        forwarded_input(flags.interactive, tty=tty) as stdin,
+        ExitStack() as started,
+    ):
+        for event in client.run_task(
+            service,
+            command,
+            stdin=stdin,
+            tty=tty,
+            container=flags.container,
+            environment=environment,
+            user=flags.user,
+            working_dir=flags.workdir,
+            entrypoint=flags.entrypoint,
+        ):
+            if event.progress:
+                render.write(f"{escape_controls(event.progress)}\n", sys.stderr)
+            elif event.task_id:  # until now, Ctrl-C has cancelled the wait
+                started.enter_context(raw_terminal(tty and flags.interactive))
+            else:
+                write_output(event.output)
+
+
+@app.command("exec", context_settings={"allow_interspersed_args": False})
+@with_flags
+def exec_(
+    service: ServiceArgument,
+    argv: Annotated[list[str] | None, typer.Argument(metavar="[--] [COMMAND...]")] = None,
+    *,
+    flags: CommandFlags,
+) -> None:
+    """Execute a command in a ready task of a service. Default: sh.
+
+    The exit code is that of the command. If no task is running, use swarmpy service run.
+    """
+    command = _command_line(argv) or ["sh"]
+    with SyncClient.connect() as client:
+        exec_in_task(
+            client,
+            pick_task(client, client.service(service)).id,
+            command,
+            interactive=flags.interactive,
+            tty=flags.wants_terminal,
+            container=flags.container,
+        )
 
 
 @app.command("rm")

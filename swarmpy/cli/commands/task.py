@@ -50,7 +50,7 @@ def inspect(task: TaskArgument, flags: InspectFlags) -> None:
 def logs(task: TaskArgument, flags: LogFlags) -> None:
     """Fetch the logs of a task."""
     with SyncClient.connect() as client:
-        print_logs(client, task, [client.task(task)], flags)
+        print_logs(client, client.task(task), flags)
 
 
 @app.command(

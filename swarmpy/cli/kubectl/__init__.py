@@ -52,8 +52,19 @@ VERBS = {
     "explain": "List the supported fields of a resource type.",
     "api-resources": "List the supported resource types and their short names.",
 }
-GLOBAL_FLAGS = ("-n", "--namespace", "-v", "--v", "--request-timeout", "--context")
+GLOBAL_FLAGS = (
+    "-n",
+    "--namespace",
+    "-v",
+    "--v",
+    "--request-timeout",
+    "--context",
+    "--as",
+    "--as-group",
+)
 """Flags that take a value and may also appear before the verb."""
+VERB_GROUPS = frozenset({"auth", "rollout", "set", "top"})
+"""Verbs with subcommands. The flags belong to the subcommand."""
 STATUS_REASONS = {
     "NotFound": "NotFound",
     "AlreadyExists": "AlreadyExists",
@@ -61,6 +72,24 @@ STATUS_REASONS = {
     "PermissionDenied": "Forbidden",
 }
 """Error class name -> the Kubernetes status reason that scripts match on."""
+
+
+def _split_global_flags(args: list[str]) -> tuple[list[str], list[str]]:
+    """Return the global flags at the start of `args`, and the remaining arguments."""
+    end = 0
+    while end < len(args) and args[end].startswith(GLOBAL_FLAGS):
+        end += 2 if args[end] in GLOBAL_FLAGS else 1
+    return args[:end], args[end:]
+
+
+def with_flags_after_verb(args: list[str]) -> list[str]:
+    """Move the global flags that precede a verb or its subcommand after them."""
+    flags, rest = _split_global_flags(args)
+    words = rest[:1]
+    if words and words[0] in VERB_GROUPS:
+        more, rest = _split_global_flags(rest[1:])
+        flags, words = [*flags, *more], [*words, *rest[:1]]
+    return [*words, *flags, *rest[1:]]
 
 
 class KubectlGroup(LazyGroup):
@@ -75,12 +104,8 @@ class KubectlGroup(LazyGroup):
     summaries = VERBS
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Move flags that precede the verb after it, as in `kubectl -n shop get pods`."""
-        before: list[str] = []
-        while args and args[0].startswith(GLOBAL_FLAGS):
-            length = 2 if args[0] in GLOBAL_FLAGS else 1
-            before, args = [*before, *args[:length]], args[length:]
-        return super().parse_args(ctx, [*args[:1], *before, *args[1:]])
+        """Accept flags before the verb, as in `kubectl -n shop rollout status deploy/web`."""
+        return super().parse_args(ctx, with_flags_after_verb(args))
 
     def invoke(self, ctx: Any) -> Any:
         try:

@@ -11,8 +11,10 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass
 
 from swarmpy import Client, SyncClient
+from swarmpy.cli.task_lookup import find_native, pick_task
 from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.kubernetes_object import TABLE
+from swarmpy.core.model.service import NO_STACK, kind_of
 from swarmpy.errors import InvalidInput, NotFound, TimedOut
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.kind import ResourceType
@@ -21,6 +23,7 @@ from swarmpy.kubernetes.encode.selectors import Selection, find_by_name, has_lab
 from swarmpy.kubernetes.update.resource import entry_of, fetch_kinds, stored_filter
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import KubernetesFilter
+from swarmpy.pb.objects_pb2 import Service
 
 
 def wait_until(
@@ -179,6 +182,17 @@ def select_objects(
 POD_TABLES = ("stacks", "services", "tasks", "nodes", "revisions", "cron_jobs", "load_balancers")
 
 
+def find_task_id(client: SyncClient, arg: str, selection: Selection) -> str:
+    """Return the ID of the first of `find_pods`, or of a task that has a native name."""
+    try:
+        return str(find_pods(client, arg, selection)[0]["metadata"]["uid"])
+    except NotFound:
+        row = None if "/" in arg else find_native(client, arg)
+        if row is None:
+            raise
+    return (pick_task(client, row) if isinstance(row, Service) else row).id
+
+
 def find_pods(client: SyncClient, arg: str, selection: Selection) -> list[Object]:
     """Return the pod POD or the pods of TYPE/NAME. If `arg` is empty, use only the selection.
 
@@ -193,7 +207,11 @@ def find_pods(client: SyncClient, arg: str, selection: Selection) -> list[Object
     if not arg:
         return selection.filter(pod, views)
     [target] = parse_targets([arg] if "/" in arg else ["pod", arg])
-    [(_, found)] = select_objects(cache, [target], selection)
+    try:
+        [(_, found)] = select_objects(cache, [target], selection)
+    except NotFound as error:
+        error.remedy = error.remedy or _pod_hint(cache, arg)
+        raise
     entry = entry_of(cache, target.kind, found)
     if target.kind is pod:
         related = [entry.view] if entry.view else []
@@ -208,6 +226,18 @@ def find_pods(client: SyncClient, arg: str, selection: Selection) -> list[Object
         waiting = f": {entry.row.waiting}" if entry.row and entry.row.waiting else ""
         raise NotFound(f"{arg} has no pods{waiting}")
     return sorted(related, key=lambda obj: obj["status"]["phase"] != "Running")
+
+
+def _pod_hint(cache: ObjectCache, name: str) -> str:
+    """Return how to name the pods of the service that has this name, with or without its stack."""
+    for service in cache.services.values():
+        stack = cache.tables["stacks"].get(service.stack_id)
+        namespace = NO_STACK if stack is None else stack.name
+        short = service.spec.name.removeprefix(f"{namespace}_")
+        if name in {service.spec.name, short}:
+            kind = kind_of(service).lower()
+            return f"{service.spec.name} is a service; use: -n {namespace} {kind}/{short}"
+    return ""
 
 
 def _is_selected_by(pod: Object, service: Object) -> bool:

@@ -32,6 +32,7 @@ IGNORED_FLAGS = {
     "--field-manager": True,
     "--force-conflicts": False,
     "--grace-period": True,
+    "--namespace": True,
     "--overwrite": False,
     "--record": False,
     "--request-timeout": True,
@@ -40,6 +41,7 @@ IGNORED_FLAGS = {
     "--short": False,
     "--v": True,
     "--validate": False,
+    "-n": True,
     "-v": True,
 }
 """kubectl flags that are accepted and ignored unless the verb defines them, because they have no
@@ -109,6 +111,8 @@ def _normalize_args(
         if arg != raw_arg:
             _warn(f"{raw_arg} begins with a long dash; treating it as {arg}")
         name, equals, value = arg.partition("=")
+        if arg.startswith("-n") and "-n" not in known and len(arg) > len("-n"):
+            continue  # -nshop, for a verb whose objects have no namespace
         flag = arg if arg in IGNORED_FLAGS else name
         if flag in IGNORED_FLAGS and flag not in known:
             if flag == "--grace-period":

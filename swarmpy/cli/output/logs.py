@@ -13,11 +13,13 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render, time
+from swarmpy.cli.task_lookup import tasks_and_nodes
 from swarmpy.core.model.events import task_name
-from swarmpy.errors import SwarmPyError
+from swarmpy.core.model.task import has_node
+from swarmpy.errors import SwarmPyError, Unavailable, WrongState
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import Service, Task
 
 SORT_BUFFER_LINES = 100_000
 """Maximum number of lines buffered for sorting. Longer logs are sorted in chunks."""
@@ -73,8 +75,42 @@ class LogFlags:
     """Accepted for Docker compatibility: nodes store no extra details with log lines."""
 
 
-def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFlags) -> None:
-    """Print the logs of `ref`, whose tasks are `tasks`. Warnings go to stderr."""
+@dataclass(slots=True)
+class LogOutcome:
+    """Distinguishes logs that are empty from logs that could not be read."""
+
+    has_lines: bool = False
+    has_warnings: bool = False
+
+    def record(self, response: LogsResponse) -> None:
+        """Print the response's warnings, each of which is about missing lines."""
+        for warning in response.warnings:
+            render.warn(warning)
+        self.has_lines |= bool(response.lines)
+        self.has_warnings |= bool(response.warnings)
+
+    def check(self) -> None:
+        """Raise Unavailable if there were warnings and no lines."""
+        if self.has_warnings and not self.has_lines:
+            raise Unavailable(
+                "no logs could be read",
+                remedy="logs are kept only on the node that ran the task; see swarmpy node ls",
+            )
+
+
+def print_logs(client: SyncClient, source: Service | Task, flags: LogFlags) -> None:
+    """Print the logs of a service or task. Warnings go to stderr.
+
+    Raises:
+        WrongState: the task has no node yet, and the logs are not followed.
+        Unavailable: logs could not be read, and there are no others.
+    """
+    if isinstance(source, Task) and not (has_node(source) or flags.follow):
+        raise WrongState(
+            f"task {task_name(source)} has no logs: "
+            f"{source.pending_reason or 'it has not been assigned to a node'}",
+            remedy=f"for its predecessors: swarmpy service logs {source.service_name}",
+        )
     if flags.details:
         render.warn("--details has no effect: nodes store no extra attributes with log lines")
     if flags.no_task_ids and flags.no_resolve:
@@ -83,10 +119,17 @@ def print_logs(client: SyncClient, ref: str, tasks: Iterable[Task], flags: LogFl
     hosts: dict[str, str] = {}
     names: dict[str, str] = {}
     if not flags.no_resolve:
-        hosts = {node.id: node.description.hostname for node in client.nodes().nodes}
+        tasks, nodes = tasks_and_nodes(
+            client, source.service_id if isinstance(source, Task) else source.id
+        )
+        hosts = {node.id: node.description.hostname for node in nodes.values()}
         names = {task.id: task_name(task, hosts) for task in tasks}
     responses = client.logs(
-        ref, follow=flags.follow, tail=flags.tail, since_ms=since_ms, container=flags.container
+        source.id,
+        follow=flags.follow,
+        tail=flags.tail,
+        since_ms=since_ms,
+        container=flags.container,
     )
     prefixes: dict[tuple[str, str, bool], str] = {}
 
@@ -154,11 +197,12 @@ def _origin(line: LogLine, names: Mapping[str, str], hosts: Mapping[str, str]) -
 def _in_order(responses: Iterable[LogsResponse], *, immediate: bool) -> Iterator[list[LogLine]]:
     """Yield batches of lines, each sorted by time."""
     buffered: list[LogLine] = []
+    outcome = LogOutcome()
     for response in responses:
-        for warning in response.warnings:
-            render.warn(warning)
+        outcome.record(response)
         buffered.extend(response.lines)
         if immediate or len(buffered) >= SORT_BUFFER_LINES:
             yield sorted(buffered, key=lambda line: line.at_ms)
             buffered.clear()
     yield sorted(buffered, key=lambda line: line.at_ms)
+    outcome.check()

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+import select
+import signal
 import sys
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import contextmanager
@@ -16,6 +18,7 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.errors import TaskRefused
+from swarmpy.pb.dispatcher_pb2 import ExecOutput, TerminalSize
 
 CHUNK_BYTES = 32 * 1024
 
@@ -78,17 +81,74 @@ def exec_in_task(
     Raises:
         TaskRefused: the command could not be started.
     """
-    if tty and interactive and not sys.stdin.isatty():
-        render.warn("stdin is not a terminal, so no TTY is allocated")
-        tty = False
-    with raw_terminal(tty and interactive):
-        stdin = read_stdin() if interactive else None
+    tty = can_have_terminal(interactive=interactive, tty=tty)
+    with raw_terminal(tty and interactive), forwarded_input(interactive, tty=tty) as stdin:
         for output in client.exec(task, argv, stdin=stdin, tty=tty, container=container):
-            for data, stream in ((output.stdout, sys.stdout), (output.stderr, sys.stderr)):
-                if data:
-                    stream.buffer.write(data)
-                    stream.flush()
             if output.error:
                 raise TaskRefused(f"{task}: {output.error}", remedy="check that the command exists")
-            if output.exited:
-                raise typer.Exit(output.exit_code)
+            write_output(output)
+
+
+def can_have_terminal(*, interactive: bool, tty: bool) -> bool:
+    """Return `tty`, or False with a warning if it would get input that is not a terminal's."""
+    if tty and interactive and not sys.stdin.isatty():
+        render.warn("stdin is not a terminal, so no TTY is allocated")
+        return False
+    return tty
+
+
+def write_output(output: ExecOutput) -> None:
+    """Write a command's output unchanged. Exit with its exit code if it has one."""
+    for data, stream in ((output.stdout, sys.stdout), (output.stderr, sys.stderr)):
+        if data:
+            stream.buffer.write(data)
+            stream.flush()
+    if output.exited:
+        raise typer.Exit(output.exit_code)
+
+
+@contextmanager
+def forwarded_input(
+    enabled: bool, *, tty: bool
+) -> Iterator[AsyncIterator[bytes | TerminalSize] | None]:
+    """Provide stdin for a command. With `tty`, it includes the terminal's size and its changes."""
+    if not enabled or not tty or sys.platform == "win32":
+        yield read_stdin() if enabled else None
+        return
+    typed = _TerminalInput()
+    before = signal.signal(signal.SIGWINCH, lambda _number, _frame: typed.on_resize())
+    try:
+        yield typed.items()
+    finally:
+        signal.signal(signal.SIGWINCH, before)
+
+
+class _TerminalInput:
+    """Merges keys and sizes. Signals arrive on the main thread, and the loop runs on another."""
+
+    def __init__(self) -> None:
+        self._wake = asyncio.Event()
+        self._loop: asyncio.AbstractEventLoop | None = None
+
+    def on_resize(self) -> None:
+        if self._loop is not None:
+            self._loop.call_soon_threadsafe(self._wake.set)
+
+    async def items(self) -> AsyncIterator[bytes | TerminalSize]:
+        loop = self._loop = asyncio.get_running_loop()
+        descriptor, sent = sys.stdin.fileno(), os.terminal_size((0, 0))
+        while True:
+            if (size := os.get_terminal_size(descriptor)) != sent:
+                sent = size
+                yield TerminalSize(columns=size.columns, rows=size.lines)
+            elif select.select([descriptor], [], [], 0)[0]:
+                if not (data := os.read(descriptor, CHUNK_BYTES)):
+                    return
+                yield data
+            else:
+                self._wake.clear()
+                loop.add_reader(descriptor, self._wake.set)
+                try:
+                    await self._wake.wait()
+                finally:
+                    loop.remove_reader(descriptor)

@@ -90,6 +90,9 @@ KUBERNETES_OBJECTS: Final = _register(
     fields=("Cluster.kubernetes_format", "WriteKubernetesObjectsRequest.writes"),
 )
 LARGE_WRITES: Final = _register("large-writes", "write or store large objects")
+ONE_OFF_TASKS: Final = _register(
+    "one-off-tasks", "run a one-off task", fields=("Service.one_off", "Task.one_off")
+)
 POD_SECURITY: Final = _register("pod-security", "enforce Pod Security Standards")
 PUSHED_IMAGES: Final = _register(
     "pushed-images",

@@ -25,6 +25,7 @@ from swarmpy.core.container.template_functions import Struct, Value, to_text
 from swarmpy.core.container.template_parser import Action, Constant, Node, Selector, parse_template
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.service import is_one_off
 from swarmpy.pb.objects_pb2 import NodeDescription, Task
 
 _REFERENCE = re.compile(r"\$(\$\(|\(([^()]+)\))")
@@ -47,6 +48,11 @@ def expand_references(text: str, environment: Mapping[str, str]) -> str:
     return _REFERENCE_OR_ESCAPE.sub(
         lambda found: "$" if found[1] is None else environment.get(found[1], found[0]), text
     )
+
+
+def escape_references(text: str, *, is_kubernetes: bool) -> str:
+    """Return what `expand_references`, or else `expand_variables`, turns into `text`."""
+    return text.replace("$", "$$") if is_kubernetes else text.replace("$(", "$$(")
 
 
 def expand_environment(
@@ -125,12 +131,14 @@ def check_template(text: str, functions: tuple[str, ...] = ()) -> None:
 def values_of(task: Task, node: NodeDescription, address: str = "") -> dict[str, str]:
     """Return the template context of a task on a node that advertises `address`.
 
-    As in Swarm, the slot of a global service's task is its node id.
+    As in Swarm, the slot of a global service's task is its node id. A one-off task has the
+    service and slot of its origin, so that templates select the same volumes.
     """
-    slot = str(task.slot or task.node_id)
+    origin = task.one_off if is_one_off(task) else task
+    slot = str(origin.slot or task.node_id)
     values = (
-        task.service_id,
-        task.service_name,
+        origin.service_id,
+        origin.service_name,
         task.node_id,
         node.hostname,
         address,

@@ -68,6 +68,11 @@ def is_bare(service: Service) -> bool:
     return mode_of(service) == BARE
 
 
+def is_one_off(row: Service | Task) -> bool:
+    """Return whether this is a one-off task, or the bare service that holds one."""
+    return row.HasField("one_off")
+
+
 def can_be_scaled(service: Service) -> bool:
     return mode_of(service) in SCALABLE_MODES
 

@@ -3,6 +3,7 @@
 A task has two states, and both only advance. `status.state` is the observed state; terminal states
 are final. `desired_state` is set by the managers:
 
+    READY     create its container but do not start it; only for a one-off task
     RUNNING   run the task; the restart controller replaces it when it terminates
     COMPLETE  it has terminated, still occupies its slot, and is not replaced
     SHUTDOWN  stop it; it releases its slot and is kept as history

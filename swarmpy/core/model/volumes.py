@@ -23,6 +23,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from swarmpy.core.model.events import RecordEvent, node_event, node_name, task_event
+from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Task, Volume
 from swarmpy.pb.specs_pb2 import (
@@ -214,7 +215,7 @@ def volume_uses(task: Task, find: VolumeLookup) -> list[VolumeUse]:
         declared = find(source)
         if declared is None:
             continue
-        if declared.spec.scope != VOLUME_SCOPE_SLOT or _is_claim(task.spec, declared):
+        if declared.spec.scope != VOLUME_SCOPE_SLOT or _is_replica_volume(task, declared):
             found.append(VolumeUse(source, declared, source, declared))
         elif task.name:
             name = f"{source}-{task.name}"
@@ -227,6 +228,11 @@ def volume_uses(task: Task, find: VolumeLookup) -> list[VolumeUse]:
             else:
                 found.append(VolumeUse(source, declared, name, volume))
     return found
+
+
+def _is_replica_volume(task: Task, volume: Volume) -> bool:
+    """Return whether a task mounts the slot volume of another service by its own name."""
+    return _is_claim(task.spec, volume) or (is_one_off(task) and is_slot_volume(volume))
 
 
 def _is_claim(spec: TaskSpec, volume: Volume) -> bool:

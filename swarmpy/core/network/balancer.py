@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.model.events import port_name, task_name
 from swarmpy.core.model.labels import format_label, task_labels
+from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.task import (
     is_running,
     is_serving,
@@ -32,10 +33,15 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PUBLISH_MODE_ROUTED, PortCon
 
 
 def has_labels(spec: LoadBalancerSpec, task: Task) -> bool:
-    """Return whether the selector matches a task, in any state. An empty one matches none."""
+    """Return whether the selector matches a task, in any state. An empty one matches none.
+
+    A one-off task never matches. It has its service's labels only for network policies.
+    """
     labels = task_labels(task)
-    return bool(spec.selector) and all(
-        labels.get(key) == value for key, value in spec.selector.items()
+    return (
+        bool(spec.selector)
+        and not is_one_off(task)
+        and all(labels.get(key) == value for key, value in spec.selector.items())
     )
 
 

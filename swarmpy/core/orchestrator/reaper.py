@@ -36,6 +36,7 @@ from swarmpy.core.model.service import (
     desired_replicas,
     desired_slots,
     has_unfinished_update,
+    is_one_off,
     is_stateful,
 )
 from swarmpy.core.model.slots import Slot, occupied_slots, slots_of
@@ -211,7 +212,8 @@ def _can_delete(task: Task, nodes: Mapping[str, Node]) -> bool:
 
     A task that was stopped before it had a node is not kept as history. A removed task on a down or
     removed node is deleted without waiting: if the node returns, its agent receives the full set of
-    assignments and stops everything else. An at-most-one task on a down node is still waited for.
+    assignments and stops everything else. An at-most-one task on a down node is still waited for,
+    unless it is a one-off task, which has no successor.
     """
     if occupies_slot(task) or is_terminated(task):
         return task.desired_state == TASK_STATE_REMOVE
@@ -219,7 +221,7 @@ def _can_delete(task: Task, nodes: Mapping[str, Node]) -> bool:
         return True
     node = nodes.get(task.node_id)
     is_node_lost = node is None or (
-        node.status.state == NODE_STATE_DOWN and not is_at_most_one(task)
+        node.status.state == NODE_STATE_DOWN and (is_one_off(task) or not is_at_most_one(task))
     )
     return task.desired_state == TASK_STATE_REMOVE and is_node_lost
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from swarmpy.core.model.service import is_one_off
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import Placement
 from swarmpy.pb.types_pb2 import TaskAffinity
@@ -24,6 +25,8 @@ class AffinityTerm(NamedTuple):
     def selects(self, service: Service) -> bool:
         """Return whether the term selects the tasks of this service."""
         spec = service.spec
+        if is_one_off(service):
+            return False
         if self.service:
             return spec.name == self.service
         return all(

@@ -15,6 +15,7 @@ from typing import Any, TypeAlias, TypeVar
 from swarmpy.core.model.actions import DeleteRow
 from swarmpy.core.model.file_versions import File, family_of
 from swarmpy.core.model.references import NameIndex, files_of, networks_of, resolve_references
+from swarmpy.core.model.service import is_one_off
 from swarmpy.core.stack.files import FilePlan, plan_files
 from swarmpy.core.stack.networks import plan_networks, reject_removal_if_used
 from swarmpy.core.stack.objects import ObjectPlan, StackObject, plan_objects
@@ -162,7 +163,7 @@ def plan(
     cron_jobs = plan_cron_jobs(
         spec.cron_jobs, current.cron_jobs, stack_id, names, new_id, prune_kind("cron job")
     )
-    others = (obj for obj in services.others if not obj.cron_job_id)
+    others = (obj for obj in services.others if not (obj.cron_job_id or is_one_off(obj)))
     reject_removal_if_used(networks.remove, (*others, *cron_jobs.others))
     rules = plan_objects(spec, current.objects, stack_id, new_id, should_prune)
     specs = (*services.specs, *cron_jobs.jobs)

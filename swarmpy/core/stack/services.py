@@ -13,7 +13,13 @@ from typing import Literal, TypeAlias
 
 from swarmpy.core.model.labels import selects
 from swarmpy.core.model.references import NameIndex, file_references, resolve_references
-from swarmpy.core.model.service import desired_replicas, has_unfinished_update, mode_of, resize
+from swarmpy.core.model.service import (
+    desired_replicas,
+    has_unfinished_update,
+    is_one_off,
+    mode_of,
+    resize,
+)
 from swarmpy.core.orchestrator.depends_on import reject_dependency_cycle
 from swarmpy.core.validation.stack import validate_service_update
 from swarmpy.errors import AlreadyExists, InUse, NotFound
@@ -287,8 +293,8 @@ def _not_in_manifest(desired: Sequence[ServiceSpec], existing: Sequence[Service]
 
 
 def _is_own(stored: Service, stack_id: str) -> bool:
-    """Return whether the service belongs to the stack directly, and is not a cron job's run."""
-    return stored.stack_id == stack_id and not stored.cron_job_id
+    """Return whether the service belongs to the stack directly, unlike a run or a one-off task."""
+    return stored.stack_id == stack_id and not (stored.cron_job_id or is_one_off(stored))
 
 
 def _keep_size(spec: ServiceSpec, stored: Service) -> None:

@@ -21,6 +21,7 @@ from swarmpy.core.model.service import (
     has_unfinished_update,
     is_bare,
     is_job,
+    is_one_off,
     recorded_job_status,
     runs_to_completion,
 )
@@ -156,6 +157,8 @@ _STATE_OF: Final = {
 def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> list[Problem]:
     """Return the problems of a service or job. A cron job's failed run is the cron job's."""
     service, name = replicas.service, replicas.service.spec.name
+    if is_one_off(service):  # its client is told of a failure
+        return []
     is_outage = (
         not (is_job(service) or runs_to_completion(service))
         and replicas.desired

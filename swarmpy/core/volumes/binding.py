@@ -56,9 +56,9 @@ class VolumeUsers:
 
     name: str
     services: Sequence[Service]
-    """Those that are not being removed."""
+    """Those that are not being removed. A one-off task has no part in the decision."""
     all_tasks: Iterable[Task]
-    """The tasks of these services."""
+    """The tasks of these services, and one-off tasks."""
 
     def tasks(self) -> list[Task]:
         """Return the tasks that mount the volume, including history."""

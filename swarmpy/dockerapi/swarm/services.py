@@ -16,6 +16,7 @@ from starlette.responses import Response
 from swarmpy.client.client import Client
 from swarmpy.core.cluster.capabilities import SERVICE_DRY_RUN, has_capability
 from swarmpy.core.container.images import registry_name, registry_of, resolvable_images
+from swarmpy.core.model.service import is_one_off
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.validation.stack import validate_service
 from swarmpy.dockerapi.errors import DockerError, rpc_error
@@ -80,7 +81,7 @@ async def list_services(request: Request) -> Response:
     services = [
         row
         for row in snapshot.rows("services")
-        if not (row.removing or is_attachment(row.spec.task))
+        if not (row.removing or is_attachment(row.spec.task) or is_one_off(row))
     ]
     if filters:
         services = [row for row in services if _matches(filters, row, snapshot)]

@@ -12,6 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
 from swarmpy.client.client import Client
+from swarmpy.core.model.service import is_one_off
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.dockerapi.errors import DockerError
@@ -51,8 +52,11 @@ async def list_tasks(request: Request) -> Response:
     states = {state.lower() for state in filters["desired-state"]}
     encoder, services = TaskEncoder(snapshot), snapshot.tables["services"]
     tasks: list[Task] = snapshot.rows("tasks") if filters.allows("runtime", "container") else []
-    if attachments := {row.id for row in services.values() if is_attachment(row.spec.task)}:
-        tasks = [task for task in tasks if task.service_id not in attachments]
+    hidden = {
+        row.id for row in services.values() if is_attachment(row.spec.task) or is_one_off(row)
+    }
+    if hidden:
+        tasks = [task for task in tasks if task.service_id not in hidden]
     if not filters:
         versions = {row.id: row.version for row in services.values()}
 

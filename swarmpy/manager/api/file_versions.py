@@ -16,7 +16,7 @@ from swarmpy.core.model.file_versions import (
     version_number,
 )
 from swarmpy.core.model.references import NameIndex, file_references, resolve_references
-from swarmpy.core.model.service import is_job
+from swarmpy.core.model.service import is_job, is_one_off
 from swarmpy.errors import AlreadyExists, InUse, NotFound
 from swarmpy.manager.api.service_changes import set_spec
 from swarmpy.manager.context import ManagerContext
@@ -87,7 +87,7 @@ def update_followers(
     """Point the workloads that follow these configs or secrets at the new versions.
 
     Services get a rolling update, and cron jobs use the new versions from their next run. A running
-    job keeps the versions that it started with.
+    job or one-off task keeps the versions that it started with.
 
     Raises:
         InvalidInput: a workload references a key that the new version does not have.
@@ -106,7 +106,7 @@ def update_followers(
         ]
         for service_id in dict.fromkeys(user.id for user in users):
             service = tx.services.find(service_id)  # a deployment may have changed it already
-            if service is None or service.removing or is_job(service):
+            if service is None or service.removing or is_job(service) or is_one_off(service):
                 continue
             spec = _with_new_version(tx.view, service.spec, kind, before, row)
             if spec is not None:

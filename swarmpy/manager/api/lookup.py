@@ -164,3 +164,8 @@ def find_target(view: View, reference: str) -> Service | Task:
             f"no service or task is named {reference!r}",
             remedy="swarmpy service ls, swarmpy task ls",
         ) from None
+
+
+def service_of(view: View, target: Service | Task) -> Service:
+    """Return the service that a result of `find_target` is or belongs to. Raises NotFound."""
+    return target if isinstance(target, Service) else view.services.get(target.service_id)

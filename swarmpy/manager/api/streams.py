@@ -1,4 +1,4 @@
-"""Streaming handlers that connect a client to a task: exec, logs and port forwarding.
+"""Streaming handlers that connect a client to a task: exec, run, logs and port forwarding.
 
 Port forwarding goes through the manager because task ports accept connections only from nodes.
 """
@@ -20,7 +20,7 @@ from swarmpy.manager.brokers.logs import LogTarget, has_started
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
-from swarmpy.pb.control_pb2 import ExecClientFrame, LogsRequest, PortForwardFrame
+from swarmpy.pb.control_pb2 import ExecClientFrame, LogsRequest, PortForwardFrame, RunTaskFrame
 from swarmpy.pb.dispatcher_pb2 import LogOptions
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.view import View
@@ -38,9 +38,18 @@ class Exec:
             if not first.start.task_id:
                 break
             task = find_task(await self._ctx.read(), first.start.task_id)
-            await self._leader_state().execs.run(task, first.start, frames, send)
+            inputs = (frame.input async for frame in frames)
+            await self._leader_state().execs.run(task, first.start, inputs, send)
             return
         raise InvalidInput("the first exec frame must name a task")
+
+    async def run_task(self, frames: AsyncIterator[RunTaskFrame], send: Send) -> None:
+        """Run a one-off task, which the first frame describes, for as long as the call lasts."""
+        first = await anext(frames, RunTaskFrame())
+        if not first.start.target:
+            raise InvalidInput("the first frame must name a service")
+        inputs = (frame.input async for frame in frames)
+        await self._leader_state().one_offs.serve(first.start, inputs, send)
 
 
 class Logs:

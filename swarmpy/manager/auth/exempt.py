@@ -25,6 +25,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "KubernetesWrite": "group kind namespace name json version subresource delete orphan "
         "lenient",
     },
+    "Copied into the service of a one-off task, which is admitted like a direct write.": {
+        "RunTaskRequest": "argv tty stdin environment user working_dir entrypoint",
+    },
     "Checked for the call as a whole, in manager/auth/rbac.py: the objects that it acts on.": {
         "PushImageStart": "namespace",
         "RemovePushedImageRequest": "namespace",
@@ -48,6 +51,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "BackupVolumeRequest": "volume live",
         "RestoreVolumeFrame": "volume force data end cancel",
         "ExecRequest": "task_id container",
+        "RunTaskRequest": "target container",
         "PortForwardFrame": "task port",
         "ReattachVolumeRequest": "volume",
         "ServiceCare": "stack",
@@ -192,6 +196,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "ExecInput": "stdin end size",
         "TerminalSize": "columns rows",
         "ExecRequest": "id argv tty stdin",
+        "RunTaskFrame": "start input",
         "FileReference": "target uid gid mode key on_change optional no_permissions",
         "GrpcAction": "port service",
         "HeaderChange": "request response",

@@ -29,7 +29,7 @@ from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION, is_secret
 from swarmpy.core.model.labels import labels_of
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.manager.api.file_versions import resolve_versions
-from swarmpy.manager.api.lookup import find_target, find_task
+from swarmpy.manager.api.lookup import find_target, find_task, service_of
 from swarmpy.manager.api.objects import TABLES, find_named
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.auth.admission import ACTOR, CALLER, AccountCall
@@ -258,6 +258,15 @@ def _for_run_cron_job(view: View, request: Any) -> Iterator[AccessQuestion]:
     yield AccessQuestion(verb="create", resource="jobs", namespace=read.namespace)
 
 
+def _for_run_task(view: View, request: Any) -> Iterator[AccessQuestion]:
+    """A one-off task is a new pod, copied from a workload, in which the caller runs a command."""
+    service = service_of(view, find_target(view, request.start.target))
+    read = permission_for(view, "get", resource_of(service), service)
+    yield read
+    for resource in ("pods", "pods/exec"):
+        yield AccessQuestion(verb="create", resource=resource, namespace=read.namespace)
+
+
 def _for_metric_history(view: View, request: Any) -> Iterable[AccessQuestion]:
     if request.service:
         return _on_service("get")(view, request)
@@ -320,6 +329,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "PortForward": _on_pod(
         "create", lambda view, request: find_task(view, request.task), "/portforward"
     ),
+    "RunTask": _for_run_task,
     "Exec": _on_pod(
         "create", lambda view, request: find_task(view, request.start.task_id), "/exec"
     ),

@@ -8,7 +8,7 @@ Exec call ──ExecRequest──> session of the node
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
@@ -18,7 +18,6 @@ from swarmpy.manager.cancel_scope import CancelScope, run_until_first_done
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.server import Send
-from swarmpy.pb.control_pb2 import ExecClientFrame
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest, ManagerMessage
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
@@ -55,7 +54,7 @@ class ExecBroker:
         self._open: dict[str, _Exec] = {}
 
     async def run(
-        self, task: Task, start: ExecRequest, frames: AsyncIterator[ExecClientFrame], send: Send
+        self, task: Task, start: ExecRequest, inputs: AsyncIterator[ExecInput], send: Send
     ) -> None:
         """Run a command in a task and stream its output. The last frame has the result.
 
@@ -70,6 +69,16 @@ class ExecBroker:
                 f"task {task.id} is not running",
                 remedy="see swarmpy task ls; a command needs a running task",
             )
+        await self.relay(task, start, inputs, send)
+
+    async def relay(
+        self,
+        task: Task,
+        start: ExecRequest,
+        inputs: AsyncIterator[ExecInput],
+        send: Callable[[ExecOutput], Awaitable[None]],
+    ) -> None:
+        """Like `run`, whatever the task's state."""
         container = container_key(task.spec, start.container)
         if container is None:
             raise NotFound.named("container", start.container)
@@ -82,7 +91,7 @@ class ExecBroker:
             async with command.client_scope.enter():
                 await self._wait_for_agent(command)
                 await run_until_first_done(
-                    _send_output(command, send), _receive_input(command, frames)
+                    _send_output(command, send), _receive_input(command, inputs)
                 )
 
     async def attach(self, peer: Peer, frames: AsyncIterator[ExecOutput], send: Send) -> None:
@@ -131,10 +140,10 @@ class ExecBroker:
             ) from None
 
 
-async def _receive_input(command: _Exec, frames: AsyncIterator[ExecClientFrame]) -> None:
+async def _receive_input(command: _Exec, inputs: AsyncIterator[ExecInput]) -> None:
     """Queue the client's input until it ends, then block so that the output keeps flowing."""
-    async for frame in frames:
-        await command.stdin.put(frame.input)
+    async for item in inputs:
+        await command.stdin.put(item)
     await command.stdin.put(ExecInput(end=True))
     await asyncio.Event().wait()
 
@@ -154,7 +163,7 @@ async def _put_output(command: _Exec, frame: ExecOutput) -> None:
     await command.output.put(frame)
 
 
-async def _send_output(command: _Exec, send: Send) -> None:
+async def _send_output(command: _Exec, send: Callable[[ExecOutput], Awaitable[None]]) -> None:
     """Send output up to and including the final frame."""
     while True:
         frame = await command.output.get()

@@ -55,7 +55,7 @@ from swarmpy.core.model.claims import release
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
-from swarmpy.core.model.service import NO_STACK, resize
+from swarmpy.core.model.service import NO_STACK, is_one_off, resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import (
     VolumeLookup,
@@ -77,6 +77,7 @@ from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_PENDING,
+    TASK_STATE_READY,
     TASK_STATE_SHUTDOWN,
     TaskState,
 )
@@ -238,6 +239,7 @@ def _create(
         case CreateTask(task):
             task.sequence = tx.view.index
             _copy_stack_name(tx, task)
+            _mark_one_off(tx, task)
             _copy_service_labels(tx, task)
             _set_pod_identity(tx, _with_id(task, ids))
             tx.tasks.create(task)
@@ -274,9 +276,18 @@ def _copy_stack_name(tx: Transaction, task: Task) -> None:
     task.stack_name = "" if stack is None else stack.name
 
 
+def _mark_one_off(tx: Transaction, task: Task) -> None:
+    """Only its RunTask call starts a one-off task, so no replacement can repeat the command."""
+    service = tx.view.services.find(task.service_id)
+    if service is not None and is_one_off(service):
+        task.one_off.CopyFrom(service.one_off)
+        task.desired_state = TASK_STATE_READY
+
+
 def _copy_service_labels(tx: Transaction, task: Task) -> None:
     """Give a new task its service's current labels, if its templates could refer to them."""
-    service = tx.view.services.find(task.service_id) if may_use_service_labels(task) else None
+    service_id = task.one_off.service_id or task.service_id
+    service = tx.view.services.find(service_id) if may_use_service_labels(task) else None
     if service is not None:
         task.service_labels.update(service.spec.labels)
         if task.stack_name:

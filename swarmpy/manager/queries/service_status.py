@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.model.service import is_one_off
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.service import ServiceLookup, ServiceStatus, service_status
 from swarmpy.pb.objects_pb2 import Service
@@ -21,6 +22,7 @@ def service_lookup(view: View) -> ServiceLookup:
 
 
 def service_statuses(view: View, now_ms: int) -> list[ServiceStatus]:
-    """Return the status of each service that is not being removed."""
+    """Return the status of each service that is not being removed, except one-off tasks."""
     lookup = service_lookup(view)
-    return [service_status(row, lookup, now_ms) for row in view.services if not row.removing]
+    rows = (row for row in view.services if not (row.removing or is_one_off(row)))
+    return [service_status(row, lookup, now_ms) for row in rows]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, suppress
 from functools import partial
@@ -14,6 +15,7 @@ from swarmpy.interfaces import Clock
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, TerminalSize
 from swarmpy.runtime.docker.client import CHUNK_BYTES, Engine, Stream, open_stream
 from swarmpy.runtime.docker.logs import FrameParser
+from swarmpy.runtime.docker.state import was_started
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -23,6 +25,9 @@ EXEC_FAILED = b"OCI runtime exec failed"
 EXEC_FAILED_CODES = (126, 127)
 END_POLL_S = 0.02
 END_POLLS = 250
+DETACH_KEYS = ",".join(["ctrl-%5E", "ctrl-_"] * 4)
+"""A sequence that nobody types. The engine's default would hold back every Ctrl-P."""
+END_OF_INPUT = b"\x04"
 
 
 async def run_exec(
@@ -83,11 +88,17 @@ async def relay_stream(
     stdin: AsyncIterator[ExecInput] | None,
     *,
     tty: bool,
+    awaits_start: bool = False,
 ) -> AsyncGenerator[ExecOutput, None]:
-    """Forward input, and yield output until it ends or the connection is lost."""
+    """Forward input, and yield output until it ends or the connection is lost.
+
+    With `awaits_start`, the first item reports that the connection is open.
+    """
     async with opened as stream, TaskGroup() as group:
         feeding = group.create_task(_feed(stream, stdin)) if stdin else None
         try:
+            if awaits_start:
+                yield ExecOutput(awaits_start=True)
             async for output in _outputs(stream, tty=tty):
                 yield output
         except GeneratorExit:  # the task group would wrap it in an exception group
@@ -138,29 +149,63 @@ def _exec_error(status: int, message: str) -> SwarmPyError:
 
 
 async def attach(
-    engine: Engine, inspected: dict[str, Any], stdin: AsyncIterator[ExecInput] | None
+    engine: Engine, inspected: dict[str, Any], stdin: AsyncIterator[ExecInput] | None, clock: Clock
 ) -> AsyncGenerator[ExecOutput, None]:
     """Attach to the main process and yield its output from the start.
 
-    The last item has the exit code, or 0 if the container is still running.
+    If the container has not started, the first item has `awaits_start`. The last item has the exit
+    code, or 0 if the container is still running.
 
     Raises:
         WrongState: the container is no longer running.
     """
     container_id: str = inspected["Id"]
-    query = f"stream=1&logs=1&stdout=1&stderr=1&stdin={int(stdin is not None)}"
+    tty, is_early = bool(inspected["Config"]["Tty"]), not was_started(inspected)
+    query = f"stream=1&logs={int(not is_early)}&stdout=1&stderr=1&stdin={int(stdin is not None)}"
+    if is_early:
+        query += f"&detachKeys={DETACH_KEYS}"
+    if tty and stdin is not None:
+        stdin = _terminal_input(engine, container_id, stdin, clock, stays_open=is_early)
     opened = open_stream(
         engine.url, f"/containers/{container_id}/attach?{query}", _attach_error, {}
     )
-    async with aclosing(
-        relay_stream(opened, stdin, tty=bool(inspected["Config"]["Tty"]))
-    ) as outputs:
+    async with aclosing(relay_stream(opened, stdin, tty=tty, awaits_start=is_early)) as outputs:
         async for output in outputs:
             yield output
     final = await engine.call(
         "inspect a container", lambda client: client.inspect_container(container_id)
     )
     yield ExecOutput(exited=True, exit_code=int(final["State"]["ExitCode"]))
+
+
+async def _terminal_input(
+    engine: Engine,
+    container_id: str,
+    stdin: AsyncIterator[ExecInput],
+    clock: Clock,
+    *,
+    stays_open: bool,
+) -> AsyncIterator[ExecInput]:
+    """Pass the input on, and apply the terminal sizes in it once the container has started.
+
+    The engine ends a terminal's output when its input is closed. With `stays_open`, the end of the
+    input is typed instead.
+    """
+
+    def resize(size: TerminalSize, client: Any) -> bool:
+        if has_started := was_started(client.inspect_container(container_id)):
+            client.resize(container_id, height=size.rows, width=size.columns)
+        return has_started
+
+    async for item in stdin:
+        if item.HasField("size"):
+            with suppress(EngineUnavailable):  # the container has already exited
+                while not await engine.call("resize a terminal", partial(resize, item.size)):
+                    await clock.sleep(END_POLL_S)
+        if item.end and stays_open:
+            yield ExecInput(stdin=item.stdin + END_OF_INPUT)
+            await asyncio.Event().wait()
+        yield item
 
 
 def _attach_error(_status: int, message: str) -> SwarmPyError:

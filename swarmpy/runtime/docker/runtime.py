@@ -39,7 +39,7 @@ from swarmpy.runtime.docker.images.store import DockerImageStore
 from swarmpy.runtime.docker.logs import read_logs
 from swarmpy.runtime.docker.mounts import find_mount_conflicts
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
-from swarmpy.runtime.docker.state import container_of, read_usage
+from swarmpy.runtime.docker.state import container_of, read_usage, was_started
 from swarmpy.runtime.docker.storage import EngineStorage
 from swarmpy.runtime.docker.usage import UsageSampler
 from swarmpy.runtime.docker.volume_directories import EngineVolumeDirectories
@@ -333,10 +333,11 @@ class DockerRuntime:
         container: str = "",
     ) -> AsyncGenerator[ExecOutput, None]:
         inspected = await self._containers.inspect(task_id, container)
-        if inspected is None or not inspected["State"]["Running"]:
+        is_early_attach = not argv and inspected is not None and not was_started(inspected)
+        if inspected is None or not (inspected["State"]["Running"] or is_early_attach):
             raise WrongState(f"task {task_id} is not running")
         if not argv:
-            async with aclosing(attach(self._engine, inspected, stdin)) as outputs:
+            async with aclosing(attach(self._engine, inspected, stdin, self._clock)) as outputs:
                 async for output in outputs:
                     yield output
             return

@@ -8,7 +8,12 @@ import pytest
 
 from swarmpy.core.validation.stack import validate_service
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_ALWAYS, ENDPOINT_MODE_DNS
-from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE, UPDATE_ORDER_START_FIRST
+from swarmpy.pb.types_pb2 import (
+    NODE_STATE_DOWN,
+    RESTART_CONDITION_NONE,
+    TASK_STATE_FAILED,
+    UPDATE_ORDER_START_FIRST,
+)
 from tests.cli.conftest import Run, only_spec
 from tests.client.fake_control import FakeControl
 from tests.client.specs import web
@@ -250,6 +255,34 @@ def test_exec_allocates_no_tty_when_stdin_is_not_a_terminal(
     result = run("task", "exec", "-it", "web.1", "ls")
     assert (result.stdout, result.exit_code) == ("ls\n", 0)
     assert result.stderr == "warning: stdin is not a terminal, so no TTY is allocated\n"
+
+
+def test_service_exec_prefers_a_ready_task(run: Run, control: FakeControl) -> None:
+    first, second = control.tasks_of(control.store_service(web(replicas=2)))
+    words = ("service", "exec", "--no-interactive", "web")
+    first.status.unready = True
+    result = run(*words, "ls", "-l")
+    assert (result.stdout, result.stderr, result.exit_code) == ("ls -l\n", "", 0)
+    second.status.unready = True
+    assert "has no ready task; using web.1" in run(*words, "--", "ls").stderr
+    first.status.state = second.status.state = TASK_STATE_FAILED
+    result = run(*words, "ls")
+    assert result.exit_code == 1
+    assert "swarmpy service run web -- COMMAND" in result.stderr
+    assert run(*words, "-t", "ls").exit_code == 2
+
+
+def test_logs_that_cannot_be_read_are_an_error(run: Run, control: FakeControl) -> None:
+    [task] = control.tasks_of(control.store_service(web(replicas=1)))
+    control.rows["nodes"][task.node_id].status.state = NODE_STATE_DOWN
+    for words in (("task", "logs", task.id), ("service", "logs", "web"), ("logs", "deploy/web")):
+        result = run(*words)
+        assert (result.exit_code, result.stdout) == (1, "")
+        assert "no logs could be read" in result.stderr
+    control.store_service(web("next", replicas=1, fake="pending: no suitable node"))
+    result = run("task", "logs", "next.1")
+    assert result.exit_code == 1
+    assert "next.1 has no logs: no suitable node" in result.stderr
 
 
 def test_scale_requires_service_equals_replicas(run: Run) -> None:

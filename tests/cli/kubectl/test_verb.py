@@ -5,7 +5,10 @@ from __future__ import annotations
 import json
 
 import pytest
+from typer.core import TyperGroup
 
+from swarmpy.cli.kubectl import VERB_GROUPS, VERBS, KubectlGroup
+from swarmpy.cli.lazy import load_command
 from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 from tests.client.specs import web
@@ -62,3 +65,30 @@ def test_the_value_of_a_flag_is_never_rewritten(run: Run, value: str) -> None:
     result = run("kubectl", *words)
     [container] = json.loads(result.stdout)["spec"]["template"]["spec"]["containers"]
     assert container["image"] == value
+
+
+@pytest.mark.parametrize("flag", [["-n", "shop"], ["-nshop"], ["--namespace=shop"]], ids=" ".join)
+def test_every_verb_accepts_a_namespace_before_it(run: Run, flag: list[str]) -> None:
+    for name in VERBS:
+        command = load_command(KubectlGroup.packages, name)
+        assert isinstance(command, TyperGroup) == (name in VERB_GROUPS), name
+        for sub in command.list_commands(None) if name in VERB_GROUPS else [""]:
+            result = run("kubectl", *flag, name, *filter(None, [sub]), "--help")
+            assert result.exit_code == 0, (name, sub, result.output)
+
+
+@pytest.mark.parametrize(
+    "words",
+    ["kubectl -n {} rollout history", "kubectl rollout -n {} history", "rollout -n {} history"],
+)
+def test_a_namespace_before_a_subcommand_applies(run_with_web: Run, words: str) -> None:
+    assert run_with_web(*words.format("default").split(), "deploy/web").exit_code == 0
+    assert "not found" in run_with_web(*words.format("other").split(), "deploy/web").stderr
+
+
+def test_the_name_of_a_service_works_or_gets_a_hint(run_with_web: Run) -> None:
+    assert run_with_web("exec", "web", "--", "x", "y").stdout == "x y\n"
+    logs = run_with_web("logs", "web")
+    assert (logs.exit_code, logs.output) == (0, run_with_web("service", "logs", "web").output)
+    assert "use: -n default deployment/web" in run_with_web("attach", "web").stderr
+    assert 'pods "other" not found' in run_with_web("logs", "other").stderr

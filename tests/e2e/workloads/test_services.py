@@ -1,21 +1,25 @@
-"""Updates, scheduling and draining, with real containers and real traffic."""
+"""Updates, scheduling, draining and one-off tasks, with real containers and real traffic."""
 
 from __future__ import annotations
 
 import contextlib
+import os
+import signal
 import subprocess
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from swarmpy import SyncClient
 from swarmpy.core.model.task import is_serving
 from tests.e2e.cluster import until
-from tests.e2e.command_line import CommandResult
+from tests.e2e.command_line import SWARMPY, CommandResult
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
+from tests.e2e.terminal import on_terminal
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
@@ -253,3 +257,150 @@ def test_a_maintenance_window_drains_a_node_and_ends(swarm: LocalSwarm) -> None:
 
     until(lambda: not in_maintenance(), 30, "the window is over")
     assert time.monotonic() - started_at >= 7
+
+
+SHOP = """
+services:
+  web:
+    image: swarmpy/hello:1
+    hostname: www
+    environment: {WHO: "{{.Service.Name}}"}
+    secrets: [key]
+    volumes: ["data:/data"]
+    ports: ["8091:80"]
+    stop_grace_period: 0s
+    networks: {default: {aliases: [site]}}
+  broken:
+    image: swarmpy/hello:1
+    command: [sh, -c, "echo crashed; exit 1"]
+    healthcheck: {test: [CMD, "false"], interval: 100ms, retries: 1}
+    logging: {driver: none}
+    deploy: {restart_policy: {condition: none}}
+secrets: {key: {file: key}}
+volumes: {data: {}}
+"""
+TEAM = """
+{apiVersion: v1, kind: Namespace, metadata: {name: team}}
+---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: ed, namespace: team}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: ed, namespace: team}
+roleRef: {kind: ClusterRole, name: edit}
+subjects: [{kind: ServiceAccount, name: ed, namespace: team}]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: api, namespace: team}
+spec:
+  selector: {matchLabels: {app: api}}
+  template:
+    metadata: {labels: {app: api}}
+    spec:
+      terminationGracePeriodSeconds: 0
+      containers:
+      - name: api
+        image: swarmpy/hello:1
+        command: [sh, -c, "echo started; sleep 999"]
+        env: [{name: A, value: b}]
+"""
+
+
+@pytest.fixture
+def shop(swarm: LocalSwarm, tmp_path: Path) -> Iterator[dict[str, str]]:
+    """Deploy SHOP, and provide the environment for a client."""
+    (tmp_path / "key").write_text("hush\n")
+    (tmp_path / "shop.yaml").write_text(SHOP)
+    swarm.must("stack", "deploy", "--detach", "-c", str(tmp_path / "shop.yaml"), "shop")
+    until(lambda: swarm.nodes[0].get(8091), 60, "the site responds")
+    yield {**os.environ, "SWARMPY_HOST": swarm.host(1)}
+    swarm.must("stack", "rm", "--volumes", "shop")
+
+
+def one_off_containers() -> list[str]:
+    return docker("ps", "-aq", "--filter", "name=-run-")
+
+
+def test_a_one_off_task_has_the_services_data_and_its_clients_streams(
+    swarm: LocalSwarm, shop: dict[str, str]
+) -> None:
+    swarm.must("service", "exec", "shop_web", "sh", "-c", "cat >/data/file", stdin="kept\n")
+    script = "cat /data/file /run/secrets/key; echo $WHO $MORE; wget -qO- web; echo e >&2; exit 9"
+    result = swarm.run("service", "run", "-e", "MORE=1", "shop_web", "--", "sh", "-c", script)
+    assert result.stdout == f"kept\nhush\nshop_web 1\n{swarm.nodes[0].get(8091)}"
+    assert (result.returncode, result.stderr) == (9, "e\n")
+    assert len(swarm.rows("service", "ls")) == 2
+
+    # The service is failing, its health check would kill the task, and it keeps no logs.
+    data = os.urandom(3_000_000)
+    command = [SWARMPY, "service", "run", "shop_broken", "sh", "-c", "echo first; cat; sleep 0.5"]
+    copied = subprocess.run(command, input=data, env=shop, capture_output=True, check=True)
+    assert copied.stdout == b"first\n" + data
+    refused = swarm.run("service", "exec", "shop_broken", "true")
+    assert refused.returncode == 1
+    assert "swarmpy service run shop_broken" in refused.stderr
+    missing = swarm.run("service", "run", "shop_web", "no-such-program")
+    assert missing.returncode == 1
+    assert "no-such-program" in missing.stderr
+
+    with on_terminal([SWARMPY, "service", "run", "shop_web", "sh"], shop) as terminal:
+        terminal.expect("# ")
+        terminal.type("until [ \"$(stty size)\" = '30 99' ]; do sleep 0.1; done; echo si''zed\n")
+        terminal.resize(30, 99)
+        terminal.expect("sized")
+        terminal.type("echo wai''ts; sleep 999\n")
+        terminal.expect("waits")
+        until(lambda: "sleep 999" in "".join(docker("top", *one_off_containers())), 30, "it sleeps")
+        terminal.type("\x03")
+        terminal.expect("# ")
+        terminal.type("exit 5\n")
+        assert terminal.process.wait(60) == 5
+        assert not terminal.is_raw()
+    until(lambda: not one_off_containers(), 30, "the one-off containers are removed")
+
+
+@pytest.mark.parametrize(
+    "death", [signal.SIGKILL, pytest.param(signal.SIGSTOP, marks=pytest.mark.long)], ids=str
+)
+def test_a_one_off_task_gets_no_traffic_and_is_removed_when_its_client_dies(
+    swarm: LocalSwarm, shop: dict[str, str], death: signal.Signals
+) -> None:
+    page = swarm.nodes[0].get(8091)
+    serve = "echo one-off >/tmp/index.html; httpd -p 80 -h /tmp; echo serving; sleep 999"
+    with on_terminal([SWARMPY, "service", "run", "shop_web", "sh", "-c", serve], shop) as terminal:
+        terminal.expect("serving")
+        names = "web site www shop_web tasks.web"
+        fetch = f"for name in {names}; do for i in 1 2 3 4; do wget -qO- $name; done; done"
+        assert swarm.must("exec", "shop_web", "--", "sh", "-c", fetch) == page * 20
+        assert {node.get(8091) for node in swarm.nodes * 2} == {page}
+        assert "-run-" not in swarm.run("status").stdout
+        assert len(one_off_containers()) == 1
+        terminal.process.send_signal(death)
+        until(lambda: not one_off_containers(), 150, "the one-off container is removed")
+    until(lambda: len(swarm.rows("service", "ls")) == 2, 30, "its service is removed")
+
+
+@pytest.mark.long
+def test_an_account_runs_a_one_off_task_of_a_kubernetes_deployment(
+    swarm: LocalSwarm, tmp_path: Path
+) -> None:
+    swarm.must("apply", "-f", "-", stdin=TEAM)
+    identity = tmp_path / "identity"
+    identity.write_text(swarm.must("create", "token", "ed", "-n", "team"))
+
+    def as_account(*words: str) -> CommandResult:
+        environment = {"SWARMPY_IDENTITY": str(identity)}
+        return swarm.swarmpy(1, *words, code=None, host=swarm.address(1), environment=environment)
+
+    result = as_account("service", "run", "team_api", "sh", "-c", "echo '$(A) $$' $A; exit 3")
+    assert (result.returncode, result.stdout, result.stderr) == (3, "$(A) $$ b\n", "")
+    until(lambda: swarm.tasks("team_api"), 60, "the deployment runs")
+    assert as_account("service", "exec", "team_api", "echo", "in").stdout == "in\n"
+    assert "| started" in as_account("logs", "team_api").stdout
+    label = "pod-security.kubernetes.io/enforce=restricted"
+    swarm.must("label", "namespace", "team", label)
+    denied = as_account("service", "run", "team_api", "true")
+    assert denied.returncode == 1
+    assert 'violates PodSecurity "restricted:latest"' in denied.stderr
+    swarm.must("delete", "namespace", "team")

@@ -8,7 +8,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
-from swarmpy.cli.kubectl.objects import find_pods
+from swarmpy.cli.kubectl.objects import find_task_id
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.terminal import exec_in_task
 from swarmpy.kubernetes.encode.selectors import Selection
@@ -29,12 +29,14 @@ def exec_(
     ] = "",
     namespace: NamespaceOption = DEFAULT_NAMESPACE,
 ) -> None:
-    """Run a command in a container and exit with its exit code."""
+    """Run a command in a container and exit with its exit code.
+
+    The name of a service or task, such as shop_web, also works. A service uses a ready task.
+    """
     with SyncClient.connect() as client:
-        found = find_pods(client, pod, Selection(namespace))[0]
         exec_in_task(
             client,
-            found["metadata"]["uid"],
+            find_task_id(client, pod, Selection(namespace)),
             argv,
             interactive=interactive,
             tty=tty,

@@ -16,7 +16,9 @@ from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, Select
 from swarmpy.cli.kubectl.objects import find_pods
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render, time
-from swarmpy.errors import InvalidInput
+from swarmpy.cli.output.logs import ALL, LogFlags, LogOutcome, print_logs
+from swarmpy.cli.task_lookup import find_native
+from swarmpy.errors import InvalidInput, NotFound
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.pod_logs import find_run, read_run
@@ -81,16 +83,38 @@ def logs(
     flags: LogsFlags,
     pod: Annotated[str, typer.Argument(metavar="[POD | TYPE/NAME]", show_default=False)] = "",
 ) -> None:
-    """Print the logs of a container."""
+    """Print the logs of a container.
+
+    The name of a service or task, such as shop_web, works as in swarmpy service logs.
+    """
     if bool(pod) == bool(flags.selector):
         raise InvalidInput("expected one POD or TYPE/NAME, or a selector: -l app=web")
     with SyncClient.connect() as client:
-        pods = find_pods(client, pod, Selection(flags.namespace, flags.selector))
+        try:
+            pods = find_pods(client, pod, Selection(flags.namespace, flags.selector))
+        except NotFound:
+            row = None if flags.previous or "/" in pod else find_native(client, pod)
+            if row is None:
+                raise
+            print_logs(client, row, _native_flags(flags))
+            return
         if pod and len(pods) > 1 and not flags.all_pods:
             name = pods[0]["metadata"]["name"]
             typer.echo(f"Found {len(pods)} pods, using pod/{name}", err=True)
             pods = pods[:1]
-        client.run(_print_all(client.client, list(_sources(pods, flags)), flags))
+        outcome = LogOutcome()
+        client.run(_print_all(client.client, list(_sources(pods, flags)), flags, outcome))
+        outcome.check()
+
+
+def _native_flags(flags: LogsFlags) -> LogFlags:
+    return LogFlags(
+        follow=flags.follow,
+        tail=ALL if flags.tail is None else flags.tail,
+        since=flags.since,
+        timestamps=flags.timestamps,
+        container=flags.container,
+    )
 
 
 def _sources(pods: Sequence[Object], flags: LogsFlags) -> Iterator[LogSource]:
@@ -104,11 +128,13 @@ def _sources(pods: Sequence[Object], flags: LogsFlags) -> Iterator[LogSource]:
             yield LogSource(pod["metadata"]["uid"], pod["metadata"]["name"], name)
 
 
-async def _print_all(client: Client, sources: Sequence[LogSource], flags: LogsFlags) -> None:
+async def _print_all(
+    client: Client, sources: Sequence[LogSource], flags: LogsFlags, outcome: LogOutcome
+) -> None:
     """Print the sources one after another, or concurrently when following."""
     if not flags.follow:
         for source in sources:
-            await _print(client, source, flags)
+            await _print(client, source, flags, outcome)
         return
     if len(sources) > flags.max_log_requests:
         raise InvalidInput(
@@ -118,10 +144,10 @@ async def _print_all(client: Client, sources: Sequence[LogSource], flags: LogsFl
         )
     async with TaskGroup() as group:
         for source in sources:
-            group.create_task(_print(client, source, flags))
+            group.create_task(_print(client, source, flags, outcome))
 
 
-async def _print(client: Client, source: LogSource, flags: LogsFlags) -> None:
+async def _print(client: Client, source: LogSource, flags: LogsFlags, outcome: LogOutcome) -> None:
     tail = flags.tail if flags.tail is not None else SELECTOR_TAIL_LINES if flags.selector else -1
     task = await client.task(source.task_id)
     stream = read_run(
@@ -133,8 +159,7 @@ async def _print(client: Client, source: LogSource, flags: LogsFlags) -> None:
     )
     async with aclosing(stream) as responses:
         async for response in responses:
-            for warning in response.warnings:
-                render.warn(warning)
+            outcome.record(response)
             for line in response.lines:
                 render.echo_raw(_line_prefix(line, source, flags).encode() + line.data)
 
