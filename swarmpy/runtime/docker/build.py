@@ -48,7 +48,8 @@ def registry_digest(build: ImageBuild) -> str:
     An engine may know it only for content that it has pushed. New content gets the image's id,
     which like its future digest differs from that of any other content.
     """
-    argv = ["docker", "image", "inspect", '--format={{.Id}} {{join .RepoDigests " "}}', build.image]
+    template = "{{.Id}}{{range .RepoDigests}} {{.}}{{end}}"
+    argv = ["docker", "image", "inspect", f"--format={template}", build.image]
     image_id, *references = _run(build, argv, output=subprocess.PIPE).split()
     own = (one for one in references if repository_of(one) == repository_of(build.image))
     return next((reference.partition("@")[2] for reference in own), image_id)
