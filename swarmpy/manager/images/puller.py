@@ -88,13 +88,15 @@ class ImagePuller:
             try:
                 await self._transfers.run_step(node_id, IMAGES, subject, request)
             except TaskRefused as error:
-                reason = error.message
-                break
+                await self._record_error(service, node_id, error.message)
+                return
             except SwarmPyError as error:
                 log.info("image_pull_retried", service=service.spec.name, reason=error.message)
             else:
                 return
             await self._ctx.clock.sleep(RETRY_S)
+
+    async def _record_error(self, service: Service, node_id: str, reason: str) -> None:
         name = node_name(self._ctx.store.view.nodes.find(node_id), node_id)
         errors = {node_id: f"{name}: {reason}"}
         await self._record(service, lambda rollout: rollout.image_pull.errors.update(errors))
