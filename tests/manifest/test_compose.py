@@ -5,6 +5,7 @@ from typing import TypeAlias
 import pytest
 
 from swarmpy.errors import InvalidInput, InvalidManifest
+from swarmpy.manifest.export.stack import export_stack_file
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.pb.specs_pb2 import (
     CONCURRENCY_POLICY_ALLOW,
@@ -389,6 +390,17 @@ def test_update_budgets_replace_batch_settings(load: Load) -> None:
     budgets = "x-swarmpy: {update: {max_surge: 1}}"
     update = only(load(f"services: {{web: {{image: hello:1, {batches}, {budgets}}}}}")).update
     assert (update.max_surge.count, update.HasField("parallelism"), update.delay_s) == (1, False, 0)
+
+
+@pytest.mark.parametrize(
+    ("canary", "expected"), [("{}", (10, 120)), ("{percent: 25, for: 30s}", (25, 30))]
+)
+def test_a_canary_is_read_and_exported(load: Load, canary: str, expected: tuple[int, int]) -> None:
+    extension = f"{{ingress: {{host: shop.example}}, update: {{canary: {canary}}}}}"
+    loaded = load(f"services: {{web: {{image: hello:1, x-swarmpy: {extension}}}}}")
+    update = only(loaded).update
+    assert (update.canary.percent, update.canary.duration_s) == expected
+    assert only(load(export_stack_file(loaded.spec)[0])).update.canary == update.canary
 
 
 def test_an_update_may_have_budgets(load: Load) -> None:

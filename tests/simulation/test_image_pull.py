@@ -46,8 +46,8 @@ def shop(image, shape="plain"):
 
 
 SHAPES = [
-    "plain", "volume", "host port", "host port on any node", "reservations", "global", "stateful",
-    "budget",
+    "plain", "volume", "host port", "reservations", "global", "stateful",
+    *(pytest.param(shape, marks=pytest.mark.long) for shape in ("host port on any node", "budget")),
 ]  # fmt: skip
 
 

@@ -5,10 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from swarmpy.core.model.events import format_ms_as_seconds
-from swarmpy.core.model.service import is_pulling
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_pulling, is_restored
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_BLOCKED,
+    CANARY_STATE_INCONCLUSIVE,
+    CANARY_STATE_PASSED,
+    CANARY_STATE_PROMOTED,
     CANARY_STATE_RUNNING,
+    CANARY_STATE_SKIPPED,
     CANARY_STATE_STARTING,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_UPDATING,
@@ -18,6 +22,9 @@ from swarmpy.pb.objects_pb2 import (
 )
 
 ACTIVE_STATES: Final = frozenset({CANARY_STATE_STARTING, CANARY_STATE_RUNNING})
+_CONTINUED: Final = frozenset(
+    {CANARY_STATE_PASSED, CANARY_STATE_INCONCLUSIVE, CANARY_STATE_PROMOTED, CANARY_STATE_SKIPPED}
+)
 POOL_SUFFIX: Final = "/canary"
 """Ends the id and the name of the ingress pool that has a service port's canary tasks."""
 
@@ -30,6 +37,16 @@ def has_active_canary(service: Service) -> bool:
         and rollout.state == ROLLOUT_STATE_UPDATING
         and rollout.spec_version == service.spec_version
     )
+
+
+def awaits_canary(service: Service) -> bool:
+    """Return whether a canary has yet to allow the current version to replace an earlier one."""
+    if not service.spec.update.HasField("canary") or is_restored(service):
+        return False
+    rollout = service.rollout
+    if rollout.spec_version != service.spec_version:
+        return True
+    return rollout.state not in SETTLED_ROLLOUT_STATES and rollout.canary.state not in _CONTINUED
 
 
 def can_promote(service: Service) -> bool:

@@ -8,8 +8,9 @@ keeps a task of the proven version until the update has ended.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
+from swarmpy.core.model.canary import awaits_canary
 from swarmpy.core.model.service import awaits_dependencies, is_skipped, runs_to_completion
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_serving, occupies_slot
@@ -41,12 +42,16 @@ def previous_version(service: Service, tasks: Iterable[Task]) -> Service | None:
     return previous
 
 
-def version_to_start(service: Service, tasks: Iterable[Task]) -> tuple[Service, bool]:
+def version_to_start(service: Service, tasks: Sequence[Task]) -> tuple[Service, bool]:
     """Return the version whose tasks fill the service's empty slots, and whether any may start.
 
-    While the current version waits for its dependencies, that is the previous one. An earlier
-    version of a migration is never run again.
+    While the current version waits for its dependencies or its canary, that is the previous one.
+    An earlier version of a migration is never run again.
     """
+    if awaits_canary(service) and any(
+        is_serving(task) and not is_current(service, task) for task in tasks
+    ):
+        return previous_version(service, tasks) or service, True
     if not awaits_dependencies(service):
         return service, not is_skipped(service)
     previous = None if runs_to_completion(service) else previous_version(service, tasks)
