@@ -6,7 +6,8 @@ not run at all.
 
 If a failed update leaves a service without a ready task, its slots get the previous version again
 and the update stays paused. A service with writable volumes is left to its operator, because the
-new version may have converted the data.
+new version may have converted the data. So is a Kubernetes workload, whose clients expect its
+failing pod to stay.
 """
 
 from __future__ import annotations
@@ -98,7 +99,9 @@ def fall_back(
     """Return the actions that start the previous version if a failed update caused an outage."""
     if service.rollout.state != ROLLOUT_STATE_PAUSED or service.removing or is_bare(service):
         return NO_ACTION
-    if any(is_up(task, nodes.get(task.node_id)) for task in tasks):
+    if service.spec.task.HasField("pod") or any(
+        is_up(task, nodes.get(task.node_id)) for task in tasks
+    ):
         return NO_ACTION
     if any(is_current(service, task) and _was_stable(task, now_ms) for task in tasks):
         return NO_ACTION  # the new version has worked since, so this outage has another cause

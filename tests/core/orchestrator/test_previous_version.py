@@ -98,3 +98,11 @@ def test_when_a_paused_update_falls_back(state, ran_ms, has_anonymous_volumes, e
     new.status.has_anonymous_volumes = has_anonymous_volumes
     actions = fall_back(current, [old, new], {}, new.status.since_ms).actions
     assert [one.task.spec_version for one in actions if isinstance(one, CreateTask)] == expected
+
+
+def test_a_kubernetes_workload_keeps_its_failing_pod():
+    current = version(2, proven=1)
+    current.rollout.state = ROLLOUT_STATE_PAUSED
+    current.spec.task.pod.SetInParent()
+    tasks = history((1, SHUTDOWN, SHUTDOWN), (2, FAILED, RUNNING))
+    assert not fall_back(current, tasks, {}, 0).actions
