@@ -25,6 +25,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key
 from swarmpy.core.model.task import has_failed, is_live, is_serving, occupies_slot, since_ms
 from swarmpy.core.stack.spec_diff import differences
+from swarmpy.core.status.replicas import failing_task_id
 from swarmpy.core.update.canary_verdict import has_enough_requests
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.endpoints import endpoints_of
@@ -132,7 +133,9 @@ async def service(ctx: ViewContext) -> Json:
             networks[item.network].spec.name if item.network in networks else item.network
             for item in spec.task.networks
         ],
-        "failure": _last_failure(state, tasks) if row["status"].tone in {"bad", "warn"} else None,
+        "failure": _last_failure(state, found, tasks)
+        if row["status"].tone in {"bad", "warn"}
+        else None,
         "rollout": _rollout(state, found, tasks),
         "can": await rights_on(ctx, resource_of(found), row["stack"], spec.name),
         "can_explain": await ctx.permissions.is_admin(),
@@ -140,8 +143,8 @@ async def service(ctx: ViewContext) -> Json:
     }
 
 
-def _last_failure(state: SwarmState, tasks: Iterable[Task]) -> Json | None:
-    """Return the task that most recently failed and whose slot has not yet become stable."""
+def _last_failure(state: SwarmState, service: Service, tasks: list[Task]) -> Json | None:
+    """Return the latest failed task of an unstable slot, or else of a paused update."""
     failures = []
     for task in filter(occupies_slot, tasks):
         status = task_status(state, task)
@@ -150,6 +153,9 @@ def _last_failure(state: SwarmState, tasks: Iterable[Task]) -> Json | None:
             failures.append((task, status.reason))
         elif previous is not None and (has_failed(previous) or previous.status.exited):
             failures.append((previous, termination_reason(previous)))
+    if not failures and service.rollout.state == ROLLOUT_STATE_PAUSED:
+        failed = state.tasks.get(failing_task_id(filter(has_failed, tasks), service.spec_version))
+        failures = [] if failed is None else [(failed, termination_reason(failed))]
     if not failures:
         return None
     task, reason = max(failures, key=lambda item: since_ms(item[0]))

@@ -129,12 +129,13 @@ def test_compose_and_kubernetes_services_are_listed_together_with_links(page: Pa
     expect(page.locator("tbody tr")).to_have_count(1)
 
 
-def test_a_crash_loop_is_explained_within_two_clicks_and_rolled_back(page: Page, client) -> None:
+def test_a_failed_update_is_explained_within_two_clicks_and_rolled_back(page: Page, client) -> None:
     spec = client.service("shop_api").spec
     script = f"echo 'loading {MARKUP}'; echo 'fatal: DATABASE_URL is not set' >&2; exit 3"
     spec.task.containers[0].command[:] = ["sh", "-c", script]
+    spec.update.monitor_s = 10
     client.update_service("shop_api", spec, reason="new start command")
-    problem = page.locator(".problems").get_by_role("link", name="shop_api Tasks failing")
+    problem = page.locator(".problems").get_by_role("link", name="shop_api Rollout paused")
     expect(problem).to_contain_text("exit code 3")
     check_page(page, "overview")
 
