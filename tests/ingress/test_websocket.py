@@ -7,8 +7,8 @@ import threading
 from collections.abc import Iterator
 
 import pytest
+from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
-from websockets.sync.client import connect
 from websockets.sync.server import ServerConnection, serve
 
 from tests.ingress.support.certificates import certificate
@@ -36,17 +36,19 @@ def router() -> Iterator[Harness]:
 
 
 @pytest.mark.parametrize("scheme", ["ws", "wss"])
-def test_messages_and_close_reason_pass_through(router: Harness, scheme: str) -> None:
+async def test_messages_and_close_reason_pass_through(router: Harness, scheme: str) -> None:
+    """The threaded client is not used, because about 1 % of its TLS handshakes hang under load."""
     tls_context = ssl._create_unverified_context() if scheme == "wss" else None
-    port = router.tls_port if tls_context else router.port
-    with connect(f"{scheme}://127.0.0.1:{port}/chat", ssl=tls_context, max_size=None) as client:
+    url = f"{scheme}://127.0.0.1:{router.tls_port if tls_context else router.port}/chat"
+    async with connect(url, ssl=tls_context, max_size=None) as client:
         long: list[str | bytes] = ["hello", b"", b"\0" * 3_000_000]
         for message in [*long, *(f"number {n}" for n in range(1000))]:
-            client.send(message)
-            assert client.recv() == message
-        assert client.ping().wait(10)
-        client.send("end")
+            await client.send(message)
+            assert await client.recv() == message
+        pong = await client.ping()
+        await pong
+        await client.send("end")
         with pytest.raises(ConnectionClosed) as ended:
-            client.recv()
+            await client.recv()
         assert ended.value.rcvd is not None
         assert (ended.value.rcvd.code, ended.value.rcvd.reason) == (4000, "as you wish")
