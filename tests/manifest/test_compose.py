@@ -464,6 +464,16 @@ def test_endpoint_mode(load: Load, text: str, mode: EndpointMode.ValueType) -> N
     assert only(load(f"services: {{web: {{{text}}}}}")).endpoint.mode == mode
 
 
+def test_drain_and_hold_distinguish_zero_from_unset(load: Load) -> None:
+    endpoint = only(load("services: {web: {image: x, x-swarmpy: {drain: 2m, hold: 0s}}}")).endpoint
+    assert (endpoint.drain_timeout_s, endpoint.hold_s, endpoint.HasField("hold_s")) == (
+        120,
+        0,
+        True,
+    )
+    assert not only(load("services: {web: {image: x}}")).endpoint.HasField("hold_s")
+
+
 def test_a_published_range_forwards_to_a_single_target(load: Load) -> None:
     ports = only(load("services: {web: {image: x, ports: ['7-9:70']}}")).endpoint.ports
     assert [(port.published, port.target) for port in ports] == [(7, 70), (8, 70), (9, 70)]

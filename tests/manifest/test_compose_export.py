@@ -28,6 +28,7 @@ FIELDS = [
     "ports: [{target: 80, published: 8080, x-swarmpy: {snat: true}}]",
     "deploy: {mode: global, endpoint_mode: dnsrr, restart_policy: {condition: none, delay: 1.5s}}",
     "x-swarmpy: {stateful: true, priority: 5, disruption: {min_available: 50%}, revisions_kept: 3}",
+    "x-swarmpy: {drain: 2m, hold: 0s}",
     "depends_on: [db], x-swarmpy: {depends_on: {data_db: {condition: service_healthy}, hub: {}}}",
     "x-swarmpy: {probes: {liveness: {http: ':80/x', period: 2s}}, hooks: {pre_stop: {exec: [a]}}}",
     "x-swarmpy: {init_containers: {a: {image: 'a:1', resources: {limits: {memory: 10m}}}}}",
