@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import resource
 import socket
 import time
 from collections.abc import Callable, Iterator
@@ -101,6 +102,8 @@ def test_a_body_that_arrives_during_the_hold_is_forwarded() -> None:
 
 
 def test_the_number_is_bounded_and_all_get_503_when_the_hold_ends() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 4 * HELD_MAX)), hard))
     with stepped(held()) as worker:
         clients = [worker.request() for _ in range(HELD_MAX)]
         assert worker.response(worker.request())[9:12] == b"503"
