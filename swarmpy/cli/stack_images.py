@@ -47,16 +47,19 @@ def prepare_images(
             pushed[name] = image
         if image is not None or build.image in tags:
             private.add(name)
-    response = client.resolve_stack_images(
-        spec, only_changed=mode == "changed", skip=private | predicted.keys()
-    )
+    response = client.resolve_stack_images(spec, only_changed=mode == "changed", skip=private)
+    for name, digest in predicted.items():
+        response.errors.pop(name, None)  # the tag may not have been pushed yet
+        # Where the lookup gives no digest, that of the deployment gives none either.
+        if mode == "always" and name in response.digests:
+            response.digests[name] = digest
     nodes = client.nodes().nodes if pushed else ()
     for name, image in pushed.items():
         response.pushed[name].CopyFrom(resolved_image(nodes, image))
         response.digests[name] = image.content_id
     if mode != "never":
         bind_pushed_images(spec, response.pushed)
-    return predicted | digests_of(response)
+    return digests_of(response)
 
 
 def _build(loaded: LoadedStack) -> dict[str, str]:
