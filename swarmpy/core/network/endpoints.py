@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from swarmpy.core.model.canary import has_active_canary
 from swarmpy.core.model.task import is_serving, reachable_tasks
 from swarmpy.core.network.overlay import needs_subnet
-from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
     CanarySplit,
@@ -81,6 +80,8 @@ def service_endpoints(
 def _canary_split(service: Service, live: Iterable[Task]) -> CanarySplit | None:
     if not has_active_canary(service):
         return None
+    from swarmpy.core.orchestrator.task_factory import is_current  # noqa: PLC0415  slow to import
+
     old = (task.id for task in live if not is_current(service, task))
     return CanarySplit(percent=service.rollout.canary.percent, old_task_ids=old)
 
