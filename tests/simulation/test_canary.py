@@ -126,7 +126,10 @@ async def call(swarm, method, **fields):
         await getattr(swarm.client(), method)(request, timeout=15)
 
 
-@pytest.mark.parametrize("replicas", [1, 3, None], ids=["one", "three", "global"])
+@pytest.mark.parametrize(
+    "replicas",
+    [3, pytest.param(1, marks=pytest.mark.long), pytest.param(None, marks=pytest.mark.long)],
+)
 def test_a_good_canary_gets_its_share_and_then_the_update_continues(replicas):
     async def scenario(swarm):
         old = serving(swarm)
@@ -221,15 +224,17 @@ def test_a_paused_canary_keeps_its_share_until_it_is_resumed():
     simulate(scenario)
 
 
-def test_crashed_tasks_have_the_old_version_during_a_canary():
+def test_crashed_and_added_tasks_have_the_old_version_during_a_canary():
     async def scenario(swarm):
         crashed = [swarm.newest_view().tasks.get(task_id) for task_id in serving(swarm)]
         await start_canary(swarm, shop("new"))
         for task in crashed:
             swarm.hosts[task.node_id].runtime.kill(task.id)
+        await swarm.run_for(1)
+        await call(swarm, "ScaleService", replicas=4)
         await swarm.run_for(3)
         assert serving(swarm).isdisjoint(task.id for task in crashed)
-        assert images(swarm) == ["new", "old", "old"]
+        assert images(swarm) == ["new", "old", "old", "old", "old"]
         assert await load(swarm, 5) == {"old": 90, "new": 10}
 
     simulate(scenario)

@@ -9,6 +9,7 @@ import pytest
 from google.protobuf.message import Message
 
 from swarmpy.core.auth.rbac import USER_PREFIX
+from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.access_pb2 import (
@@ -18,7 +19,16 @@ from swarmpy.pb.access_pb2 import (
     RoleBindingSpec,
     RoleSpec,
 )
-from swarmpy.pb.objects_pb2 import Account, Role, RoleBinding, Secret, Stack
+from swarmpy.pb.objects_pb2 import (
+    CANARY_STATE_BLOCKED,
+    CANARY_STATE_PROMOTED,
+    ROLLOUT_STATE_PAUSED,
+    Account,
+    Role,
+    RoleBinding,
+    Secret,
+    Stack,
+)
 from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec
 from swarmpy.pb.types_pb2 import FileReference
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
@@ -126,6 +136,7 @@ NAMESPACE_BINDING = api.ApplyObjectsRequest(
     [
         (VIEWER, "RemoveTask", api.RemoveTaskRequest(task="t1"), "delete pods"),
         (VIEWER, "ScaleService", api.ScaleServiceRequest(service="shop_web"), "patch deploym"),
+        (VIEWER, "PromoteService", api.PromoteServiceRequest(service="shop_web"), "patch deploym"),
         (VIEWER, "ListNodes", api.ListNodesRequest(), "requires cluster-admin"),
         (VIEWER, "GetUnlockKey", api.GetUnlockKeyRequest(), "requires cluster-admin"),
         (VIEWER, "ApplyObjects", deployed("shop"), "create deployments 'new'"),
@@ -160,6 +171,22 @@ async def test_an_account_that_may_edit_a_namespace_deploys_there(managers: Mana
         assert [
             change.action for change in (await control(channel).DeleteObjects(gone)).changes
         ] == ["removed"]
+
+
+async def test_an_account_that_may_edit_a_namespace_promotes_a_canary(managers: Managers) -> None:
+    store = managers.stores["m1"]
+    async with store.update() as tx:
+        with tx.nodes.edit("m2") as node:
+            node.description.capabilities.extend(CAPABILITIES)
+    async with store.update() as tx:
+        with tx.services.edit(store.view.services.resolve("shop_web").id) as row:
+            row.rollout.state, row.rollout.canary.state = ROLLOUT_STATE_PAUSED, CANARY_STATE_BLOCKED
+            row.rollout.spec_version = row.spec_version
+    async with managers.channel("m2", DEPLOYER) as channel:
+        request = api.PromoteServiceRequest(service="shop_web")
+        promoted: Any = await control(channel).PromoteService(request)
+    assert promoted.rollout.canary.state == CANARY_STATE_PROMOTED
+    assert "CanaryPromoted" in {event.reason for event in store.view.events}
 
 
 async def test_a_watch_ends_when_its_account_is_deleted(managers: Managers) -> None:
