@@ -177,7 +177,9 @@ class _Handler(BaseHTTPRequestHandler):
         if data is None:
             self._send(404, b'{"errors":[{"code":"MANIFEST_UNKNOWN"}]}', "application/json")
             return
-        media = MANIFEST if kind == "manifests" else "application/octet-stream"
+        media = "application/octet-stream"
+        if kind == "manifests":  # an engine may have pushed it in the OCI format
+            media = json.loads(data).get("mediaType", MANIFEST)
         self._send(200, data, media)
 
     def _is_authorized(self) -> bool:

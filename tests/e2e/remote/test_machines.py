@@ -23,6 +23,7 @@ from tests.e2e.command_line import SWARMPY
 from tests.e2e.hosts import NET, Host
 from tests.e2e.remote import ssh_hosts
 from tests.e2e.remote.ssh_hosts import LIMITED_USER, PLAIN_USER, SUDO_USER, Laptop, wait_for
+from tests.e2e.terminal import on_terminal
 from tests.e2e.upgrade.installer import copy_checkout, edit
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
@@ -199,6 +200,22 @@ def test_a_killed_client_leaves_no_process_on_either_side(site):
         process.kill()
     wait_for(lambda: not site.laptop.ssh_processes())
     wait_for(lambda: "dial-stdio" not in "".join(ssh_hosts.command_lines(site.hosts[0])))
+
+
+def test_a_one_off_task_works_through_ssh_and_ends_with_its_client(site):
+    laptop, run = site.laptop, ("service", "run", "shop_web", "--")
+    script = "cat /site/index.html -; exit 7"
+    assert laptop.swarmpy(*run, "sh", "-c", script, stdin="in", code=7).stdout == f"{PAGE}in"
+    with on_terminal([SWARMPY, *run, "sh"], laptop.environment, laptop.command) as terminal:
+        terminal.expect("# ")
+        terminal.type("tty; exit 5\n")
+        terminal.expect("/dev/pts/")
+        assert terminal.process.wait(60) == 5
+    with laptop.start(*run, "sh", "-c", "echo started; sleep 999") as process:
+        read_until(process, "started")
+        assert "-run-" in laptop.swarmpy("service", "ls").stdout
+        process.kill()
+    wait_for(lambda: "-run-" not in laptop.swarmpy("service", "ls").stdout)
 
 
 def test_the_users_aliases_and_jump_hosts_apply(site):

@@ -99,6 +99,9 @@ def test_an_image_that_is_built_is_pushed_and_pulled_back(
         assert not registry.manifests, "a plan pushes nothing"
         swarm.must("stack", "deploy", "-c", str(stack), "shop")
         assert "shop/web:1" in registry.manifests, "it was pushed"
+        planned = swarm.run("stack", "plan", "-c", str(stack), "shop").returncode
+        deployed = swarm.must("stack", "deploy", "-c", str(stack), "shop")
+        assert planned == (0 if "unchanged service" in deployed else 2), deployed
         swarm.must("stack", "rm", "shop")
         _remove_image(image)
         swarm.must("service", "create", "--name", "back", "--timeout", "30s", image)
