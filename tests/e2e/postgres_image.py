@@ -6,13 +6,15 @@ import io
 import re
 import shutil
 import tarfile
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
-from tests.e2e.hosts import run
+from tests.e2e.hosts import Host, run
 
 UID = 999
+IMAGE_SETTINGS = (f"USER {UID}", "STOPSIGNAL SIGINT", 'CMD ["/entrypoint"]')
 ENTRYPOINT = """#!/bin/busybox sh
 set -e
 if [ ! -e /data/ready ]; then
@@ -37,7 +39,7 @@ def write_root_filesystem(archive: Path) -> None:
     """Write a tar file for `docker import`. Its /entrypoint serves a database in /data."""
     programs = postgres_bin()
     version = programs.parent
-    binaries = [programs / "postgres", programs / "initdb"]
+    binaries = [programs / "postgres", programs / "initdb", programs / "pg_isready"]
     binaries += [version / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
     libraries = {
         path for one in binaries for path in re.findall(r"(/\S+) \(", run("ldd", str(one)))
@@ -50,6 +52,7 @@ def write_root_filesystem(archive: Path) -> None:
         for path in (*binaries, *sorted(libraries), f"/usr/share/postgresql/{version.name}"):
             tar.add(path)
         tar.add("/usr/share/zoneinfo/UTC")
+        tar.add(programs / "pg_isready", "bin/pg_isready")
         for name in ("bin/busybox", "bin/sh"):
             tar.add(shutil.which("busybox"), name)
         for name, text in files.items():
@@ -59,3 +62,12 @@ def write_root_filesystem(archive: Path) -> None:
         data = tarfile.TarInfo("data")
         data.type, data.mode, data.uid, data.gid = tarfile.DIRTYPE, 0o700, UID, UID
         tar.addfile(data)
+
+
+def import_postgres(hosts: Sequence[Host], directory: Path) -> None:
+    """Give each host the image postgres:test, which needs no settings in a Compose file."""
+    archive = directory / "postgres.tar"
+    write_root_filesystem(archive)
+    changes = [f"--change={setting}" for setting in IMAGE_SETTINGS]
+    for host in hosts:
+        host.docker("import", *changes, str(archive), "postgres:test")

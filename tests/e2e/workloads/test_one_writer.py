@@ -49,15 +49,16 @@ class Database:
     An open session makes PostgreSQL use its whole grace period: on SIGTERM it waits for clients.
     """
 
-    def __init__(self, host, directory):
+    def __init__(self, host, directory, service="pg_db"):
         self._host = host
+        self._label = f"label=swarmpy.service={service}"
         self._directory = directory
         self._sessions = {}
         self.runs = {}
 
     def containers(self):
         """Return id -> address of those that run, and record when each started and finished."""
-        ids = self._host.docker("ps", "-aq", "--filter", "label=swarmpy.service=pg_db").split()
+        ids = self._host.docker("ps", "-aq", "--filter", self._label).split()
         found = json.loads(self._host.docker("inspect", *ids, check=False)) if ids else []
         for one in found:
             if one["State"]["Status"] == "exited":

@@ -1,4 +1,4 @@
-"""A PostgreSQL from a Compose file for one host keeps every committed row on three hosts."""
+"""A Compose file for one host, with PostgreSQL, loses no row and no request on three hosts."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ import contextlib
 import pytest
 
 from tests.e2e.cluster import until
-from tests.e2e.postgres_image import UID, write_root_filesystem
+from tests.e2e.deployments.shop import Shop, import_images
+from tests.e2e.postgres_image import import_postgres
 from tests.e2e.workloads.test_one_writer import Database
 from tests.release.checkout import LATEST, environment_for, release_tree
 from tests.release.mixed_cluster import MixedCluster
@@ -15,7 +16,6 @@ from tests.release.mixed_cluster import MixedCluster
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 
 TIMEOUT_S = 120
-IMAGE_SETTINGS = (f"USER {UID}", "STOPSIGNAL SIGINT", 'CMD ["/entrypoint"]')
 COMPOSE_FILE = """
 services:
   db:
@@ -140,18 +140,22 @@ def drain(site, node_id):
     assert site.home.docker("volume", "ls", "-qf", "name=^pg_data").split() == ["pg_data"]
 
 
-@pytest.mark.parametrize("is_upgrade", [False, pytest.param(True, marks=pytest.mark.long)])
-def test_postgres_loses_no_committed_row(make_hosts, tmp_path, is_upgrade):
+@pytest.fixture(scope="module")
+def site(request, make_hosts, tmp_path_factory):
+    """The parameter says whether the hosts start with the latest release."""
     first, *others = hosts = make_hosts(3)
-    site = Site(hosts, tmp_path)
-    site.cluster.upgraded.update(() if is_upgrade else hosts)
-    write_root_filesystem(tmp_path / "postgres.tar")
-    for host in hosts:
-        changes = (f"--change={setting}" for setting in IMAGE_SETTINGS)
-        host.docker("import", *changes, str(tmp_path / "postgres.tar"), "postgres:test")
+    directory = tmp_path_factory.mktemp("site")
+    site = Site(hosts, directory)
+    site.cluster.upgraded.update(() if request.param else hosts)
+    import_postgres(hosts, directory)
     site.cluster.init(first)
     for host in others:
         site.cluster.join(host, "manager")
+    return site
+
+
+@pytest.mark.parametrize("site", [False, pytest.param(True, marks=pytest.mark.long)], indirect=True)
+def test_postgres_loses_no_committed_row(site):
     site.deploy(1)
     site.query("create table if not exists rows (id uuid primary key)")
 
@@ -159,10 +163,24 @@ def test_postgres_loses_no_committed_row(make_hosts, tmp_path, is_upgrade):
         for database in site.databases.values():
             stack.enter_context(database.writing())
         site.check_rows("after the first deployment")
-        if is_upgrade:
+        if not site.cluster.upgraded:
             upgrade(site)
         node_id = redeploy(site)
         outage(site)
         drain(site, node_id)
     site.swarmpy("volume", "ls")
     site.swarmpy("status")
+
+
+@pytest.mark.parametrize("site", [False], indirect=True)
+def test_a_good_deployment_and_a_failing_migration_fail_no_request(site, tmp_path):
+    """The short form of deployments/test_under_load.py."""
+    for node in site.cluster.json(site.home, "node", "ls"):
+        site.swarmpy("node", "update", node["id"], "--availability", "active")
+    import_images(site.cluster.hosts, tmp_path)
+    shop = Shop(site.cluster, tmp_path, ["nginx", "web"])
+    shop.start()
+    with shop.under_load([site.home]) as load:
+        shop.check_good_deployment(load)
+        shop.check_failing_migration(load)
+    assert load.failures() == []

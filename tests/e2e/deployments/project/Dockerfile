@@ -1,0 +1,2 @@
+FROM test/shop-base:1
+COPY app.py release.json /
