@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from swarmpy.manager.auth.rbac import required_permissions
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.storage_pb2 import GetDiskUsageRequest, PruneNodesRequest, StoredImage
@@ -101,6 +103,25 @@ def test_old_images_are_removed_periodically_unless_that_is_disabled(monkeypatch
             await client.UpdateCluster(api.UpdateClusterRequest(settings=settings))
             await swarm.run_for(70 if disabled else 1)
             assert sorted(runtime.images) == expected
+
+    simulate(scenario)
+
+
+def test_old_images_are_removed_from_an_engine_that_lists_them_slowly(monkeypatch):
+    storage = FakeRuntime.storage
+
+    async def slow_storage(runtime, *, measure):
+        await asyncio.sleep(45)
+        return await storage(runtime, measure=measure)
+
+    monkeypatch.setattr(FakeRuntime, "engine", "docker 28")
+    monkeypatch.setattr(FakeRuntime, "storage", slow_storage)
+
+    async def scenario(swarm, _client):
+        runtime = swarm.hosts["w1"].runtime
+        add_images(runtime, "app:0", unused_s=8 * 86400)
+        await swarm.run_for(120)
+        assert not runtime.images
 
     simulate(scenario)
 

@@ -33,11 +33,15 @@ class FanOut(Generic[Report]):
         self._rounds: dict[str, _Round[Report]] = {}
 
     async def gather(
-        self, node_ids: Iterable[str], build_request: Callable[[str, str], ManagerMessage]
+        self,
+        node_ids: Iterable[str],
+        build_request: Callable[[str, str], ManagerMessage],
+        timeout_s: float | None = None,
     ) -> dict[str, Report]:
         """Return the reports by node id. Nodes that are disconnected or too slow are omitted.
 
         `build_request` takes the round id and a node id, and returns the message for that node.
+        `timeout_s` replaces the default timeout for this round.
         """
         round_id = self._ctx.ids.new_id()
         current = self._rounds[round_id] = _Round[Report](set(node_ids))
@@ -48,7 +52,7 @@ class FanOut(Generic[Report]):
                 except Unavailable:
                     current.pending.discard(node_id)
             if current.pending:
-                await self._wait(current)
+                await self._wait(current, self._timeout_s if timeout_s is None else timeout_s)
         finally:
             del self._rounds[round_id]
         return current.reports
@@ -63,9 +67,9 @@ class FanOut(Generic[Report]):
         if not current.pending:
             current.done.set()
 
-    async def _wait(self, current: _Round[Report]) -> None:
+    async def _wait(self, current: _Round[Report], timeout_s: float) -> None:
         async with TaskGroup() as group:
-            timer = group.create_task(self._ctx.clock.sleep(self._timeout_s))
+            timer = group.create_task(self._ctx.clock.sleep(timeout_s))
             waiting = group.create_task(current.done.wait())
             await asyncio.wait({timer, waiting}, return_when=asyncio.FIRST_COMPLETED)
             timer.cancel()

@@ -39,6 +39,9 @@ from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 TIMEOUT_S = 13.0
 """A prune takes two rounds, which must fit into a client's deadline of 30 s."""
 CLEANUP_INTERVAL_S = 60.0
+CLEANUP_TIMEOUT_S = 120.0
+"""No client waits for the periodic clean-up. The more images an engine has, the longer it takes to
+list them, so a short timeout would stop the clean-up where it is needed most."""
 
 Selection = tuple[Sequence[StoredContainer], Sequence[StoredImage]]
 
@@ -103,7 +106,7 @@ class StorageBroker:
         if view.cluster.spec.image_cleanup.disabled:
             return False
         nodes = [node for node in view.nodes if node.description.engine.startswith("docker")]
-        reports = await self._list(nodes, measure=False)
+        reports = await self._list(nodes, CLEANUP_TIMEOUT_S, measure=False)
         if not any(unused_images(report.storage, ()) for report in reports.values()):
             return False
         protected, policy = self._protected(), view.cluster.spec.image_cleanup
@@ -111,7 +114,8 @@ class StorageBroker:
             {
                 node_id: ((), expired_images(report.storage, protected, policy))
                 for node_id, report in reports.items()
-            }
+            },
+            CLEANUP_TIMEOUT_S,
         )
         return any(report.incomplete and report.removed_image_ids for report in removed.values())
 
@@ -131,7 +135,9 @@ class StorageBroker:
         containers = [] if keep_containers else prunable_containers(storage, terminated)
         return containers, unused_images(storage, protected, containers)
 
-    async def _list(self, nodes: Sequence[Node], *, measure: bool) -> dict[str, StorageReport]:
+    async def _list(
+        self, nodes: Sequence[Node], timeout_s: float = TIMEOUT_S, *, measure: bool
+    ) -> dict[str, StorageReport]:
         """Return a report for every node; it has an error if the node cannot provide one."""
         skipped = {
             node.id: StorageReport(errors=[reason])
@@ -140,9 +146,11 @@ class StorageBroker:
         }
         request = StorageRequest(measure=measure)
         wanted = {node.id: request for node in nodes if node.id not in skipped}
-        return skipped | await self._send(wanted)
+        return skipped | await self._send(wanted, timeout_s)
 
-    async def _remove(self, selected: Mapping[str, Selection]) -> dict[str, StorageReport]:
+    async def _remove(
+        self, selected: Mapping[str, Selection], timeout_s: float = TIMEOUT_S
+    ) -> dict[str, StorageReport]:
         return await self._send(
             {
                 node_id: StorageRequest(
@@ -151,16 +159,19 @@ class StorageBroker:
                 )
                 for node_id, (containers, images) in selected.items()
                 if containers or images
-            }
+            },
+            timeout_s,
         )
 
-    async def _send(self, requests: Mapping[str, StorageRequest]) -> dict[str, StorageReport]:
+    async def _send(
+        self, requests: Mapping[str, StorageRequest], timeout_s: float
+    ) -> dict[str, StorageReport]:
         def build(round_id: str, node_id: str) -> ManagerMessage:
             message = ManagerMessage(storage=requests[node_id])
             message.storage.id = round_id
             return message
 
-        reports = await self._fan_out.gather(requests, build) if requests else {}
+        reports = await self._fan_out.gather(requests, build, timeout_s) if requests else {}
         missing = StorageReport(errors=["the node is not connected or did not respond in time"])
         return {node_id: reports.get(node_id, missing) for node_id in requests}
 
