@@ -13,6 +13,7 @@ from swarmpy.core.dns.answer import reachable_services, remaps_ports, same_engin
 from swarmpy.core.dns.zone import DOMAIN, ServiceEntry, Zone
 from swarmpy.core.model.diff import DerivedMapping
 from swarmpy.core.network.dual_stack import DualStack
+from swarmpy.core.network.endpoints import without_canary_tasks
 from swarmpy.core.network.overlay import gateway_of, is_overlay
 from swarmpy.interfaces import NameServer
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
@@ -150,5 +151,7 @@ def _service_records(
     # A held service has no task address to return, and its VIP is where connections wait.
     with_virtual = addresses or (ports and (remaps_ports(service) or service.hold_s > 0))
     return ServiceEntry(
-        *reachable_services([service], overlay_ids, local_nodes, with_virtual=with_virtual)
+        *reachable_services(
+            [without_canary_tasks(service)], overlay_ids, local_nodes, with_virtual=with_virtual
+        )
     )

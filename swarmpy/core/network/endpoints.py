@@ -86,6 +86,26 @@ def _canary_split(service: Service, live: Iterable[Task]) -> CanarySplit | None:
     return CanarySplit(percent=service.rollout.canary.percent, old_task_ids=old)
 
 
+def without_canary_tasks(endpoints: ServiceEndpoints) -> ServiceEndpoints:
+    """Return the endpoints for traffic that bypasses the ingress, and so cannot be counted.
+
+    During a canary those are the old tasks, unless none of them is ready.
+    """
+    if not endpoints.canary.old_task_ids:
+        return endpoints
+    old = set(endpoints.canary.old_task_ids)
+    members = [member for member in endpoints.members if member.task_id in old]
+    frontends = [
+        Frontend(
+            port=frontend.port, backends=[one for one in frontend.backends if one.task_id in old]
+        )
+        for frontend in endpoints.frontends
+    ]
+    if not members and not any(frontend.backends for frontend in frontends):
+        return endpoints
+    return copy_with(endpoints, members=members, frontends=frontends)
+
+
 def members_of(live: Iterable[Task]) -> Iterator[ServiceMember]:
     """Yield the network addresses of each task that has any."""
     for task in live:

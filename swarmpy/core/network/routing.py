@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from swarmpy.core.model.diff import DerivedMapping, changed_keys, patched
 from swarmpy.core.model.protocol import TCP, format_protocol
+from swarmpy.core.network.endpoints import without_canary_tasks
 from swarmpy.core.network.overlay import is_overlay
 from swarmpy.core.network.session_affinity import affinity_table
 from swarmpy.pb.dispatcher_pb2 import Backend, BalancerOptions, Frontend, Guard, ServiceEndpoints
@@ -181,6 +182,7 @@ def _merge(by_id: Mapping[str, RoutingTable]) -> RoutingTable:
 
 def _service_table(_id: str, balancer: ServiceEndpoints, local_node: LocalNode) -> RoutingTable:
     """Return the routing table for a single service."""
+    balancer = without_canary_tasks(balancer)
     frontends = {
         _listener(frontend.port.protocol, frontend.port.published, frontend.port.address): frontend
         for frontend in reversed(balancer.frontends)
