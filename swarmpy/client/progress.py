@@ -95,6 +95,8 @@ class ServiceProgress:
     """The dependencies that keep the requested version from starting."""
     dependency_failure: str = ""
     """Why one of them will not reach its condition without a correction."""
+    has_outdated: bool = field(default=False, compare=False)
+    """Whether tasks of an earlier version are still there."""
     failing_task_id: str = field(default="", compare=False)
     """The task whose logs best explain a failure or delay; empty once it has converged."""
 
@@ -103,7 +105,7 @@ class ServiceProgress:
         """The label for the `running` count. During an update, old tasks may be running too."""
         if self.is_job:
             return "completed"
-        return _COUNT_LABELS.get(self.rollout, "running")
+        return _COUNT_LABELS.get(self.rollout, "updated" if self.has_outdated else "running")
 
     @property
     def unplaced(self) -> str:
@@ -197,6 +199,7 @@ def progress_of(
         blocked=_blocked(replicas),
         failing=_failing(replicas, since_version),
         done=done,
+        has_outdated=has_outdated,
         waiting_for=tuple(wait.waiting_for),
         dependency_failure=wait.failure,
         failing_task_id=""
