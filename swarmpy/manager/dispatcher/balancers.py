@@ -165,7 +165,7 @@ def _longest_hold_s(view: View, tasks: Iterable[Task]) -> float:
 
 def _routing_to(view: View, rows: Iterable[Task], without_tasks: Collection[str]) -> Iterator[str]:
     """Yield the ids of the services and load balancers that may route to or wait for tasks."""
-    may_have_balancers = any(row_id in view.load_balancers for row_id in without_tasks)
+    may_have_balancers = bool(without_tasks) and len(view.load_balancers) > 0
     for task in rows:
         ids = [task.service_id]
         if is_running(task) or may_have_balancers:
