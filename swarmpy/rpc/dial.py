@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import socket
 import ssl
@@ -104,7 +105,9 @@ async def close_connection(connection: asyncio.StreamWriter | TlsTransport) -> N
             await connection.wait_closed()
     except (OSError, TimeoutError):
         if isinstance(connection, asyncio.StreamWriter):
-            connection.transport.abort()
+            # Early releases of Python 3.11 raise this if a TLS transport is already closed.
+            with contextlib.suppress(AttributeError):
+                connection.transport.abort()
         else:
             connection.abort()
 
