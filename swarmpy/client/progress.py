@@ -16,6 +16,7 @@ from swarmpy.core.model.service import (
     update_pause_reason,
 )
 from swarmpy.core.model.task import is_live, is_terminated
+from swarmpy.core.status.fallback import pause_message
 from swarmpy.core.status.replicas import (
     Replica,
     Replicas,
@@ -192,7 +193,7 @@ def progress_of(
         completed=replicas.completed,
         tasks=tuple(_task_progress(replica, replicas.nodes) for replica in updated),
         rollout=ROLLOUT_STATE_PAUSED if is_paused else rollout.state,
-        rollout_message=update_pause_reason(service) if is_paused else rollout.message,
+        rollout_message=update_pause_reason(service) if is_paused else pause_message(replicas),
         undone=undone,
         phase=describe_phase(service),
         canary=rollout.canary if has_canary else None,

@@ -10,10 +10,11 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.pod import all_containers
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import TaskSpec
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME, Mount
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +37,17 @@ def persistent_sources(spec: TaskSpec) -> set[str]:
         for mount in container.mounts
         if mount.source and mount.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND}
     }
+
+
+def writable_mounts(spec: TaskSpec) -> list[Mount]:
+    """Return the volumes and bind mounts through which a task can change stored data."""
+    return [
+        mount
+        for container in all_containers(spec)
+        for mount in container.mounts
+        if mount.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND}
+        and not (mount.read_only or is_engine_socket(mount.source))
+    ]
 
 
 def shared_source(sources: Iterable[str], others: Collection[str]) -> str:

@@ -26,7 +26,6 @@ from swarmpy.core.model.actions import (
     batch_steps,
 )
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_bare, is_skipped
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
@@ -54,9 +53,9 @@ from swarmpy.core.orchestrator.task_factory import (
     near_data_of,
     new_task,
 )
+from swarmpy.core.status.fallback import written_data
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Node, RolloutStatus, Service, Task
-from swarmpy.pb.specs_pb2 import TaskSpec
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME, TASK_STATE_SHUTDOWN
+from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
 
 def update_migration(
@@ -106,7 +105,7 @@ def fall_back(
     if any(is_current(service, task) and _was_stable(task, now_ms) for task in tasks):
         return NO_ACTION  # the new version has worked since, so this outage has another cause
     previous = previous_version(service, tasks)
-    if previous is None or _writes_volumes(service.spec.task, previous.spec.task, tasks=tasks):
+    if previous is None or written_data(service, tasks):
         return NO_ACTION
     steps = [
         _replace(previous, slot, now_ms)
@@ -149,12 +148,3 @@ def _was_stable(task: Task, now_ms: int) -> bool:
     if task.status.unready:
         return readiness_since_ms(task) - since_ms(task) >= BACKOFF_RESET_MS
     return now_ms - readiness_since_ms(task) >= BACKOFF_RESET_MS
-
-
-def _writes_volumes(*specs: TaskSpec, tasks: Sequence[Task]) -> bool:
-    return any(task.status.has_anonymous_volumes for task in tasks) or any(
-        mount.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND} and not mount.read_only
-        for spec in specs
-        for container in all_containers(spec)
-        for mount in container.mounts
-    )

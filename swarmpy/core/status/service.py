@@ -28,6 +28,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.task import is_running, is_terminated, readiness_since_ms, should_run
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
+from swarmpy.core.status.fallback import pause_message
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
@@ -189,7 +190,7 @@ def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> li
     elif not service.allocation_error and (delay := dependency_delay or _delay(replicas, now_ms)):
         remedy = f"swarmpy service ps {name}" if replicas.tasks else f"swarmpy why {name}"
         problems.append(Problem(severity, "TasksNotReady", f"{counts}; {delay}", remedy))
-    return [*problems, *_rollout_problems(service)]
+    return [*problems, *_rollout_problems(replicas)]
 
 
 def _is_overdue(since_ms: int, now_ms: int) -> bool:
@@ -293,12 +294,12 @@ def _dependency_delay(
     return waiting if is_overdue and not is_progressing else ""
 
 
-def _rollout_problems(service: Service) -> Iterator[Problem]:
-    rollout, name = service.rollout, service.spec.name
+def _rollout_problems(replicas: Replicas) -> Iterator[Problem]:
+    rollout, name = replicas.service.rollout, replicas.service.spec.name
     is_rollback = rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}
     if rollout.state == ROLLOUT_STATE_PAUSED:
         remedy = f"deploy a corrected version, or: swarmpy service rollback {name}"
-        yield Problem(SEVERITY_WARNING, "RolloutPaused", rollout.message, remedy)
+        yield Problem(SEVERITY_WARNING, "RolloutPaused", pause_message(replicas), remedy)
     elif is_rollback and rollout.message != MANUAL_ROLLBACK:
         remedy = f"find the failure with swarmpy events {name}, and deploy a corrected version"
         yield Problem(SEVERITY_WARNING, "RolledBack", rollout.message, remedy)

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from swarmpy.core.container.docker_socket import is_engine_socket
+from swarmpy.core.container.mount_conflicts import writable_mounts
 from swarmpy.core.model.events import port_name
-from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import GLOBAL, REPLICATED
 from swarmpy.core.update.canary import has_route
 from swarmpy.core.update.strategies import has_budgets
@@ -12,8 +11,6 @@ from swarmpy.core.validation.errors import DURATION_MAX_S, REPLICAS_MAX, ErrorLi
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_ROLLBACK,
-    MOUNT_TYPE_BIND,
-    MOUNT_TYPE_VOLUME,
     PUBLISH_MODE_HOST,
     UPDATE_ORDER_START_FIRST,
     Budget,
@@ -117,10 +114,8 @@ def _exclusive_use(spec: ServiceSpec) -> tuple[str, str]:
         if port.mode == PUBLISH_MODE_HOST and port.published:
             return f"it publishes host port {port_name(port.protocol, port.published)}", ""
     overlaps = spec.update.order == UPDATE_ORDER_START_FIRST or _is_nonzero(spec.update.max_surge)
-    mounts = (mount for container in all_containers(spec.task) for mount in container.mounts)
-    for mount in () if overlaps else mounts:
-        is_stored = mount.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND} and mount.source
-        if is_stored and not mount.read_only and not is_engine_socket(mount.source):
+    for mount in () if overlaps else writable_mounts(spec.task):
+        if mount.source:  # each task has its own anonymous volumes
             remedy = ", mount it read-only, or set order: start-first if two tasks can share it"
             return f"it writes to {mount.source}", remedy
     return "", ""
