@@ -37,7 +37,7 @@ SAFE_TO_IGNORE = {
     "VolumeCopy.identity": "0.2 removes only copies that are named by the volume's id",
     "VolumeCopy.in_place": "0.2 fails such a move, because it finds no staging copy",
     "EndpointSpec.drain_timeout_s": "0.2 drains for 2 s, as it always did",
-    "EndpointSpec.hold_s": "0.2 holds no requests, as it never did",
+    "EndpointSpec.hold_s": "0.2 refuses requests while no task is ready, as it always did",
     "Task.drain_timeout_s": "0.2 drains for 2 s, as it always did",
     "Task.local_volumes": "0.2 binds no plain volume",
     "TaskStatus.has_anonymous_volumes": "0.2 schedules as it always did",

@@ -26,7 +26,7 @@ EXEC_FAILED_CODES = (126, 127)
 END_POLL_S = 0.02
 END_POLLS = 250
 DETACH_KEYS = ",".join(["ctrl-%5E", "ctrl-_"] * 4)
-"""A sequence that nobody types. The engine's default would hold back every Ctrl-P."""
+"""An unlikely sequence, because the engine's default detach keys delay every Ctrl-P."""
 END_OF_INPUT = b"\x04"
 
 

@@ -68,7 +68,10 @@ def test_500_deployments_stay_within_bounds(tmp_path):
 
         def is_cleaned_up():
             time.sleep(5)  # a listing keeps the engine busy, which delays the removals
-            return len(engine.images()) - own_images <= len(STACKS) * TASKS_PER_SLOT
+            if len(engine.images()) - own_images > len(STACKS) * TASKS_PER_SLOT:
+                return False
+            [left] = client.prune(dry_run=True, keep_containers=True)
+            return not left.images and not left.errors
 
         for version in range(1, ROUNDS + 1):
             for name in STACKS:
@@ -99,6 +102,7 @@ def test_500_deployments_stay_within_bounds(tmp_path):
         until(lambda: client.prune() and len(engine.images()) == own_images, 120, "all is pruned")
 
     warm, last = samples[1], samples[-1]
+    assert last["images"] <= len(STACKS) * TASKS_PER_SLOT
     assert last["containers"] <= len(STACKS) * TASKS_PER_SLOT
     assert last["secrets"] == len(STACKS)
     assert last["engine_bytes"] <= warm["engine_bytes"] + 10 * MB, "the new layers total 60 MB"

@@ -89,7 +89,7 @@ def _download(client: SyncClient, task: str, container: str, path: str, target: 
     destination = target / name if target.is_dir() else target
     with tarfile.open(fileobj=io.BytesIO(tar_data)) as archive:
         for member in archive:
-            member.name = destination.name + member.name.removeprefix(name)
+            member.name = (destination.name + member.name.removeprefix(name)).lstrip("/")
             if hasattr(tarfile, "data_filter"):
                 archive.extract(member, destination.parent, filter="data")
             else:
