@@ -101,7 +101,12 @@ def command_app() -> typer.Typer:
     return _App(rich_markup_mode=None, pretty_exceptions_enable=False, add_completion=False)
 
 
-COMMAND_PACKAGES = ("swarmpy.cli.commands", "swarmpy.cli.local", "swarmpy.cli")
+COMMAND_PACKAGES = (
+    "swarmpy.cli.commands",
+    "swarmpy.cli.local",
+    "swarmpy.cli.commands.access",
+    "swarmpy.cli",
+)
 
 
 class LazyGroup(TyperGroup):

@@ -18,7 +18,7 @@ import structlog
 from swarmpy.errors import SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver, Transport
-from swarmpy.manager.api.audit import LocalAudit
+from swarmpy.manager.api.access.audit import LocalAudit
 from swarmpy.manager.api.handlers import control_handlers
 from swarmpy.manager.auth.audit import audited, denials_recorded
 from swarmpy.manager.auth.join import JoinServer, StoreLoopRunner, run_inline

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from swarmpy.cli.commands.docker_context import create_context
+from swarmpy.cli.commands.access.docker_context import create_context
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.cli.commands.kubeconfig import write_kubeconfig
+from swarmpy.cli.commands.access.kubeconfig import write_kubeconfig
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.kubeconfig import SECTIONS, merged
 

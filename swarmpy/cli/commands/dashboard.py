@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.account_credential import CredentialRequest, DurationOption
+from swarmpy.cli.commands.access.account_credential import CredentialRequest, DurationOption
 from swarmpy.cli.flags.base import Format, InspectFlags, with_flags
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time

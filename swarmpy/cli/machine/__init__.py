@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.token import ROLES
+from swarmpy.cli.commands.access.token import ROLES
 from swarmpy.cli.flags.base import ListFlags, parse_choice, with_flags
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.lazy import group_app

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from swarmpy import SyncClient, __version__
-from swarmpy.cli.commands.context import warn_if_overridden
+from swarmpy.cli.commands.access.context import warn_if_overridden
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import Host, HostFacts, log_in, report, secret_line
 from swarmpy.cli.machine.package import Package

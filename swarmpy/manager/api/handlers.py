@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarmpy.interfaces import Transport
-from swarmpy.manager.api.audit import Audit
-from swarmpy.manager.api.auth import Accounts, Tokens
+from swarmpy.manager.api.access.audit import Audit
+from swarmpy.manager.api.access.credentials import Accounts, Tokens
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.cron_jobs import CronJobs
 from swarmpy.manager.api.dashboard import Dashboard

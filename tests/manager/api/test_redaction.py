@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, NotFound
-from swarmpy.manager.api.auth import Tokens
+from swarmpy.manager.api.access.credentials import Tokens
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.files import Configs, Secrets
 from swarmpy.manager.api.services import Services

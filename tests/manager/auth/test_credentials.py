@@ -5,7 +5,7 @@ import pytest
 from swarmpy.core.auth.credentials import ACTIVE_MAX, REVOKED_MAX, with_issued, with_revoked
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
-from swarmpy.manager.api.auth import Accounts
+from swarmpy.manager.api.access.credentials import Accounts
 from swarmpy.manager.auth.credential_check import (
     FOR_CREDENTIAL,
     certificate_of,

@@ -11,7 +11,7 @@ import pytest
 
 from swarmpy.errors import InvalidInput, PermissionDenied, TokenRefused, Unavailable, WrongState
 from swarmpy.interfaces import RpcServer
-from swarmpy.manager.api.auth import Tokens
+from swarmpy.manager.api.access.credentials import Tokens
 from swarmpy.manager.auth.join import MAX_FAILURES, Enrollment, JoinServer
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.membership import Membership

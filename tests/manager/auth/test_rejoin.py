@@ -7,7 +7,7 @@ import pytest
 from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.daemon.keys.self_signing import sign_from_state
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, TokenRefused, WrongState
-from swarmpy.manager.api.auth import Tokens
+from swarmpy.manager.api.access.credentials import Tokens
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.auth.join import MAX_FAILURES, Enrollment
 from swarmpy.pb.control_pb2 import CreateTokenRequest, UpdateClusterRequest

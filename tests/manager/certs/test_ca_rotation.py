@@ -10,7 +10,7 @@ from swarmpy.core.auth.ca_rotation import advance, pending_nodes, required_state
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.daemon.keys.self_signing import sign_from_state
 from swarmpy.errors import PermissionDenied, Unavailable, WrongState
-from swarmpy.manager.api.auth import Accounts, Tokens
+from swarmpy.manager.api.access.credentials import Accounts, Tokens
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.join import Enrollment, JoinServer, sign_node_certificate

@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands import token
+from swarmpy.cli.commands.access import token
 from swarmpy.cli.lazy import command_app
 
 USES = 100

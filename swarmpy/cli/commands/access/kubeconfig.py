@@ -11,7 +11,7 @@ import typer
 import yaml
 
 from swarmpy import SyncClient
-from swarmpy.cli.account_credential import (
+from swarmpy.cli.commands.access.account_credential import (
     DEFAULT_DURATION,
     AccountOption,
     CredentialRequest,

@@ -18,7 +18,7 @@ from typing import Annotated, Any
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.account_credential import (
+from swarmpy.cli.commands.access.account_credential import (
     DEFAULT_DURATION,
     AccountOption,
     CredentialRequest,

@@ -1,0 +1,1 @@
+"""Handlers that decide who can reach the swarm, and the audit log."""
