@@ -40,6 +40,8 @@ NOUNS = {
     "roles": "role",
     "role_bindings": "role binding",
 }
+NOT_IN_COMPOSE = ("load_balancers", "network_policies", "accounts", "roles", "role_bindings")
+"""The tables whose objects a Compose file cannot declare."""
 
 
 @dataclass(slots=True)
@@ -51,6 +53,26 @@ class ObjectPlan:
     """Table, id and new spec."""
     delete: list[DeleteRow] = field(default_factory=list)
     changes: list[StackChange] = field(default_factory=list)
+
+
+def pruned_by_deployment(spec: StackSpec, previous: StackSpec) -> Callable[[str, str], bool]:
+    """Return whether deploying `spec` removes an object, by kind and name, that it does not list.
+
+    The objects that a Compose file cannot declare belong to the namespace and stay. Only a spec
+    that a program has built removes such an object, and only if the `previous` one declared it.
+    """
+    kinds = {NOUNS[table] for table in NOT_IN_COMPOSE}
+    declared = set() if _may_be_compose(spec) else _beyond_compose(previous)
+    return lambda kind, name: kind not in kinds or (kind, name) in declared
+
+
+def _beyond_compose(spec: StackSpec) -> set[tuple[str, str]]:
+    return {(NOUNS[table], item.name) for table in NOT_IN_COMPOSE for item in getattr(spec, table)}
+
+
+def _may_be_compose(spec: StackSpec) -> bool:
+    """The loader omits the source of a file that contains the value of a secret."""
+    return bool(spec.source or spec.secrets) and not _beyond_compose(spec)
 
 
 def plan_objects(

@@ -12,7 +12,7 @@ from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.migrations import with_migrations
-from swarmpy.core.stack.objects import ObjectPlan
+from swarmpy.core.stack.objects import ObjectPlan, pruned_by_deployment
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.volume_notes import VolumeNote
 from swarmpy.core.status.service import ServiceLookup
@@ -101,7 +101,7 @@ class StackChanges:
         self,
         spec: StackSpec,
         stack_id: str,
-        pruning: Pruning = PRUNE_ALL,
+        pruning: Pruning,
         digests: Mapping[str, str] = NO_DIGESTS,
         *,
         is_rollback: bool = False,
@@ -286,7 +286,9 @@ class Stacks:
         self._ctx = ctx
 
     async def deploy_stack(self, request: DeployStackRequest) -> DeployStackResponse:
-        """Make the stack match a manifest or an earlier revision. Other objects in it are removed.
+        """Make the stack match a manifest or an earlier revision.
+
+        Other objects in it are removed, as far as `pruned_by_deployment` allows.
 
         Raises:
             StateConflict: the stack has changed since the index of the request's plan.
@@ -310,7 +312,10 @@ class Stacks:
             is_rollback = bool(request.revision) and stack_revisions.has_succeeded(
                 tx.view, stack.id, request.revision
             )
-            planned = changes.apply(spec, stack.id, digests=digests, is_rollback=is_rollback)
+            revisions = stack_revisions.revisions_of(tx.view, stack.id)
+            previous = revisions[-1].spec if revisions else StackSpec()
+            pruning = Pruning(pruned_by_deployment(spec, previous))
+            planned = changes.apply(spec, stack.id, pruning, digests, is_rollback=is_rollback)
             stack_revisions.record(self._ctx, tx, stack, spec, planned, request.reason)
             notes = planned_volumes(tx, spec)
             for note in notes:
