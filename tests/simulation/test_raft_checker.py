@@ -16,8 +16,12 @@ SEEDS = 12
 
 
 def assert_some_seed_fails(expected: str) -> None:
-    faults = [run_raft_seed(seed).fault for seed in range(SEEDS)]
-    assert any(expected in fault for fault in faults), faults
+    faults = []
+    for seed in range(SEEDS):
+        faults.append(run_raft_seed(seed).fault)
+        if expected in faults[-1]:
+            return
+    pytest.fail(f"no seed fails with {expected!r}: {faults}")
 
 
 def test_detects_a_follower_that_truncates_committed_entries(

@@ -88,6 +88,7 @@ def test_the_chart_s_test_reaches_both_services(helm: RealClient) -> None:
     assert "hi from a-web-" in output
 
 
+@pytest.mark.long
 def test_a_failed_hook_fails_the_upgrade(helm: RealClient, kubectl: RealClient) -> None:
     web = pods(kubectl, "web")
     result = helm.run("upgrade", "a", CHART, "--set", "migration=false", *WAIT)
@@ -122,6 +123,7 @@ def test_uninstall_keeps_only_the_claim(helm: RealClient, kubectl: RealClient) -
     assert "a-cleanup" not in kubectl("get", "jobs")
 
 
+@pytest.mark.long
 def test_an_editor_installs_helm_s_starter_chart(
     swarm: LocalSwarm, kubectl: RealClient, helm: RealClient, tmp_path: Path
 ) -> None:

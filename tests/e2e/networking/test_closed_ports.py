@@ -95,9 +95,13 @@ for first in range(1, 65536, 900):
 
 @pytest.fixture(scope="module")
 def cluster(make_hosts, tmp_path_factory):
-    """Three nodes of the release. The third has the mesh data plane, the others nftables."""
-    release_tree()
-    cluster = MixedCluster(make_hosts(3), release=FIRST)
+    cluster = MixedCluster(make_hosts(3))
+    cluster.upgraded.update(cluster.hosts)
+    return start_swarm(cluster, tmp_path_factory.mktemp("closed"))
+
+
+def start_swarm(cluster, directory):
+    """Start three nodes. The third has the mesh data plane, the others nftables."""
     first, second, third = cluster.hosts
     cluster.init(first)
     cluster.join(second, "worker")
@@ -110,7 +114,7 @@ def cluster(make_hosts, tmp_path_factory):
     for host in cluster.hosts:
         host.exec("iptables", "-P", "FORWARD", "DROP")
         host.exec("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=1")
-    file = tmp_path_factory.mktemp("closed") / "stack.yaml"
+    file = directory / "stack.yaml"
     file.write_text(STACK)
     cluster.swarmpy(first, "stack", "deploy", "-c", str(file), "t")
     cluster.swarmpy(first, "cluster", "update", "--dispatcher-heartbeat", "60s")
@@ -149,24 +153,16 @@ def binding(cluster, service):
     return port["host_port"], port["address"]
 
 
-def test_a_rolling_upgrade_keeps_serving_and_closes_the_ports_of_running_containers(cluster):
-    first, second, third = cluster.hosts
-    check_serving(cluster)
-    before = {host: containers(host) for host in cluster.hosts}
-    for host, service in ((second, "plain"), (third, "routed"), (first, "secret")):
-        port, _ = binding(cluster, service)
-        assert fetch(host, port), "the release leaves it open"
-        cluster.upgrade(host)
-        until(lambda: not fetch(host, port), WAIT_S, f"{host.name} closes it")  # noqa: B023
-        check_serving(cluster)
-    assert {host: containers(host) for host in cluster.hosts} == before
-
-
-def test_exactly_the_documented_and_published_ports_are_open(cluster):
+def check_open_ports(cluster):
     first, *others = cluster.hosts
     assert open_ports(first) == NODE_PORTS | MANAGER_PORTS
     for host in others:
         assert open_ports(host) == NODE_PORTS
+
+
+def test_exactly_the_documented_and_published_ports_are_open(cluster):
+    check_serving(cluster)
+    check_open_ports(cluster)
 
 
 def test_a_route_to_the_container_does_not_reach_it(cluster):
@@ -253,3 +249,23 @@ def test_leaving_removes_the_tunnels(cluster):
     cluster.swarmpy(host, "leave", "--state-dir", str(cluster.state_dir(host)))
     assert "swarmpy" not in host.exec("nft", "list", "tables") + host.exec("ip", "link")
     assert "fwmark" not in host.exec("ip", "rule")
+
+
+@pytest.mark.long
+def test_a_rolling_upgrade_keeps_serving_and_closes_the_ports_of_running_containers(
+    make_hosts, tmp_path
+):
+    """It replaces the hosts of the other tests, so it comes last."""
+    release_tree()
+    cluster = start_swarm(MixedCluster(make_hosts(3), release=FIRST), tmp_path)
+    first, second, third = cluster.hosts
+    check_serving(cluster)
+    before = {host: containers(host) for host in cluster.hosts}
+    for host, service in ((second, "plain"), (third, "routed"), (first, "secret")):
+        port, _ = binding(cluster, service)
+        assert fetch(host, port), "the release leaves it open"
+        cluster.upgrade(host)
+        until(lambda: not fetch(host, port), WAIT_S, f"{host.name} closes it")  # noqa: B023
+        check_serving(cluster)
+    assert {host: containers(host) for host in cluster.hosts} == before
+    check_open_ports(cluster)

@@ -116,7 +116,10 @@ def test_a_stack_with_three_networks_runs_everywhere(cluster: Cluster, tmp_path:
         assert len(ServiceContainers(cluster, service).address) == 3
 
 
-@pytest.mark.parametrize("service", ["lan_web", "lan_db", "lan_inner"])
+@pytest.mark.parametrize(
+    "service",
+    ["lan_web", *(pytest.param(one, marks=pytest.mark.long) for one in ("lan_db", "lan_inner"))],
+)
 def test_containers_on_different_hosts_reach_each_other(cluster: Cluster, service: str) -> None:
     containers = ServiceContainers(cluster, service)
     for one, other in pairs(cluster):

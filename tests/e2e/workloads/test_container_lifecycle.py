@@ -16,7 +16,6 @@ pytestmark = pytest.mark.engine
 HELLO = "swarmpy/hello:1"
 SOON_S = 20.0
 GRACE_S = 2.0
-ROUNDS = 20
 EXITS_ON_SIGTERM = "trap exit TERM; touch /well; while :; do sleep 1 & wait $!; done"
 IGNORES_SIGTERM = "trap '' TERM; while :; do sleep 1; done"
 
@@ -101,18 +100,20 @@ def test_a_container_that_fails_its_health_check_is_replaced(swarm: LocalSwarm) 
     assert "TaskFailed" in reasons(swarm, "app")
 
 
+@pytest.mark.long
 def test_ten_tasks_run_on_one_node(swarm: LocalSwarm) -> None:
     create(swarm, "crowd", "--replicas", "10", "--constraint", "node.hostname==n2")
     assert [len(node.containers()) for node in swarm.nodes] == [0, 10]
 
 
+@pytest.mark.parametrize("updates", [2, pytest.param(20, marks=pytest.mark.long)])
 def test_the_containers_of_a_pod_stay_together_across_updates(
-    swarm: LocalSwarm,
+    swarm: LocalSwarm, updates: int
 ) -> None:
     file = swarm.root / "pair.yaml"
     file.write_text(PAIR)
     swarm.must("stack", "deploy", "-c", str(file), "pods")
-    for _ in range(ROUNDS):
+    for _ in range(updates):
         assert sorted(len(node.containers()) for node in swarm.nodes) == [0, 3], "and its sandbox"
         swarm.must("service", "update", "--force", "pods_pair", "--update-monitor", "0.1s")
     swarm.must("stack", "rm", "pods")

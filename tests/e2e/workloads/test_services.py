@@ -99,9 +99,8 @@ def load(address: str) -> subprocess.Popen[str]:
 # --- updates
 
 
-@pytest.mark.parametrize(
-    "order", ["start-first", pytest.param("stop-first", marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+@pytest.mark.long
 def test_an_update_under_load_fails_none_of_20000_requests(swarm: LocalSwarm, order: str) -> None:
     serve(swarm, order)
     addresses = [node.address for node in swarm.nodes]
@@ -116,7 +115,7 @@ def test_an_update_under_load_fails_none_of_20000_requests(swarm: LocalSwarm, or
 @pytest.mark.parametrize(
     "bad",
     [
-        ("--image", "localhost/nowhere:1"),
+        pytest.param(("--image", "localhost/nowhere:1"), marks=pytest.mark.long),
         ("--image", "swarmpy/hello:2", "-e", "PORT=not-a-port"),
     ],
     ids=["a missing image", "a version that crashes"],
@@ -178,6 +177,7 @@ def test_a_failed_deployment_shows_the_log_and_leaves_the_previous_version(
 # --- stateful services
 
 
+@pytest.mark.long
 def test_tasks_of_a_stateful_service_keep_their_names(swarm: LocalSwarm) -> None:
     create(swarm, "db", "--mode", "stateful", "--replicas", "3")
 
@@ -232,6 +232,7 @@ def test_draining_moves_tasks_one_at_a_time(swarm: LocalSwarm) -> None:
     until(lambda: len(swarm.tasks("app")) == 6, 60, "all run")
 
 
+@pytest.mark.long
 def test_the_only_task_of_a_service_is_never_missing_while_its_node_drains(
     swarm: LocalSwarm,
 ) -> None:
