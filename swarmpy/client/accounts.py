@@ -1,8 +1,9 @@
-"""Client methods for accounts (identities other than nodes), RBAC checks and the audit log."""
+"""Client methods for users and other accounts, RBAC checks and the audit log."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from swarmpy.client.calls import Calls
@@ -19,15 +20,99 @@ from swarmpy.pb.control_pb2 import (
     ListCredentialsRequest,
     RevokeCredentialRequest,
 )
+from swarmpy.pb.users_pb2 import (
+    AcceptInvitationRequest,
+    AddUserRequest,
+    AddUserResponse,
+    ListUsersRequest,
+    RemoveUserRequest,
+    User,
+)
 
 if TYPE_CHECKING:
+    from swarmpy.pb.objects_pb2 import ManagerStatus
     from swarmpy.security.node_identity import NodeIdentity
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """The result of accepting an invitation."""
+
+    user: User
+    identity: NodeIdentity
+    """The credential for `Client.connect`."""
+    managers: tuple[ManagerStatus, ...]
+    address: str
+    """Where this client reached a manager, which a NAT can make differ from its own address."""
 
 
 class AccountCalls(Calls):
     """An account is referenced by ID, by name, or by its Kubernetes user name,
     "system:serviceaccount:NAMESPACE:NAME".
     """
+
+    async def add_user(  # noqa: PLR0913  # one parameter per option of `user add`
+        self,
+        name: str,
+        namespace: str,
+        *,
+        role: str = "",
+        invitation_ttl_s: float = 0,
+        credential_ttl_s: float = 0,
+        pod_security: str = "",
+        addresses: Sequence[str] = (),
+    ) -> AddUserResponse:
+        """Create a member of a namespace, and return a one-time invitation for it.
+
+        An existing user gets `role`, if one is given, and a new invitation in place of its open
+        one; its credentials stay valid. The lifetimes default to 3 and 90 days. Without
+        `pod_security`, a namespace that has no level gets baseline. `addresses` replace the
+        managers' own in the invitation.
+
+        Raises:
+            PermissionDenied: the user would have a permission that the caller lacks.
+            AlreadyExists: a service account has the name.
+            NotFound: the role does not exist.
+        """
+        request = AddUserRequest(
+            name=name,
+            namespace=namespace,
+            role=role,
+            invitation_ttl_s=invitation_ttl_s,
+            credential_ttl_s=credential_ttl_s,
+            pod_security=pod_security,
+            addresses=addresses,
+        )
+        return await self._connection.write(lambda c: c.AddUser, request)
+
+    async def users(self, namespace: str = "") -> list[User]:
+        """Return the users of a namespace, or all that the caller may see."""
+        request = ListUsersRequest(namespace=namespace)
+        return list((await self._connection.read(lambda c: c.ListUsers, request)).users)
+
+    async def remove_user(self, name: str, namespace: str) -> None:
+        """Remove a user. Its credentials and its invitation stop working. Raises NotFound."""
+        request = RemoveUserRequest(name=name, namespace=namespace)
+        await self._connection.write(lambda c: c.RemoveUser, request)
+
+    async def accept_invitation(self) -> Membership:
+        """Exchange the invitation that this client is connected with for a credential.
+
+        Connect with the `addresses` and the `identity` that `Invitation.parse` of
+        `swarmpy.security.invitations` returns. The private key is generated locally.
+
+        Raises:
+            TokenRefused: the invitation was accepted or replaced, or its user was removed.
+        """
+        from swarmpy.security.certificates import new_key_and_csr  # noqa: PLC0415  slow to load
+        from swarmpy.security.node_identity import NodeIdentity  # noqa: PLC0415
+
+        key_pem, csr_pem = new_key_and_csr()
+        request = AcceptInvitationRequest(csr_pem=csr_pem)
+        response = await self._connection.write(lambda c: c.AcceptInvitation, request)
+        identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
+        managers = tuple(response.managers)
+        return Membership(response.user, identity, managers, self._connection.address)
 
     async def certify_account(self, account: str, *, ttl_s: float = 0) -> NodeIdentity:
         """Issue an identity for use with `Client.connect`. A `ttl_s` of 0 means one hour.

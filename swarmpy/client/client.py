@@ -29,6 +29,7 @@ from swarmpy.client.volume_archives import VolumeArchiveCalls
 from swarmpy.client.volume_moves import VolumeMoveCalls
 from swarmpy.client.volumes import VolumeCalls
 from swarmpy.client.wait import WaitCalls
+from swarmpy.core.auth.credentials import INVITATION_PREFIX
 from swarmpy.errors import InvalidInput
 from swarmpy.rpc.grpc_channel import channel_to
 
@@ -97,7 +98,7 @@ class Client(
             await connection.open()
             if selected and not isinstance(target, LocalSocket):
                 await selected.learn(connection)
-            elif isinstance(target, Managers):
+            elif isinstance(target, Managers) and not _is_invitation(identity):
                 await connection.discover()
         except BaseException:
             await connection.close()
@@ -133,6 +134,11 @@ async def _connection_to(
         return SshConnection(target.targets, context)
     credentials = await asyncio.to_thread(_identity, identity)
     return Connection(target.targets, lambda address: channel_to(address, credentials))
+
+
+def _is_invitation(identity: NodeIdentity | Path | None) -> bool:
+    """An invitation may not list nodes, and trying it would leave a denial in the audit log."""
+    return getattr(identity, "node_id", "").startswith(INVITATION_PREFIX)
 
 
 def _identity(given: NodeIdentity | Path | None) -> NodeIdentity:

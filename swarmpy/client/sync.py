@@ -263,6 +263,10 @@ class SyncClient:
     stack = _blocking(Client.stack)
     remove_stack = _blocking(Client.remove_stack)
 
+    add_user = _blocking(Client.add_user)
+    users = _blocking(Client.users)
+    remove_user = _blocking(Client.remove_user)
+    accept_invitation = _blocking(Client.accept_invitation)
     certify_account = _blocking(Client.certify_account)
     create_account_token = _blocking(Client.create_account_token)
     check_access = _blocking(Client.check_access)

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from swarmpy.client.cache import ObjectCache
+from swarmpy.core.auth.users import is_of_user
 from swarmpy.core.model.claims import is_retained
 from swarmpy.core.model.kubernetes_object import LAST_APPLIED, Object
 from swarmpy.core.model.service import is_bare, kind_of
@@ -88,7 +89,7 @@ def unmigrated(view: View, namespace: str) -> Iterator[Object]:
 
 
 def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
-    """Return the rows that no stack file defined and no stored object owns."""
+    """Return the rows that no stack file or `user add` defined and no stored object owns."""
     revisions = view.stack_revisions.by("stack_id", stack_id)
     stack = view.stacks.find(stack_id)
     is_deployed = bool(revisions or (stack and stack.source))
@@ -112,6 +113,8 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
         return not (is_downward_api or getattr(row, "made_from", ""))
 
     rows = view.table(table).by("stack_id", stack_id)
+    if stack is not None:
+        rows = [row for row in rows if not is_of_user(row, stack.name)]
     kind = KIND_OF_TABLE[table]
     return [
         row for row in rows if not owners_of(view, Part(kind, name_of(row))) and is_applied(row)

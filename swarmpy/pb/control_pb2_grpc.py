@@ -12,6 +12,7 @@ from swarmpy.pb import metric_history_pb2 as swarmpy_dot_pb_dot_metric__history_
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
+from swarmpy.pb import users_pb2 as swarmpy_dot_pb_dot_users__pb2
 from swarmpy.pb import volume_archive_pb2 as swarmpy_dot_pb_dot_volume__archive__pb2
 from swarmpy.pb import volume_move_pb2 as swarmpy_dot_pb_dot_volume__move__pb2
 
@@ -478,6 +479,26 @@ class ControlStub:
                 '/swarmpy.v1.Control/WriteKubernetesObjects',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsResponse.FromString,
+                _registered_method=True)
+        self.AddUser = channel.unary_unary(
+                '/swarmpy.v1.Control/AddUser',
+                request_serializer=swarmpy_dot_pb_dot_users__pb2.AddUserRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_users__pb2.AddUserResponse.FromString,
+                _registered_method=True)
+        self.ListUsers = channel.unary_unary(
+                '/swarmpy.v1.Control/ListUsers',
+                request_serializer=swarmpy_dot_pb_dot_users__pb2.ListUsersRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_users__pb2.ListUsersResponse.FromString,
+                _registered_method=True)
+        self.RemoveUser = channel.unary_unary(
+                '/swarmpy.v1.Control/RemoveUser',
+                request_serializer=swarmpy_dot_pb_dot_users__pb2.RemoveUserRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_users__pb2.RemoveUserResponse.FromString,
+                _registered_method=True)
+        self.AcceptInvitation = channel.unary_unary(
+                '/swarmpy.v1.Control/AcceptInvitation',
+                request_serializer=swarmpy_dot_pb_dot_users__pb2.AcceptInvitationRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_users__pb2.AcceptInvitationResponse.FromString,
                 _registered_method=True)
         self.CertifyAccount = channel.unary_unary(
                 '/swarmpy.v1.Control/CertifyAccount',
@@ -1121,6 +1142,33 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AddUser(self, request, context):
+        """Creates a member of a namespace or sets its role, and issues an invitation for it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListUsers(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveUser(self, request, context):
+        """Removes a user from all role bindings, and invalidates its credentials and its invitation.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AcceptInvitation(self, request, context):
+        """Exchanges an invitation for a client certificate, once.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def CertifyAccount(self, request, context):
         """Issues a client certificate for an account and records its serial number.
         """
@@ -1687,6 +1735,26 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.WriteKubernetesObjects,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsResponse.SerializeToString,
+            ),
+            'AddUser': grpc.unary_unary_rpc_method_handler(
+                    servicer.AddUser,
+                    request_deserializer=swarmpy_dot_pb_dot_users__pb2.AddUserRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_users__pb2.AddUserResponse.SerializeToString,
+            ),
+            'ListUsers': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListUsers,
+                    request_deserializer=swarmpy_dot_pb_dot_users__pb2.ListUsersRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_users__pb2.ListUsersResponse.SerializeToString,
+            ),
+            'RemoveUser': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveUser,
+                    request_deserializer=swarmpy_dot_pb_dot_users__pb2.RemoveUserRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_users__pb2.RemoveUserResponse.SerializeToString,
+            ),
+            'AcceptInvitation': grpc.unary_unary_rpc_method_handler(
+                    servicer.AcceptInvitation,
+                    request_deserializer=swarmpy_dot_pb_dot_users__pb2.AcceptInvitationRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_users__pb2.AcceptInvitationResponse.SerializeToString,
             ),
             'CertifyAccount': grpc.unary_unary_rpc_method_handler(
                     servicer.CertifyAccount,
@@ -4133,6 +4201,114 @@ class Control:
             '/swarmpy.v1.Control/WriteKubernetesObjects',
             swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsRequest.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.WriteKubernetesObjectsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AddUser(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/AddUser',
+            swarmpy_dot_pb_dot_users__pb2.AddUserRequest.SerializeToString,
+            swarmpy_dot_pb_dot_users__pb2.AddUserResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListUsers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ListUsers',
+            swarmpy_dot_pb_dot_users__pb2.ListUsersRequest.SerializeToString,
+            swarmpy_dot_pb_dot_users__pb2.ListUsersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveUser(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/RemoveUser',
+            swarmpy_dot_pb_dot_users__pb2.RemoveUserRequest.SerializeToString,
+            swarmpy_dot_pb_dot_users__pb2.RemoveUserResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AcceptInvitation(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/AcceptInvitation',
+            swarmpy_dot_pb_dot_users__pb2.AcceptInvitationRequest.SerializeToString,
+            swarmpy_dot_pb_dot_users__pb2.AcceptInvitationResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -16,6 +16,7 @@ from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
+from swarmpy.pb import users_pb2 as _users_pb2
 from swarmpy.pb import volume_archive_pb2 as _volume_archive_pb2
 from swarmpy.pb import volume_move_pb2 as _volume_move_pb2
 import abc as _abc_1
@@ -150,6 +151,13 @@ class ControlStub:
     """Atomically deletes objects in any stacks."""
     WriteKubernetesObjects: _grpc.UnaryUnaryMultiCallable[_control_pb2.WriteKubernetesObjectsRequest, _control_pb2.WriteKubernetesObjectsResponse]
     """Atomically stores and deletes Kubernetes objects. Watch reads them."""
+    AddUser: _grpc.UnaryUnaryMultiCallable[_users_pb2.AddUserRequest, _users_pb2.AddUserResponse]
+    """Creates a member of a namespace or sets its role, and issues an invitation for it."""
+    ListUsers: _grpc.UnaryUnaryMultiCallable[_users_pb2.ListUsersRequest, _users_pb2.ListUsersResponse]
+    RemoveUser: _grpc.UnaryUnaryMultiCallable[_users_pb2.RemoveUserRequest, _users_pb2.RemoveUserResponse]
+    """Removes a user from all role bindings, and invalidates its credentials and its invitation."""
+    AcceptInvitation: _grpc.UnaryUnaryMultiCallable[_users_pb2.AcceptInvitationRequest, _users_pb2.AcceptInvitationResponse]
+    """Exchanges an invitation for a client certificate, once."""
     CertifyAccount: _grpc.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]
     """Issues a client certificate for an account and records its serial number."""
     CreateAccountToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateAccountTokenRequest, _control_pb2.CreateAccountTokenResponse]
@@ -297,6 +305,13 @@ class ControlAsyncStub(ControlStub):
     """Atomically deletes objects in any stacks."""
     WriteKubernetesObjects: _aio.UnaryUnaryMultiCallable[_control_pb2.WriteKubernetesObjectsRequest, _control_pb2.WriteKubernetesObjectsResponse]  # type: ignore[assignment]
     """Atomically stores and deletes Kubernetes objects. Watch reads them."""
+    AddUser: _aio.UnaryUnaryMultiCallable[_users_pb2.AddUserRequest, _users_pb2.AddUserResponse]  # type: ignore[assignment]
+    """Creates a member of a namespace or sets its role, and issues an invitation for it."""
+    ListUsers: _aio.UnaryUnaryMultiCallable[_users_pb2.ListUsersRequest, _users_pb2.ListUsersResponse]  # type: ignore[assignment]
+    RemoveUser: _aio.UnaryUnaryMultiCallable[_users_pb2.RemoveUserRequest, _users_pb2.RemoveUserResponse]  # type: ignore[assignment]
+    """Removes a user from all role bindings, and invalidates its credentials and its invitation."""
+    AcceptInvitation: _aio.UnaryUnaryMultiCallable[_users_pb2.AcceptInvitationRequest, _users_pb2.AcceptInvitationResponse]  # type: ignore[assignment]
+    """Exchanges an invitation for a client certificate, once."""
     CertifyAccount: _aio.UnaryUnaryMultiCallable[_control_pb2.CertifyAccountRequest, _control_pb2.CertifyAccountResponse]  # type: ignore[assignment]
     """Issues a client certificate for an account and records its serial number."""
     CreateAccountToken: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateAccountTokenRequest, _control_pb2.CreateAccountTokenResponse]  # type: ignore[assignment]
@@ -963,6 +978,37 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_control_pb2.WriteKubernetesObjectsResponse, _abc.Awaitable[_control_pb2.WriteKubernetesObjectsResponse]]:
         """Atomically stores and deletes Kubernetes objects. Watch reads them."""
+
+    @_abc_1.abstractmethod
+    def AddUser(
+        self,
+        request: _users_pb2.AddUserRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_users_pb2.AddUserResponse, _abc.Awaitable[_users_pb2.AddUserResponse]]:
+        """Creates a member of a namespace or sets its role, and issues an invitation for it."""
+
+    @_abc_1.abstractmethod
+    def ListUsers(
+        self,
+        request: _users_pb2.ListUsersRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_users_pb2.ListUsersResponse, _abc.Awaitable[_users_pb2.ListUsersResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def RemoveUser(
+        self,
+        request: _users_pb2.RemoveUserRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_users_pb2.RemoveUserResponse, _abc.Awaitable[_users_pb2.RemoveUserResponse]]:
+        """Removes a user from all role bindings, and invalidates its credentials and its invitation."""
+
+    @_abc_1.abstractmethod
+    def AcceptInvitation(
+        self,
+        request: _users_pb2.AcceptInvitationRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_users_pb2.AcceptInvitationResponse, _abc.Awaitable[_users_pb2.AcceptInvitationResponse]]:
+        """Exchanges an invitation for a client certificate, once."""
 
     @_abc_1.abstractmethod
     def CertifyAccount(

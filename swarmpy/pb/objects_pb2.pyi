@@ -2839,6 +2839,7 @@ class Account(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     STACK_ID_FIELD_NUMBER: _builtins.int
     CREDENTIALS_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2850,6 +2851,10 @@ class Account(_message.Message):
     def credentials(self) -> _containers.RepeatedCompositeFieldContainer[Global___Credential]:
         """oldest first; bounded; expired ones are dropped"""
 
+    @_builtins.property
+    def user(self) -> Global___UserRecord:
+        """set: the account of a user, whose token no pod gets"""
+
     def __init__(
         self,
         *,
@@ -2860,14 +2865,45 @@ class Account(_message.Message):
         spec: _access_pb2.AccountSpec | None = ...,
         stack_id: _builtins.str = ...,
         credentials: _abc.Iterable[Global___Credential] | None = ...,
+        user: Global___UserRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec", "user", b"user"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "credentials", b"credentials", "id", b"id", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "credentials", b"credentials", "id", b"id", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "user", b"user", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Account: _TypeAlias = Account  # noqa: Y015
+
+@_typing.final
+class UserRecord(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ADDED_BY_FIELD_NUMBER: _builtins.int
+    INVITATION_FIELD_NUMBER: _builtins.int
+    CREDENTIAL_TTL_S_FIELD_NUMBER: _builtins.int
+    added_by: _builtins.str
+    """who issued the latest invitation"""
+    credential_ttl_s: _builtins.float
+    """of the credential that accepting it issues"""
+    @_builtins.property
+    def invitation(self) -> Global___Credential:
+        """the certificate in that invitation; cleared when it is accepted"""
+
+    def __init__(
+        self,
+        *,
+        added_by: _builtins.str = ...,
+        invitation: Global___Credential | None = ...,
+        credential_ttl_s: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["invitation", b"invitation"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_by", b"added_by", "credential_ttl_s", b"credential_ttl_s", "invitation", b"invitation"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UserRecord: _TypeAlias = UserRecord  # noqa: Y015
 
 @_typing.final
 class Credential(_message.Message):

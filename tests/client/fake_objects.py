@@ -10,6 +10,7 @@ from swarmpy.core.auth.rbac import USER_PREFIX, rule_for
 from swarmpy.errors import AlreadyExists, WrongState
 from swarmpy.manager.api.objects import TABLES as KINDS
 from swarmpy.pb import control_pb2 as api
+from swarmpy.pb import users_pb2
 from swarmpy.pb.audit_pb2 import AuditEntries
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
@@ -54,6 +55,28 @@ class FakeObjects(FakeSwarm):
         )
         return api.CertifyAccountResponse(
             certificate_pem=certificate_pem, ca_certificate_pem=authority.ca_certificate_pem
+        )
+
+    async def AddUser(self, request, context):
+        self.called("AddUser")
+        return users_pb2.AddUserResponse(user={"name": request.name, "roles": [request.role]})
+
+    async def ListUsers(self, request, context):
+        self.called("ListUsers")
+        return users_pb2.ListUsersResponse(users=[{"namespace": request.namespace}])
+
+    async def RemoveUser(self, request, context):
+        self.called("RemoveUser")
+        return users_pb2.RemoveUserResponse()
+
+    async def AcceptInvitation(self, request, context):
+        self.called("AcceptInvitation")
+        account = next(iter(self.rows["accounts"]))
+        issued = await self.CertifyAccount(
+            api.CertifyAccountRequest(account=account, csr_pem=request.csr_pem), context
+        )
+        return users_pb2.AcceptInvitationResponse(
+            certificate_pem=issued.certificate_pem, ca_certificate_pem=issued.ca_certificate_pem
         )
 
     async def ListCredentials(self, request: Any, context: Any) -> api.ListCredentialsResponse:

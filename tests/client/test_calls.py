@@ -115,6 +115,10 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert [change.action for change in applied.changes] == ["created"]
     control.put("accounts", Account(spec=AccountSpec(name="blog_writer")))
     assert (await client.certify_account("blog_writer")).pem.count(b"BEGIN CERTIFICATE") == 2
+    assert (await client.add_user("alice", "blog", role="edit")).user.roles == ["edit"]
+    assert [user.namespace for user in await client.users("blog")] == ["blog"]
+    assert (await client.accept_invitation()).identity.cluster_id == "c1"
+    await client.remove_user("alice", "blog")
     assert (await client.check_access()).allowed
     assert (await client.metric_history(service="web")).series[0].service_id == "web"
     assert (await client.create_dashboard_link(token="t")).user == "t"

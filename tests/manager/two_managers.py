@@ -27,7 +27,7 @@ from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.objects_pb2 import ManagerStatus, Node
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.rpc.error_interceptor import ErrorInterceptor
-from swarmpy.rpc.peer import LOCAL, Peer, account_peer
+from swarmpy.rpc.peer import LOCAL, Peer, account_peer, peer_of
 from swarmpy.store.store import Store
 from swarmpy.testing import builders
 from swarmpy.testing.fake_neighbours import FakeGossip, FakeNeighbours
@@ -90,6 +90,8 @@ def dispatcher(channel: grpc.aio.Channel) -> Any:
 
 def _identify_peer(context: Context) -> Peer:
     """Read the caller from metadata: "manager:m2", "worker:w1" or "account:a1". Default: local."""
+    if "x509_pem_cert" in context.auth_context():  # a test has added a server with TLS
+        return peer_of(context)
     metadata: Any = context.invocation_metadata() or ()
     identity_header = dict(metadata).get("who", "")
     if not identity_header:

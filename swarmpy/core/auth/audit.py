@@ -34,6 +34,7 @@ from swarmpy.pb.control_pb2 import (
     WriteKubernetesObjectsRequest,
 )
 from swarmpy.pb.images_pb2 import PushImageRequest, RemovePushedImageRequest
+from swarmpy.pb.users_pb2 import AddUserRequest, RemoveUserRequest
 
 ADMINISTRATOR: Final = "system:admin"
 """The user name of callers with a manager's socket or certificate."""
@@ -54,7 +55,7 @@ READ_PREFIXES: Final = (
 SECRET_READS: Final = frozenset({"GetSecret", "ListSecrets", "GetUnlockKey", "GetBackup"})
 NAME_FIELDS: Final = frozenset({
     "service", "stack", "node", "task", "cron_job", "config", "secret", "network", "volume",
-    "load_balancer", "registry", "route", "account", "target", "id",
+    "load_balancer", "registry", "route", "account", "role", "target", "id",
 })  # fmt: skip
 """The request fields that name an object. No other text of a request is ever recorded."""
 
@@ -92,6 +93,8 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
         names = iter([f"image/{request.start.namespace}_{request.start.name}"])
     if isinstance(request, RemovePushedImageRequest):
         names = iter([f"image/{request.namespace}_{request.name}"])
+    if isinstance(request, AddUserRequest | RemoveUserRequest):
+        names = iter([f"user/{request.namespace}_{request.name}", *names])
     entry.objects.extend(map(printable, islice(names, OBJECTS_MAX)))
     if omitted := sum(1 for _ in names):
         entry.objects.append(f"and {omitted} more")

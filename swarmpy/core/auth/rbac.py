@@ -18,6 +18,8 @@ EVERYTHING = AccessQuestion(verb=ANY, resource=ANY)
 READ = ("get", "list", "watch")
 USE = "use"
 """The verb for referring to shared resources that have no Kubernetes object."""
+MEMBERS = "members"
+"""The resource for the users of a namespace."""
 USER_PREFIX = "system:serviceaccount:"
 """Prefix of a service account's user name: system:serviceaccount:NAMESPACE:NAME."""
 GROUP = "system:serviceaccounts"
@@ -57,7 +59,11 @@ BUILT_IN_ROLES: Mapping[str, Sequence[AccessRule]] = {
         )
     ],
     "edit": _EDIT,
-    "admin": _EDIT,
+    "admin": [
+        *_EDIT,
+        AccessRule(verbs=["get", "watch"], groups=[ANY], resources=["images"]),  # to grant view
+        AccessRule(verbs=["list", "create", "delete"], groups=[ANY], resources=[MEMBERS]),
+    ],
 }
 """The built-in cluster roles."""
 

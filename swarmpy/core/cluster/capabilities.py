@@ -103,6 +103,7 @@ PUSHED_IMAGES: Final = _register(
 SERVICE_DRY_RUN: Final = _register("service-dry-run", "check a service without writing it")
 SUB_PATHS: Final = _register("sub-paths", "mount a sub-path of a volume")
 TRANSFERS: Final = _register("transfers", "transfer images or volumes")
+USERS: Final = _register("users", "add a user", fields=("Account.user",))
 VOLUME_HOLDS: Final = _register(
     "volume-holds", "back up, restore or hold a volume", fields=("Volume.hold",)
 )

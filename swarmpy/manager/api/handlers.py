@@ -7,6 +7,7 @@ from collections.abc import Callable
 from swarmpy.interfaces import Transport
 from swarmpy.manager.api.access.audit import Audit
 from swarmpy.manager.api.access.credentials import Accounts, Tokens
+from swarmpy.manager.api.access.users import Users
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.cron_jobs import CronJobs
 from swarmpy.manager.api.dashboard import Dashboard
@@ -49,6 +50,7 @@ def control_handlers(
         PushedImages(ctx, leader_state),
         VolumeArchives(ctx, leader_state),
         Metrics(ctx, leader_state),
+        Users(ctx),
         Dashboard(ctx),
         VolumeMoves(ctx),
         Audit(ctx, transport),

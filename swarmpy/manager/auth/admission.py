@@ -22,6 +22,7 @@ from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.auth.pod_security import enforce_pod_security, task_template
 from swarmpy.manager.auth.rules import requirements
 from swarmpy.manager.auth.scope import Cluster, Requirement, Scope
+from swarmpy.manager.auth.users import member_permissions
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest, UpdateServiceRequest
 from swarmpy.pb.objects_pb2 import CronJob, KubernetesAuthor, Service, Stack
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
@@ -91,6 +92,7 @@ def admit(tx: Transaction, decide: Callable[[Transaction], T]) -> T:
                     cluster, cluster.namespaces.of_object(row), requirement
                 )
                 _require(rights, name_of(row), requirement, AMBIGUOUS_NAME if is_absent else "")
+    rights.require(member_permissions(tx))
     enforce_pod_security(cluster, is_administrator=False)
     return result
 

@@ -19,6 +19,7 @@ from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.auth.credential_check import certificate_of
 from swarmpy.manager.auth.rbac import user_of
 from swarmpy.manager.auth.service_accounts import account_with_id
+from swarmpy.manager.auth.users import invited_account
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.forwarding import AUDITED, FOR_ACCOUNT
 from swarmpy.manager.server import Behaviour, Context, Method, prepended
@@ -145,7 +146,7 @@ class _Call:
                 entry.api, entry.source = api, audit.printable(str(metadata[key]))
         account_id = str(metadata.get(FOR_ACCOUNT, "")) if peer.is_manager else peer.account_id
         if account_id:
-            account = account_with_id(view, account_id)
+            account = account_with_id(view, account_id) or invited_account(view, account_id)
             deleted = f"deleted account {audit.printable(account_id)}"
             entry.user = deleted if account is None else user_of(view, account)
             credential = certificate_of(peer, metadata, account_id)

@@ -25,6 +25,11 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "KubernetesWrite": "group kind namespace name json version subresource delete orphan "
         "lenient",
     },
+    "Checked in manager/api/access/users.py, which grants nothing that the caller lacks.": {
+        "AddUserRequest": "name namespace role invitation_ttl_s credential_ttl_s pod_security "
+        "addresses",
+        "RemoveUserRequest": "name namespace",
+    },
     "Copied into the service of a one-off task, which is admitted like a direct write.": {
         "RunTaskRequest": "argv tty stdin environment user working_dir entrypoint",
     },

@@ -23,6 +23,7 @@ from swarmpy.core.auth.rbac import (
     needed_to_impersonate,
 )
 from swarmpy.core.auth.resources import RESOURCES, object_permission, resource_of
+from swarmpy.core.auth.users import member_permission
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION, is_secret
@@ -287,6 +288,15 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     # The caller gets a link only for itself, or for a token that it holds.
     "CreateDashboardLink": lambda _view, _request: (),
     "RevokeDashboardTicket": lambda _view, _request: (),  # holding the ticket is the permission
+    "AddUser": lambda _view, request: [
+        member_permission("create", request.namespace, request.name)
+    ],
+    "ListUsers": lambda _view, request: (
+        [member_permission("list", request.namespace)] if request.namespace else ()
+    ),
+    "RemoveUser": lambda _view, request: [
+        member_permission("delete", request.namespace, request.name)
+    ],
     "CreateAccountToken": lambda _view, request: [
         AccessQuestion(
             verb="create",
@@ -417,6 +427,8 @@ async def authorize_call(
     Raises:
         PermissionDenied: the account lacks a permission, or was deleted.
     """
+    if method.name == "AcceptInvitation":  # its caller has no account; the handler checks it
+        return request, send
     view = await ctx.read()
     if method.streams_request:
         first = await anext(aiter(request), b"")

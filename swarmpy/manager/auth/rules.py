@@ -25,6 +25,7 @@ from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.core.routes.host_claims import ANY_HOST, patterns_of
 from swarmpy.manager.auth.scope import VARIABLE, Requirement, Scope
+from swarmpy.manager.auth.users import user_named
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import Network, Task
@@ -211,6 +212,9 @@ def _service_account(scope: Scope, task: TaskSpec) -> Requirements:
     if not name:
         return
     cluster, user = scope.cluster, f"{USER_PREFIX}{scope.namespace}:{name}"
+    if user_named(cluster.view, scope.namespace, name):
+        reason = f"service account {name!r} is a user, whose token no pod gets"
+        yield Requirement(reason, remedy="create a service account for the workload")
     if any(
         not binding.stack_id or cluster.namespaces.of_object(binding) != scope.namespace
         for binding in cluster.view.role_bindings

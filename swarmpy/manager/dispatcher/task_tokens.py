@@ -71,6 +71,8 @@ class TaskTokens:
         if service is not None:
             namespace = Namespaces(view).of_object(service)
             account = account_named(view, namespace, task.spec.service_account.name)
+        if account is not None and account.HasField("user"):
+            account = None  # whoever may write a workload could otherwise act as that person
         issued_for = ("", False, b"")
         if account is not None and is_live(task):
             issued_for = (account.id, account.spec.no_automount, trusted_roots(view.cluster))

@@ -82,7 +82,7 @@ def test_every_kind_of_object_in_a_stack_is_checked():
 
 
 def test_no_handler_opens_a_transaction_that_skips_admission():
-    handlers = (ROOT / "swarmpy" / "manager" / "api").glob("*.py")
+    handlers = (ROOT / "swarmpy" / "manager" / "api").rglob("*.py")
     skipping = [
         path.name
         for path in handlers

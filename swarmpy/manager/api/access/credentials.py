@@ -141,7 +141,7 @@ class Accounts:
         if not 0 < ttl_s <= TTL_MAX_S:
             raise InvalidInput(f"invalid ttl_s {ttl_s:g}: expected more than 0 and at most a year")
         account_id = find_account(view, request.account).id
-        authority, roots_pem = await self._signer()
+        authority, roots_pem = await signer(self._ctx)
         certificate_pem = authority.sign(
             request.csr_pem,
             node_id=account_id,
@@ -150,7 +150,7 @@ class Accounts:
             ttl_s=ttl_s,
             now_s=self._ctx.clock.now(),
         )
-        await self._record(account_id, _record_of(read_certificate(certificate_pem)))
+        await self._record(account_id, record_of(read_certificate(certificate_pem)))
         return CertifyAccountResponse(certificate_pem=certificate_pem, ca_certificate_pem=roots_pem)
 
     async def create_account_token(
@@ -183,7 +183,7 @@ class Accounts:
         )
         if request.dry_run:
             return response
-        authority, _ = await self._signer()
+        authority, _ = await signer(self._ctx)
         if account.id in view.accounts:  # an implicit account has no row for the record
             record = Credential(
                 id=claims.id,
@@ -197,29 +197,10 @@ class Accounts:
 
     async def _record(self, account_id: str, record: Credential) -> None:
         def decide(tx: Transaction) -> None:
-            records = _valid_credentials(
-                tx.view, tx.view.accounts.get(account_id), self._ctx.now_ms
-            )
-            _store_credentials(tx, account_id, with_issued(records, record, self._ctx.now_ms))
+            records = valid_credentials(tx.view, tx.view.accounts.get(account_id), self._ctx.now_ms)
+            store_credentials(tx, account_id, with_issued(records, record, self._ctx.now_ms))
 
         await self._ctx.write(decide)
-
-    async def _signer(self) -> tuple[Authority, bytes]:
-        """Return the CA for a new credential, and the roots that its holder must trust.
-
-        During a rotation that is always the new CA, so that the credential outlasts it.
-        """
-        ctx, view = self._ctx, self._ctx.store.view
-        deadline_s = ctx.clock.monotonic() + NEW_ROOT_WAIT_S
-        while (rotation := view.cluster.ca_rotation).phase == CA_ROTATION_PHASE_TRUST:
-            ready = [node for node in ctx.managers() if node.status.state == NODE_STATE_READY]
-            if not pending_nodes(rotation, ready) or ctx.clock.monotonic() >= deadline_s:
-                new_pem = rotation.new_certificate_pem
-                return Authority(
-                    new_pem, rotation.new_key_pem
-                ), new_pem + rotation.old_certificate_pem
-            await ctx.clock.sleep(NEW_ROOT_WAIT_S / 50)
-        return ctx.authority(), trusted_roots(view.cluster)
 
     async def check_access(self, request: CheckAccessRequest) -> CheckAccessResponse:
         """Return whether the caller, or an account that it may impersonate, may do something."""
@@ -244,7 +225,7 @@ class Accounts:
         listed = ListCredentialsResponse()
         for account in sorted(accounts, key=lambda entry: entry.spec.name):
             listed.credentials.extend(
-                _describe(view, account, _valid_credentials(view, account, self._ctx.now_ms))
+                _describe(view, account, valid_credentials(view, account, self._ctx.now_ms))
             )
         return listed
 
@@ -257,14 +238,30 @@ class Accounts:
             account, found = _find_credential(view, request, now_ms)
             record = Credential(revoked_at_ms=now_ms)
             record.MergeFrom(found)  # keeps an earlier revocation time
-            _store_credentials(
+            store_credentials(
                 tx,
                 account.id,
-                with_revoked(_valid_credentials(view, account, now_ms), record, now_ms),
+                with_revoked(valid_credentials(view, account, now_ms), record, now_ms),
             )
             return _describe(view, account, [record])[0]
 
         return await self._ctx.write(decide)
+
+
+async def signer(ctx: ManagerContext) -> tuple[Authority, bytes]:
+    """Return the CA for a new credential, and the roots that its holder must trust.
+
+    During a rotation that is always the new CA, so that the credential outlasts it.
+    """
+    view = ctx.store.view
+    deadline_s = ctx.clock.monotonic() + NEW_ROOT_WAIT_S
+    while (rotation := view.cluster.ca_rotation).phase == CA_ROTATION_PHASE_TRUST:
+        ready = [node for node in ctx.managers() if node.status.state == NODE_STATE_READY]
+        if not pending_nodes(rotation, ready) or ctx.clock.monotonic() >= deadline_s:
+            new_pem = rotation.new_certificate_pem
+            return Authority(new_pem, rotation.new_key_pem), new_pem + rotation.old_certificate_pem
+        await ctx.clock.sleep(NEW_ROOT_WAIT_S / 50)
+    return ctx.authority(), trusted_roots(view.cluster)
 
 
 def _find_credential(
@@ -282,7 +279,7 @@ def _find_credential(
                 "this certificate does not belong to an account of this swarm",
                 remedy="a deleted account needs no revocation; for a node: swarmpy node rm",
             )
-        record = _record_of(certificate)
+        record = record_of(certificate)
         return account, next(
             (credential for credential in account.credentials if credential.id == record.id), record
         )
@@ -312,7 +309,7 @@ def _find_credential(
     return accounts[0], Credential(id=serial, expires_at_ms=now_ms + int(TTL_MAX_S * 1000))
 
 
-def _valid_credentials(view: View, account: Account, now_ms: int) -> list[Credential]:
+def valid_credentials(view: View, account: Account, now_ms: int) -> list[Credential]:
     """Return the records without those that have expired or whose CA was retired."""
     return [
         record
@@ -321,7 +318,7 @@ def _valid_credentials(view: View, account: Account, now_ms: int) -> list[Creden
     ]
 
 
-def _record_of(certificate: x509.Certificate) -> Credential:
+def record_of(certificate: x509.Certificate) -> Credential:
     return Credential(
         id=credential_id(certificate.serial_number),
         issuer=issuer_name(certificate),
@@ -330,7 +327,7 @@ def _record_of(certificate: x509.Certificate) -> Credential:
     )
 
 
-def _store_credentials(tx: Transaction, account_id: str, records: list[Credential]) -> None:
+def store_credentials(tx: Transaction, account_id: str, records: list[Credential]) -> None:
     with tx.accounts.edit(account_id) as account:
         del account.credentials[:]
         account.credentials.extend(records)
