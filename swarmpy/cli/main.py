@@ -16,7 +16,7 @@ from swarmpy import __version__
 from swarmpy.cli.context_flag import check_host_command, use_context
 from swarmpy.cli.kubectl import VERB_GROUPS, VERBS, KubectlGroup, with_flags_after_verb
 from swarmpy.cli.lazy import LazyGroup, load_command
-from swarmpy.cli.output.messages import escaped_lines, warn
+from swarmpy.cli.output.messages import escaped_lines, warn, write
 from swarmpy.errors import SwarmPyError
 from swarmpy.rpc import call_warnings
 
@@ -105,7 +105,7 @@ class RootGroup(LazyGroup):
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         if cmd_name in KUBECTL_MISSPELLINGS:
-            typer.echo(f"interpreting {cmd_name} as kubectl", err=True)
+            write(f"interpreting {cmd_name} as kubectl\n", sys.stderr)
             return super().get_command(ctx, "kubectl")
         if cmd_name in VERBS and cmd_name not in COMMANDS:
             return load_command(KubectlGroup.packages, cmd_name)
@@ -134,7 +134,7 @@ class RootGroup(LazyGroup):
             render = importlib.import_module("swarmpy.cli.output.render")
             render.fail(error.message, error.remedy)
             raise typer.Exit(error.exit_code) from error
-        except typer.BadParameter as error:
+        except typer.TyperException as error:
             error.message = "\n".join(escaped_lines(error.message))
             raise
         except KeyboardInterrupt:
@@ -153,7 +153,7 @@ app = typer.Typer(
 
 def _print_version(requested: bool) -> None:
     if requested:
-        typer.echo(__version__)
+        write(f"{__version__}\n", sys.stdout)
         raise typer.Exit
 
 

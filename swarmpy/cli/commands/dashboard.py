@@ -70,7 +70,7 @@ def enable(
         client.access_rules("")  # fails on a leader that would store the setting but not serve it
         client.update_cluster(ClusterSpec(dashboard=settings))
         write_lines(dashboard_urls(settings, client.nodes().nodes))
-    typer.echo("To log in, run: swarmpy dashboard login", err=True)
+    render.note("To log in, run: swarmpy dashboard login")
 
 
 @app.command()
@@ -150,7 +150,7 @@ def login(
         link = client.create_dashboard_link(token=token)
     write_lines(link.urls[:1])
     remaining = time.remaining(link.expires_at_ms)
-    typer.echo(f"The link logs in as {link.user}, once, within {remaining}.", err=True)
+    render.note(f"The link logs in as {link.user}, once, within {remaining}.")
 
 
 @app.command()

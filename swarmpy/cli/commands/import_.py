@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from swarmpy.cli.lazy import command_app
-from swarmpy.cli.output.messages import escape_controls, warn
+from swarmpy.cli.output.messages import warn
 from swarmpy.dockerapi.importer.directory import compose_problems, write_directory
 from swarmpy.dockerapi.importer.inventory import take_inventory
 from swarmpy.dockerapi.importer.render import SCRIPT, render
@@ -60,4 +60,4 @@ def import_swarm(
     for name, path in rendered.stacks.items():
         lines += [f"  swarmpy stack deploy -c {shlex.quote(str(directory / path))} {name}"]
     for line in lines:
-        typer.echo(escape_controls(line))
+        render.echo(line)

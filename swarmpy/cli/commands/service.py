@@ -19,7 +19,6 @@ from swarmpy.cli.flags.base import (
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.logs import LogFlags, print_logs
-from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
@@ -283,7 +282,7 @@ def run(
             entrypoint=flags.entrypoint,
         ):
             if event.progress:
-                render.write(f"{escape_controls(event.progress)}\n", sys.stderr)
+                render.note(event.progress)
             elif event.task_id:  # until now, Ctrl-C has cancelled the wait
                 started.enter_context(raw_terminal(tty and flags.interactive))
             else:

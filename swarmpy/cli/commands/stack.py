@@ -29,7 +29,6 @@ from swarmpy.cli.flags.stack import (
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import show_changes
-from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import show_services
@@ -231,7 +230,7 @@ def _show_plan(
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
     for note in response.volume_notes:
-        render.echo(escape_controls(note))
+        render.echo(note)
     if differs:
         index = response.index
         render.echo(
@@ -319,7 +318,7 @@ def _print_compose(spec: StackSpec) -> None:
     from swarmpy.manifest.export.stack import export_stack_file  # noqa: PLC0415
 
     text, missing = export_stack_file(spec)
-    render.echo(text.rstrip())
+    render.echo_document(text.rstrip())
     for secret in spec.secrets:
         render.warn(
             f"the data of secret {secret.name} is omitted; put it in the file that the "

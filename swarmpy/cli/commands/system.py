@@ -113,7 +113,7 @@ def _confirm(nodes: Sequence[str], *, keep_containers: bool) -> None:
         )
     logs = "" if keep_containers else ", and the containers and logs of terminated tasks,"
     where = ", ".join(nodes) or "all nodes"
-    typer.confirm(f"Remove unused images{logs} on {where}?", abort=True, err=True)
+    render.confirm(f"Remove unused images{logs} on {where}?")
 
 
 def _exit_on_errors(nodes: Sequence[NodeDiskUsage] | Sequence[PrunedNode]) -> None:

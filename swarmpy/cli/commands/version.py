@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import sys
+
 import swarmpy
 from swarmpy.cli.lazy import command_app
+from swarmpy.cli.output.messages import write
 
 app = command_app()
 
@@ -11,4 +14,4 @@ app = command_app()
 @app.command()
 def version() -> None:
     """Show the version."""
-    print(swarmpy.__version__)
+    write(f"{swarmpy.__version__}\n", sys.stdout)

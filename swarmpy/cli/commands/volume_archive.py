@@ -13,7 +13,6 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.table import format_size
 from swarmpy.client.volume_archives import ArchiveProgress, OnProgress
 from swarmpy.errors import InvalidInput
@@ -96,13 +95,9 @@ def _print_summary(summary: VolumeArchiveSummary, line: str, stream: TextIO) -> 
         render.warn(warning)
     noun = "entry" if summary.entries == 1 else "entries"
     totals = f"{summary.entries} {noun}, {format_size(summary.archive_bytes)}"
-    render.write(escape_controls(f"✔ {line} ({totals})") + "\n", stream)
+    render.write(f"✔ {line} ({totals})\n", stream)
     if summary.stopped_tasks:
-        _note(f"starting {', '.join(summary.stopped_tasks)} again")
-
-
-def _note(text: str) -> None:
-    render.write(escape_controls(text) + "\n", sys.stderr)
+        render.note(f"starting {', '.join(summary.stopped_tasks)} again")
 
 
 @contextmanager
@@ -113,14 +108,13 @@ def _progress() -> Iterator[OnProgress]:
     def show(text: str) -> None:
         nonlocal shown
         if text != shown and sys.stderr.isatty():
-            sys.stderr.write(f"\r{' ' * len(shown)}\r{text}")
-            sys.stderr.flush()
+            render.redraw(text)
             shown = text
 
     def report(progress: ArchiveProgress) -> None:
         show("" if progress.stopping else f"copied {format_size(progress.archive_bytes)}")
         if progress.stopping:
-            _note(f"stopping {', '.join(progress.stopping)}")
+            render.note(f"stopping {', '.join(progress.stopping)}")
 
     try:
         yield report

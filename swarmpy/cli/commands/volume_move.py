@@ -10,7 +10,6 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.table import format_size
 from swarmpy.core.model.volumes import has_external_storage, is_bound
 from swarmpy.errors import SwarmPyError
@@ -31,7 +30,6 @@ _PHASES = {
     MOVE_PHASE_COMMITTING: "switching to {target}",
     MOVE_PHASE_STARTING: "waiting for its tasks to be healthy on {target}",
 }
-CLEAR_LINE = "\r\x1b[K"
 
 
 def move(
@@ -63,11 +61,11 @@ def move(
         raise typer.BadParameter("specify either NODE or --cancel")
     with SyncClient.connect() as client:
         if cancel:
-            render.echo(escape_controls(client.cancel_volume_move(volume).error))
+            render.echo(client.cancel_volume_move(volume).error)
             return
         started = client.move_volume(volume, node, force=force, wait=False)
         if detach and started.id:
-            render.echo(f"{_names(started)}: moving to {escape_controls(started.target_hostname)}")
+            render.echo(f"{_names(started)}: moving to {started.target_hostname}")
         else:
             _follow(client, started, quiet=quiet)
 
@@ -109,7 +107,7 @@ def _follow(client: SyncClient, started: VolumeMove, *, quiet: bool) -> None:
         raise
     finally:
         progress.end()
-    target = escape_controls(last.target_hostname)
+    target = last.target_hostname
     if not last.id:
         render.echo(f"{_names(last)}: already on {target}")
         return
@@ -130,19 +128,18 @@ class _ProgressLines:
             source=state.source_hostname, target=state.target_hostname
         )
         retry = f"; retrying: {state.error}" if state.error else ""
-        status = escape_controls(f"{_names(state)}: {phase}{retry}")
+        status = f"{_names(state)}: {phase}{retry}"
         if status != self._status:
             self.end()
             self._status = status
-            render.write(f"{status}\n", sys.stderr)
+            render.note(status)
         if state.phase in {MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING} and sys.stderr.isatty():
-            sys.stderr.write(f"{CLEAR_LINE}  {format_size(state.sent_bytes)} sent")
-            sys.stderr.flush()
+            render.redraw(f"  {format_size(state.sent_bytes)} sent")
             self._is_line_open = True
 
     def end(self) -> None:
         if self._is_line_open:
-            sys.stderr.write(CLEAR_LINE)
+            render.redraw("")
             self._is_line_open = False
 
 

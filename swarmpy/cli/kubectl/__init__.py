@@ -7,12 +7,13 @@ module of the same name in one of the subpackages; the modules in this package h
 from __future__ import annotations
 
 import os
+import sys
 from typing import Any
 
 import typer
 
 from swarmpy.cli.lazy import LazyGroup
-from swarmpy.cli.output.messages import escaped_lines
+from swarmpy.cli.output.messages import escaped_lines, write
 from swarmpy.errors import SwarmPyError
 
 VERBS = {
@@ -119,9 +120,9 @@ class KubectlGroup(LazyGroup):
             reason = STATUS_REASONS.get(type(error).__name__)
             prefix = f"Error from server ({reason})" if reason else "error"
             for line in escaped_lines(error.message):
-                typer.echo(f"{prefix}: {line}", err=True)
+                write(f"{prefix}: {line}\n", sys.stderr)
             if error.remedy:
-                typer.echo("hint: " + "\n".join(escaped_lines(error.remedy)), err=True)
+                write("hint: " + "\n".join(escaped_lines(error.remedy)) + "\n", sys.stderr)
             is_diff = ctx.invoked_subcommand == "diff"
             raise typer.Exit(2 if is_diff else 1) from error
 

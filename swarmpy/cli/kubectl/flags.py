@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from swarmpy.cli.output import render
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE
 
 NAMESPACE_VARIABLE = "SWARMPY_NAMESPACE"
@@ -37,4 +38,4 @@ __all__ = [
 def print_none_found(namespace: str) -> None:
     """Print kubectl's "No resources found" message. An empty namespace means all namespaces."""
     where = f" in {namespace} namespace" if namespace else ""
-    typer.echo(f"No resources found{where}.", err=True)
+    render.note(f"No resources found{where}.")

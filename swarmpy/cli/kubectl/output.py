@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
@@ -11,7 +12,9 @@ from typing import Annotated, Any
 
 import typer
 
-from swarmpy.cli.output.table import align_rows, write_lines, write_text
+from swarmpy.cli.output import render
+from swarmpy.cli.output.messages import write, write_verbatim
+from swarmpy.cli.output.table import align_rows, write_lines
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes import jsonpath
 from swarmpy.kubernetes.encode.cluster import Object
@@ -132,20 +135,22 @@ def print_objects(found: Sequence[TypedObject], output: str, *, as_list: bool) -
     if format_name in {"json", "yaml"}:
         objects = [*map(without_managed_fields, objects)]
     for warning in write_only_warnings(objects) if format_name != "name" else ():
-        typer.echo(f"Warning: {warning}", err=True)
+        render.note(f"Warning: {warning}")
     is_list = as_list or len(objects) != 1
     value = {"apiVersion": "v1", "kind": "List", "items": objects} if is_list else objects[0]
     match format_name:
         case "name":
             write_lines([f"{kind.resource}/{obj['metadata']['name']}" for kind, obj in found])
         case "json":
-            write_lines([json.dumps(value, indent=4, ensure_ascii=False)])
+            render.echo_document(json.dumps(value, indent=4, ensure_ascii=False))
         case "yaml":
             from swarmpy.cli.output.yaml_text import as_yaml  # noqa: PLC0415  slow to load
 
-            write_text(as_yaml(value))
+            write_verbatim(as_yaml(value), sys.stdout)
         case "jsonpath" if template:
-            write_text(jsonpath.render(template, value))
+            # Scripts extract exact values in this format, such as the content of a file.
+            text = jsonpath.render(template, value)
+            (write if sys.stdout.isatty() else write_verbatim)(text, sys.stdout)
         case "custom-columns" if template:
             _custom_columns(objects, template)
         case _:

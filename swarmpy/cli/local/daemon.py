@@ -157,7 +157,9 @@ def show_config(
     ]
     render.show(rows, _COLUMNS, output, dict)
     if output is Format.TABLE:
-        typer.echo(f"\nconfiguration file: {config.config_file(settings.state_dir)}", err=True)
+        render.write(
+            f"\nconfiguration file: {config.config_file(settings.state_dir)}\n", sys.stderr
+        )
 
 
 def _source(settings: Settings, name: str) -> str:

@@ -122,7 +122,7 @@ def _shows_local_node() -> bool:
         return True
     context = selected_context()
     if context is not None:
-        typer.echo(f"Context: {context.name}", err=True)
+        render.note(f"Context: {context.name}")
     return context is None
 
 

@@ -5,10 +5,9 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-import typer
-
 from swarmpy.cli.flags.node import StateDirOption
 from swarmpy.cli.lazy import command_app
+from swarmpy.cli.output import render
 from swarmpy.client.targets import LocalSocket, resolve
 from swarmpy.daemon.install import layout
 from swarmpy.daemon.settings import default_state_dir, is_member
@@ -41,10 +40,10 @@ def uninstall(state_dir: StateDirOption = None) -> None:
                 remedy="run the command as root",
             ) from error
     # The package's files are gone, so nothing can be imported from here on.
-    typer.echo(f"✔ SwarmPy was removed from {prefix.path}")
+    render.echo(f"✔ SwarmPy was removed from {prefix.path}")
     for directory in (prefix.path, *state_dirs):
         if any(directory.glob("*")):
-            typer.echo(f"kept {directory}, which contains files that were not installed")
+            render.echo(f"kept {directory}, which contains files that were not installed")
 
 
 def _state_dirs(given: Path | None) -> list[Path]:

@@ -16,6 +16,7 @@ from swarmpy.cli.flags.node import StateDirOption
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.local.locate import local_state_dir
+from swarmpy.cli.output import render
 from swarmpy.daemon.install.layout import INSTALLER, Prefix, own_environment, prefix_of
 from swarmpy.daemon.install.upgrade import Installation, Upgrade
 from swarmpy.daemon.settings import default_state_dir, is_member, load
@@ -154,4 +155,4 @@ def _install(prefix: Prefix, source: str | None, flags: UpgradeFlags) -> Path:
 
 def _report(line: str) -> None:
     with contextlib.suppress(OSError):  # the terminal may be gone
-        typer.echo(line)
+        render.echo(line)

@@ -193,7 +193,7 @@ def log_in(address: SshAddress) -> Iterator[Host]:
 def report(address: SshAddress, text: str) -> None:
     """Print a line of progress about a host on stderr."""
     prefix = render.styled(f"[{address.host}]", sys.stderr, fg="cyan")
-    render.write(f"{prefix} {escape_controls(text)}\n", sys.stderr)
+    render.write(f" {escape_controls(text)}\n", sys.stderr, prefix=prefix)
 
 
 def secret_line(secret: str) -> Writer:

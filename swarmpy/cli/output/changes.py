@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.cli.output import render
+from swarmpy.cli.output.messages import escape_controls
 from swarmpy.pb.control_pb2 import StackChange
 
 SIGNS = {"created": "+", "updated": "~", "removed": "-"}
@@ -17,5 +18,5 @@ def show_changes(changes: Iterable[StackChange]) -> bool:
         render.echo(f"{SIGNS[change.action]} {change.kind} {change.name}")
         for field in change.fields:
             before, after = field.before or "nothing", field.after or "nothing"
-            render.echo(f"    {field.field}: {before} -> {after}")
+            render.echo(escape_controls(f"    {field.field}: {before} -> {after}"))
     return bool(found)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -13,6 +14,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render, time
+from swarmpy.cli.output.messages import write_verbatim
 from swarmpy.cli.task_lookup import tasks_and_nodes
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.task import has_node
@@ -25,6 +27,9 @@ SORT_BUFFER_LINES = 100_000
 """Maximum number of lines buffered for sorting. Longer logs are sorted in chunks."""
 
 ORIGIN_COLORS = ("cyan", "green", "yellow", "magenta", "blue", "bright_cyan", "bright_green")
+
+_OVERWRITING = re.compile("[\a\b\v\f\r]")
+"""Removed from lines with a prefix, which they could overwrite."""
 
 ALL = -1
 """The --tail value that selects all lines."""
@@ -174,7 +179,7 @@ def _print_prefixed(
             f"{prefix_of(line)}{_timestamp(line, flags)}{line.data.decode(errors='replace')}\n"
             for line in run
         )
-        render.write(text, stream)
+        write_verbatim(_OVERWRITING.sub("", text), stream)
 
 
 def _resolve(

@@ -1,12 +1,28 @@
-"""Escapes control characters in messages, and prints warnings without importing rich."""
+"""Writes the CLI's output. Text from a swarm must not be able to control the reader's terminal.
+
+All human-readable output goes through `write`, which escapes control characters. Only JSON, YAML
+and the output of containers use `write_verbatim`. This module imports nothing that is slow.
+"""
 
 from __future__ import annotations
 
-import typer
+import re
+import sys
+from typing import TextIO
+
+_CONTROLS = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+"""C0 and C1 controls except tab and newline, line separators, bidirectional overrides, and
+surrogates, which stdout may encode as arbitrary bytes.
+"""
+
+
+def escape_text(text: str) -> str:
+    """Replace the characters that a terminal would interpret, except tab and newline."""
+    return _CONTROLS.sub(lambda match: repr(match[0])[1:-1], text)
 
 
 def escape_controls(text: str) -> str:
-    """Replace the characters that a terminal would interpret, including newlines, with escapes."""
+    """Return text as one line in which every character is visible, for a cell or a message."""
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)
@@ -17,6 +33,20 @@ def escaped_lines(text: str) -> list[str]:
     return [escape_controls(line) for line in text.removesuffix("\n").split("\n")]
 
 
+def write(text: str, stream: TextIO, *, prefix: str = "") -> None:
+    """Write and flush human-readable text, with its control characters escaped.
+
+    `prefix` is not escaped. It is for the CLI's own sequences, such as those of `render.styled`.
+    """
+    write_verbatim(prefix + escape_text(text), stream)
+
+
+def write_verbatim(text: str, stream: TextIO) -> None:
+    """Write and flush text that programs read, or that a container has written."""
+    stream.write(text)
+    stream.flush()
+
+
 def warn(text: str) -> None:
     """Print a one-line warning on stderr."""
-    typer.echo(f"warning: {escape_controls(text)}", err=True)
+    write(f"warning: {escape_controls(text)}\n", sys.stderr)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-import typer
-
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import WaitFlags
 from swarmpy.cli.output import render
@@ -54,10 +52,10 @@ def _print_last_lines(client: SyncClient, task_id: str) -> None:
         return
     lines = [line.data for response in responses for line in response.lines]
     if lines:
-        typer.echo(escape_controls(f"last log lines of {name} (task {task_id}):"), err=True)
+        render.note(f"last log lines of {name} (task {task_id}):")
     for line in lines[-LOG_LINES_SHOWN:]:
         text = line.decode(errors="replace").rstrip().expandtabs()
-        typer.echo(f"  {escape_controls(text)}", err=True)
+        render.note(f"  {text}")
     for warning in (warning for response in responses for warning in response.warnings):
         render.warn(warning)
 

@@ -9,8 +9,6 @@ import getpass
 import sys
 from collections.abc import Iterable
 
-import typer
-
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.core.model.volumes import follows_tasks, is_bound, volumes_empty_elsewhere
@@ -58,7 +56,7 @@ def confirm_drain(client: SyncClient, nodes: Iterable[str], *, force: bool = Fal
             remedy=f"to move the data: swarmpy node drain --move-volumes {holding[0]}; "
             f"to drain it anyway: swarmpy node drain --force {holding[0]}",
         )
-    typer.confirm("Drain?", abort=True, err=True)
+    render.confirm("Drain?")
 
 
 def _warn_about_volumes(client: SyncClient, node: str) -> bool:

@@ -33,13 +33,11 @@ class ProgressBar:
         filled = BAR_WIDTH * done_bytes // max(total_bytes, 1)
         bar = f"[{'=' * filled:{BAR_WIDTH}}] {format_size(done_bytes)}/{format_size(total_bytes)}"
         line = f"{self._label} {'storing copies' if is_done else bar}"
-        sys.stderr.write(f"\r\x1b[K{line}" if self._is_live else f"{line}\n")
-        sys.stderr.flush()
+        (render.redraw if self._is_live else render.note)(line)
 
     def clear(self) -> None:
         if self._is_live:
-            sys.stderr.write("\r\x1b[K")
-            sys.stderr.flush()
+            render.redraw("")
 
 
 def push_with_progress(

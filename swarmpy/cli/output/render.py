@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -15,7 +14,8 @@ from google.protobuf.message import Message
 
 from swarmpy.cli.flags.base import Format, ListFlags
 from swarmpy.cli.output import table as text_table
-from swarmpy.cli.output.messages import escape_controls, escaped_lines
+from swarmpy.cli.output.messages import escape_controls, escape_text, escaped_lines, write_verbatim
+from swarmpy.cli.output.messages import write as write  # noqa: PLC0414  part of this interface
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns, Fields, matches_filters
 
@@ -23,7 +23,7 @@ R = TypeVar("R")
 M = TypeVar("M", bound=Message)
 
 GAP = "  "
-_OVERWRITING = re.compile("[\a\b\v\f\r]")
+CLEAR_LINE = "\r\x1b[K"
 
 
 def is_live() -> bool:
@@ -37,21 +37,31 @@ def is_terminal(stream: TextIO) -> bool:
 
 
 def styled(text: str, stream: TextIO, **style: Any) -> str:
-    """Return `text` in a style of `typer.style`. NO_COLOR and pipes disable styles."""
+    """Return a prefix for `write` in a style of `typer.style`. NO_COLOR and pipes disable that."""
+    text = escape_controls(text)
     if not is_terminal(stream) or os.environ.get("NO_COLOR"):
         return text
     return typer.style(text, **style)
 
 
-def write(text: str, stream: TextIO) -> None:
-    """Write and flush text, without the control characters that overwrite earlier output."""
-    stream.write(_OVERWRITING.sub("", text))
-    stream.flush()
-
-
 def echo(text: str) -> None:
     """Print a line on stdout."""
     write(f"{text}\n", sys.stdout)
+
+
+def echo_document(text: str) -> None:
+    """Print JSON or YAML unchanged on stdout, followed by a newline."""
+    write_verbatim(f"{text}\n", sys.stdout)
+
+
+def redraw(text: str) -> None:
+    """Replace the current line of stderr, which must be a terminal."""
+    write(escape_controls(text), sys.stderr, prefix=CLEAR_LINE)
+
+
+def confirm(question: str) -> None:
+    """Ask on stderr whether to continue. Raises typer.Abort unless the answer is yes."""
+    typer.confirm(escape_text(question), abort=True, err=True)
 
 
 def note(text: str) -> None:
@@ -61,16 +71,18 @@ def note(text: str) -> None:
 
 def warn(text: str) -> None:
     """Print a warning on stderr."""
-    write(f"{styled('warning: ', sys.stderr, fg='yellow')}{escape_controls(text)}\n", sys.stderr)
+    prefix = styled("warning: ", sys.stderr, fg="yellow")
+    write(f"{escape_controls(text)}\n", sys.stderr, prefix=prefix)
 
 
 def fail(message: str, remedy: str) -> None:
     """Print an error message and its hint on stderr."""
     prefix = styled("error: ", sys.stderr, fg="red", bold=True)
-    lines = [prefix + line for line in escaped_lines(message)]
+    for line in escaped_lines(message):
+        write(f"{line}\n", sys.stderr, prefix=prefix)
     if remedy:
-        lines.append(styled("hint: ", sys.stderr, fg="cyan") + "\n".join(escaped_lines(remedy)))
-    write("\n".join(lines) + "\n", sys.stderr)
+        prefix = styled("hint: ", sys.stderr, fg="cyan")
+        write("\n".join(escaped_lines(remedy)) + "\n", sys.stderr, prefix=prefix)
 
 
 def live_table(
@@ -96,9 +108,9 @@ def show(
         if output.template.is_table:
             cells = [line.split("\t") for line in (output.template.headers(), *lines)]
             lines = text_table.align_rows(cells, gap=GAP)[0]
-        text_table.write_lines(lines)
+        write_verbatim("".join(f"{line}\n" for line in lines), sys.stdout)  # `fill` has escaped
     elif output is Format.TABLE:
-        cells = [[escape_controls(column(row)) for column in columns.values()] for row in rows]
+        cells = [[column(row) for column in columns.values()] for row in rows]
         if truncate and is_live():
             from swarmpy.cli.output import rich_tables  # noqa: PLC0415
 
@@ -114,7 +126,7 @@ def show_one(row: R, columns: Columns[R], output: Format, to_plain: Callable[[R]
     if output is Format.TABLE:
         echo("  ".join(escape_controls(column(row)) for column in columns.values()))
     elif output is Format.JSON:
-        echo(json.dumps(to_plain(row), ensure_ascii=False))
+        echo_document(json.dumps(to_plain(row), ensure_ascii=False))
     else:
         dump([to_plain(row)], output)
 
@@ -156,13 +168,15 @@ def inspect_all(values: Sequence[Message | Mapping[str, Any]], output: Format) -
 def dump(value: Any, output: Format) -> None:
     """Print plain values as JSON or YAML, or through a template."""
     if output.template:
-        echo(output.template.fill(Fields(value, {}, lambda found: found)))
+        write_verbatim(
+            output.template.fill(Fields(value, {}, lambda found: found)) + "\n", sys.stdout
+        )
     elif output is Format.JSON:
-        echo(json.dumps(value, indent=2, ensure_ascii=False))
+        echo_document(json.dumps(value, indent=2, ensure_ascii=False))
     else:
         from swarmpy.cli.output.yaml_text import as_yaml  # noqa: PLC0415  tables need no yaml
 
-        echo(as_yaml(value).rstrip())
+        echo_document(as_yaml(value).rstrip())
 
 
 def echo_raw(data: bytes) -> None:

@@ -13,7 +13,7 @@ from rich.segment import Segment, Segments
 from rich.table import Table
 from rich.text import Text
 
-from swarmpy.cli.output.messages import escape_controls
+from swarmpy.cli.output.messages import escape_controls, escape_text
 from swarmpy.cli.output.table import align_rows
 
 GAP = "  "
@@ -73,7 +73,7 @@ def print_table(rows: Sequence[Sequence[str]], headers: Sequence[str]) -> None:
     for line, row in zip(lines, rows, strict=True):
         out.print(Segments([*line, Segment.line()]), end="")
         if row[-1]:
-            out.print(Padding(Text(row[-1]), (0, 0, 0, 4), expand=False))
+            out.print(Padding(Text(escape_controls(row[-1])), (0, 0, 0, 4), expand=False))
 
 
 @contextmanager
@@ -84,7 +84,7 @@ def live_table(headers: Sequence[str]) -> Iterator[Callable[[Sequence[Sequence[s
         def update(rows: Sequence[Sequence[str]], footer: str) -> None:
             grid = Table.grid()
             grid.add_row(_table(rows, headers))
-            grid.add_row(Text(footer, "dim"))
+            grid.add_row(Text(escape_text(footer), "dim"))
             live.update(grid, refresh=True)
 
         yield update

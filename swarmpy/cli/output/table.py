@@ -14,6 +14,8 @@ from typing import Any, Generic, TypeVar
 
 import typer
 
+from swarmpy.cli.output.messages import escape_controls, escape_text, write
+
 GAP = "   "
 """Space between columns, as in kubectl."""
 
@@ -21,7 +23,11 @@ GAP = "   "
 def align_rows(
     rows: Sequence[Sequence[str]], widths: Sequence[int] = (), *, gap: str = GAP
 ) -> tuple[list[str], list[int]]:
-    """Return the rows as aligned lines, and the column widths, which are at least `widths`."""
+    """Return the rows as aligned lines, and the column widths, which are at least `widths`.
+
+    Cells are escaped first, so that they are measured as they are shown.
+    """
+    rows = [row if "".join(row).isprintable() else [*map(escape_controls, row)] for row in rows]
     columns = list(zip(*rows, strict=True))
     minimums = [*widths, *[0] * (len(columns) - len(widths))]
     result_widths = [
@@ -33,13 +39,7 @@ def align_rows(
 
 def write_lines(output: Sequence[str]) -> None:
     """Print lines on stdout."""
-    write_text("".join(f"{line}\n" for line in output))
-
-
-def write_text(text: str) -> None:
-    """Write text to stdout without adding a newline."""
-    sys.stdout.write(text)
-    sys.stdout.flush()
+    write("".join(f"{line}\n" for line in output), sys.stdout)
 
 
 R = TypeVar("R")
@@ -157,13 +157,13 @@ class Template:
         return cls(body, is_table=text.startswith("table "))
 
     def fill(self, row: Fields[Any]) -> str:
-        """Render the template for one row."""
+        """Render the template for one row. Values are escaped, unless they are written as JSON."""
 
         def substitute(match: re.Match[str]) -> str:
             found = row.value(match[2])
-            if match[1]:
+            if match[1] or not isinstance(found, str):
                 return json.dumps(found, ensure_ascii=False)
-            return found if isinstance(found, str) else json.dumps(found, ensure_ascii=False)
+            return escape_text(found)
 
         return _FIELD.sub(substitute, self.text)
 

@@ -11,6 +11,7 @@ from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.cluster import ClusterFlags
 from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.lazy import command_app
+from swarmpy.cli.output import render
 from swarmpy.core.auth.ca_rotation import pending_nodes, trusted_roots
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import TimedOut, Unavailable
@@ -82,8 +83,8 @@ def ca(
             cluster = _wait(client, timeout, quiet=quiet)
         elif cluster.HasField("ca_rotation") and not quiet:
             pending = pending_nodes(cluster.ca_rotation, client.nodes().nodes)
-            typer.echo(_progress(cluster.ca_rotation, pending), err=True)
-    typer.echo(trusted_roots(cluster).decode(), nl=False)
+            render.note(_progress(cluster.ca_rotation, pending))
+    render.echo(trusted_roots(cluster).decode().rstrip())
 
 
 def _wait(client: SyncClient, timeout_s: float | None, *, quiet: bool) -> Cluster:
@@ -102,7 +103,7 @@ def _wait(client: SyncClient, timeout_s: float | None, *, quiet: bool) -> Cluste
             is_over = not rotation.phase or (rotation.paused and not pending)
             result = cluster if is_over else None
         if line != printed and not quiet:
-            typer.echo(line, err=True)
+            render.note(line)
         printed = line
         if result is not None:
             return result

@@ -68,7 +68,7 @@ def write_kubeconfig(
     namespace = credential.namespace if account else DEFAULT_NAMESPACE
     config = kubeconfig(server, context, namespace, identity, name=context)
     if path is None:
-        typer.echo(as_yaml(config), nl=False)
+        render.echo_document(as_yaml(config).rstrip())
         return
     _write(path, as_yaml(merged(existing, config)))
     render.echo(f"✔ wrote context {context} to {path}: {credential.account} at https://{server}")

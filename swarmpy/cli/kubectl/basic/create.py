@@ -13,6 +13,7 @@ from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE
 from swarmpy.cli.kubectl.generators import CreateFlags, GeneratorFlags, create_object, generate
 from swarmpy.cli.kubectl.manifests import apply_manifests
 from swarmpy.cli.kubectl.verb import Verb, verb
+from swarmpy.cli.output import render
 from swarmpy.cli.output.yaml_text import as_yaml
 from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.errors import InvalidInput
@@ -67,11 +68,11 @@ def _log_in_to_registry(flags: CreateFlags) -> None:
             remedy="use swarmpy registry login",
         )
     if flags.dry_run:
-        typer.echo(f"every node would pull from {flags.docker_server} as {user} (dry run)")
+        render.echo(f"every node would pull from {flags.docker_server} as {user} (dry run)")
         return
     with SyncClient.connect() as client:
         login = client.login_registry(flags.docker_server, user, password, verify=False)
-    typer.echo(f"every node pulls from {login.registry} as {user}; pods need no imagePullSecrets")
+    render.echo(f"every node pulls from {login.registry} as {user}; pods need no imagePullSecrets")
 
 
 def _print_token(names: Sequence[str], flags: CreateFlags) -> None:
@@ -84,7 +85,7 @@ def _print_token(names: Sequence[str], flags: CreateFlags) -> None:
     with SyncClient.connect() as client:
         identity = client.certify_account(account, ttl_s=flags.duration)
         if not flags.kubeconfig:
-            typer.echo(identity.pem, nl=False)
+            render.echo(identity.pem.decode().rstrip())
             return
         nodes = client.nodes().nodes
     managers = [node for node in nodes if node.role == NODE_ROLE_MANAGER]
@@ -92,4 +93,4 @@ def _print_token(names: Sequence[str], flags: CreateFlags) -> None:
         managers[0].status.address, PORT
     )
     namespace = flags.namespace or DEFAULT_NAMESPACE
-    typer.echo(as_yaml(kubeconfig(server, names[0], namespace, identity)), nl=False)
+    render.echo_document(as_yaml(kubeconfig(server, names[0], namespace, identity)).rstrip())

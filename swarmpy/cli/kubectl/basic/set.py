@@ -17,6 +17,7 @@ from swarmpy.cli.kubectl.flags import (
 )
 from swarmpy.cli.kubectl.verb import Verb
 from swarmpy.cli.lazy import group_app
+from swarmpy.cli.output import render
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.kind import ResourceType
@@ -99,8 +100,8 @@ def env(
         for container in _containers(kind, obj, containers):
             before = container.get("env", [])
             if show:
-                typer.echo(f"# {kind.resource}/{obj['metadata']['name']}, {container['name']}")
-                typer.echo("".join(f"{obj['name']}={obj.get('value', '')}\n" for obj in before))
+                render.echo(f"# {kind.resource}/{obj['metadata']['name']}, {container['name']}")
+                render.echo("".join(f"{obj['name']}={obj.get('value', '')}\n" for obj in before))
             kept = [obj for obj in before if obj["name"] not in {*removed, *values}]
             added = [{"name": name, "value": value} for name, value in values.items()]
             if kept + added != before:

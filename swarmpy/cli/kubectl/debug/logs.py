@@ -100,7 +100,7 @@ def logs(
             return
         if pod and len(pods) > 1 and not flags.all_pods:
             name = pods[0]["metadata"]["name"]
-            typer.echo(f"Found {len(pods)} pods, using pod/{name}", err=True)
+            render.note(f"Found {len(pods)} pods, using pod/{name}")
             pods = pods[:1]
         outcome = LogOutcome()
         client.run(_print_all(client.client, list(_sources(pods, flags)), flags, outcome))

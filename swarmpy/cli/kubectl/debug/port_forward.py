@@ -13,7 +13,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.objects import find_pods
 from swarmpy.cli.kubectl.verb import Verb, verb
-from swarmpy.cli.output.messages import escape_controls
+from swarmpy.cli.output import render
 from swarmpy.cli.output.table import write_lines
 from swarmpy.core.network.node_ports import node_port
 from swarmpy.errors import InvalidInput, SwarmPyError
@@ -65,7 +65,7 @@ async def _serve(address: str, local_port: int, ports: PodPorts, pod_port: int) 
         try:
             pod_reader, pod_writer = await ports.connect(pod_port)
         except SwarmPyError as error:
-            typer.echo(escape_controls(error.message), err=True)
+            render.note(error.message)
             writer.close()
             return
         try:
