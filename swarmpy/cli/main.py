@@ -41,6 +41,7 @@ COMMANDS = {
     "cluster": "Manage swarm settings.",
     "dev": "Run a development swarm on this host.",
     "token": "Manage join tokens.",
+    "user": "Manage the members of namespaces, and accept an invitation.",
     "credential": "Manage account credentials.",
     "kubeconfig": "Write a kubeconfig for kubectl and helm.",
     "docker-context": "Create a context for the docker CLI.",

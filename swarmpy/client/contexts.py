@@ -47,7 +47,9 @@ class Context:
     """The absolute path of the identity file, for managers at `host:port`."""
     description: str = ""
     cluster_id: str = ""
-    """The swarm that was first reached over SSH. A host of another swarm is not used."""
+    """The swarm that issued the credential, or that was first reached over SSH. A host of another
+    swarm is not used.
+    """
     managers: tuple[str, ...] = ()
     """The addresses to try before `host`, starting with the one that responded last."""
     machines: dict[str, str] = field(default_factory=dict)
@@ -113,6 +115,19 @@ def check_name(name: str) -> None:
             f"invalid context name {name!r}: expected up to 255 letters, digits or _.+-, "
             "starting with a letter or digit"
         )
+
+
+def identity_file(name: str) -> Path:
+    """Return where a context keeps a credential that was issued for it."""
+    return contexts_file().with_name("identities") / f"{name}.pem"
+
+
+def store_identity(name: str, pem: bytes) -> Path:
+    """Replace a context's credential, with mode 0600. Call it within `edit`, for its errors."""
+    path = identity_file(name)
+    _make_directory(path.parent)
+    _replace(path, pem.decode())
+    return path
 
 
 def load() -> Contexts:

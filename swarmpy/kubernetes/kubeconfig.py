@@ -75,6 +75,19 @@ def is_kubeconfig(document: object) -> bool:
     )
 
 
+def is_foreign(config: Object, name: str) -> bool:
+    """Return whether a kubeconfig has entries of this name that are not those of a swarm."""
+    named = {
+        section: entry
+        for section in SECTIONS
+        for entry in config.get(section) or []
+        if entry.get("name") == name
+    }
+    cluster = named.get("clusters", {}).get("cluster")
+    is_swarm = isinstance(cluster, dict) and cluster.get("tls-server-name") == MANAGER_NAME
+    return bool(named) and not is_swarm
+
+
 def merged(existing: Object, new: Object) -> Object:
     """Return a kubeconfig with the entries of both. Those of `new` replace any with their names."""
     result = {**existing, **new}

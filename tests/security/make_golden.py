@@ -1,8 +1,9 @@
-"""Writes a node's key files and a backup with whichever `swarmpy` is imported.
+"""Writes a node's key files and a backup, or an invitation, with whichever `swarmpy` is imported.
 
     python tests/security/make_golden.py tests/security/golden/version-N
+    python tests/security/make_golden.py tests/security/golden/invitation-N.txt
 
-version-1 was written by the release. Never regenerate an existing directory.
+version-1 was written by the release. Never regenerate an existing one.
 """
 
 import inspect
@@ -16,7 +17,8 @@ from swarmpy.daemon.new_node import first_identity
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.backup_file import BackupKey, encode
-from swarmpy.security.certificates import Authority
+from swarmpy.security.certificates import Authority, new_key_and_csr
+from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
 
 PASSPHRASE = "golden passphrase"
@@ -37,5 +39,19 @@ def write(directory):
     disk.replace(directory / "backup", encode(CONTENT, "c1", 0, key, rng))
 
 
+def write_invitation(path):
+    """The invitation has expired, and its CA's key is discarded."""
+    from swarmpy.security.invitations import Invitation  # noqa: PLC0415  not in the releases
+
+    now_s = 1_700_000_000
+    authority, (key_pem, csr_pem) = Authority.create("c1", now_s), new_key_and_csr()
+    certificate_pem = authority.sign(
+        csr_pem, node_id="invitationa1", role=0, cluster_id="c1", ttl_s=3600, now_s=now_s
+    )
+    identity = NodeIdentity.read(certificate_pem, key_pem, authority.ca_certificate_pem)
+    path.write_text(Invitation("alice", "shop", ("127.0.0.1:2378",), identity).text + "\n")
+
+
 if __name__ == "__main__":
-    write(Path(sys.argv[1]))
+    target = Path(sys.argv[1])
+    (write_invitation if target.suffix == ".txt" else write)(target)

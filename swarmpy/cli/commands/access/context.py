@@ -140,7 +140,10 @@ def rm(
         bool, typer.Option("--force", "-f", help="Remove the current context too.")
     ] = False,
 ) -> None:
-    """Remove one or more contexts. Their swarms are not changed."""
+    """Remove one or more contexts, and credentials that were issued for them.
+
+    Their swarms are not changed.
+    """
     with contexts.edit() as stored:
         for name in dict.fromkeys(names):
             if name == DEFAULT_CONTEXT:
@@ -151,6 +154,9 @@ def rm(
                     remedy="select another with swarmpy context use, or add --force",
                 )
             stored.remove(name)
+        in_use = {Path(context.identity) for context in stored.contexts.values()}
+        for path in set(map(contexts.identity_file, names)) - in_use:
+            path.unlink(missing_ok=True)
     for name in dict.fromkeys(names):
         render.echo(name)
 

@@ -11,7 +11,7 @@ import os
 import re
 import shutil
 import tempfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -32,6 +32,7 @@ from swarmpy.client.targets import LocalSocket, is_root
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
+from swarmpy.security.node_identity import NodeIdentity
 
 app = command_app()
 
@@ -63,30 +64,20 @@ def create_context(
 
     Running it again replaces the context. Revoke a credential with swarmpy credential revoke.
     """
-    if not NAME.fullmatch(name) or name == "default":
-        raise InvalidInput(
-            f"invalid context name {name!r}: expected two or more letters, digits or _.+-, "
-            "and not 'default'"
-        )
+    store = ContextStore(name)
     credential, target = CredentialRequest.parse(account, duration), selected_target()
-    store = _ContextStore(Path(os.environ.get("DOCKER_CONFIG") or "~/.docker").expanduser(), name)
     store.check()
     config = store.read_config() if use else None
     if isinstance(target, LocalSocket) and not (remote or account or manager):
         if duration != DEFAULT_DURATION:
             raise InvalidInput("--duration applies only to a remote context", remedy="add --remote")
-        host, files, user = _local_host(target.path), {}, ""
+        host, identity, user = _local_host(target.path), None, ""
     else:
         with SyncClient.connect() as client:
             host = _remote_host([client.node(manager)] if manager else client.nodes().nodes)
             identity = credential.issue(client)
         user = f" as {credential.account}"
-        files = {
-            "ca.pem": identity.ca_certificate_pem,
-            "cert.pem": identity.certificate_pem,
-            "key.pem": identity.key_pem,
-        }
-    store.write(host, files, config)
+    store.write(host, identity, config)
     render.echo(f"✔ created context {name} in {store.directory}: {host}{user}")
     if not use:
         render.echo(f"To make it the current one, run: docker context use {name}")
@@ -114,10 +105,16 @@ def _remote_host(nodes: Iterable[Node]) -> str:
     )
 
 
-class _ContextStore:
+class ContextStore:
     """The files of one context. The methods raise InvalidInput if they cannot be used."""
 
-    def __init__(self, directory: Path, name: str) -> None:
+    def __init__(self, name: str) -> None:
+        if not NAME.fullmatch(name) or name == "default":
+            raise InvalidInput(
+                f"invalid context name {name!r}: expected two or more letters, digits or _.+-, "
+                "and not 'default'"
+            )
+        directory = Path(os.environ.get("DOCKER_CONFIG") or "~/.docker").expanduser()
         self.directory = directory
         self._name = name
         digest = hashlib.sha256(name.encode()).hexdigest()
@@ -144,8 +141,17 @@ class _ContextStore:
     def read_config(self) -> dict[str, Any]:
         return _read_object(self._config)
 
-    def write(self, host: str, files: Mapping[str, bytes], config: dict[str, Any] | None) -> None:
+    def write(
+        self, host: str, identity: NodeIdentity | None, config: dict[str, Any] | None
+    ) -> None:
         """Write the context. With the CLI's `config`, also make it the current one."""
+        files = {}
+        if identity is not None:
+            files = {
+                "ca.pem": identity.ca_certificate_pem,
+                "cert.pem": identity.certificate_pem,
+                "key.pem": identity.key_pem,
+            }
         metadata = {
             "Name": self._name,
             "Metadata": {"Description": DESCRIPTION},

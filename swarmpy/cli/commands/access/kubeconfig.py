@@ -60,8 +60,8 @@ def write_kubeconfig(
         raise InvalidInput("--context is empty: expected a name")
     if server:
         split_address(server)
-    path = None if file == STDOUT else _destination(file)
-    existing = {} if path is None else _read(path)
+    path = None if file == STDOUT else destination(file)
+    existing = {} if path is None else read(path)
     with SyncClient.connect() as client:
         server = server or api_address(client.nodes().nodes)
         identity = credential.issue(client)
@@ -70,18 +70,19 @@ def write_kubeconfig(
     if path is None:
         render.echo_document(as_yaml(config).rstrip())
         return
-    _write(path, as_yaml(merged(existing, config)))
+    write(path, merged(existing, config))
     render.echo(f"✔ wrote context {context} to {path}: {credential.account} at https://{server}")
 
 
-def _destination(file: str) -> Path:
+def destination(file: str) -> Path:
     """Of the files in $KUBECONFIG, the first one's settings take precedence."""
     listed = filter(None, os.environ.get("KUBECONFIG", "").split(os.pathsep))
     return Path(file or next(listed, "~/.kube/config")).expanduser().resolve()
 
 
-def _read(path: Path) -> Object:
-    remedy = "repair it, or write another file: swarmpy kubeconfig FILE"
+def read(path: Path) -> Object:
+    """Return a kubeconfig, which may be missing. Raises InvalidInput if it cannot be updated."""
+    remedy = "repair it, or name another file in KUBECONFIG"
     try:
         if path.exists() and not path.is_file():
             raise InvalidInput(f"{path} is not a regular file", remedy="use - for stdout")
@@ -97,13 +98,13 @@ def _read(path: Path) -> Object:
     return document or {}
 
 
-def _write(path: Path, text: str) -> None:
+def write(path: Path, config: Object) -> None:
     """Replace the file atomically, with mode 0600."""
     try:
         with tempfile.TemporaryDirectory(dir=path.parent) as directory:
             new = Path(directory, path.name)
             new.touch(mode=0o600)
-            new.write_text(text)
+            new.write_text(as_yaml(config))
             if path.exists() and is_root():  # under sudo, it stays the user's file
                 os.chown(new, path.stat().st_uid, path.stat().st_gid)
             new.replace(path)
