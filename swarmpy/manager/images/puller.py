@@ -5,9 +5,9 @@ The jobs follow from the stored services, so a new leader starts the same ones a
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from typing import Final, TypeAlias
 
 import structlog
@@ -22,6 +22,7 @@ from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.dispatcher.assignments import image_assignments
+from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
 from swarmpy.pb.objects_pb2 import RolloutStatus, Service
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -42,20 +43,11 @@ class ImagePuller:
         self._transfers = transfers
 
     async def run(self) -> None:
-        running: dict[JobKey, asyncio.Task[None]] = {}
-        store = self._ctx.store
-        with store.watching(("services",)) as watch:
-            async with TaskGroup() as group:
-                while True:
-                    await watch.ready()
-                    watch.take()
-                    rows = filter(is_pulling, store.view.services.by("rollout", "pulling"))
-                    wanted = {_key(row): row for row in rows}
-                    for key in [key for key in running if key not in wanted]:
-                        running.pop(key).cancel()
-                    for key, row in wanted.items():
-                        if key not in running:
-                            running[key] = group.create_task(self._run_job(row), name="image pull")
+        await run_keyed_jobs(self._ctx.store, "services", self._jobs, "image pull")
+
+    def _jobs(self) -> Iterator[KeyedJob]:
+        for row in filter(is_pulling, self._ctx.store.view.services.by("rollout", "pulling")):
+            yield _key(row), partial(self._run_job, row)
 
     async def _run_job(self, service: Service) -> None:
         node_ids = service.rollout.image_pull.node_ids

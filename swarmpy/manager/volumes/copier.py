@@ -6,11 +6,10 @@ starts the same jobs again. Only the controller changes a move's phase, except f
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Final
 
 import structlog
 
@@ -38,6 +37,7 @@ from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.dispatcher.assignments import image_assignments
+from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
 from swarmpy.manager.volumes.controllers import cluster_state, volumes_of
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import (
@@ -51,7 +51,6 @@ from swarmpy.pb.volume_move_pb2 import (
 )
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
-from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
@@ -60,9 +59,6 @@ MAX_CLEAN_RETRY_S: Final = 30.0
 MAX_LIVE_PASSES: Final = 3
 SMALL_PASS_BYTES: Final = 64 << 20
 """After a pass that sent less, few changes are left to copy while the tasks are stopped."""
-
-Job: TypeAlias = Callable[[], Coroutine[Any, Any, None]]
-JobKey: TypeAlias = tuple[str | int | bytes, ...]
 
 
 class VolumeCopier:
@@ -73,22 +69,13 @@ class VolumeCopier:
         self._transfers = transfers
 
     async def run(self) -> None:
-        running: dict[JobKey, asyncio.Task[None]] = {}
-        store = self._ctx.store
-        with store.watching(("volumes",)) as watch:
-            async with TaskGroup() as group:
-                while True:
-                    await watch.ready()
-                    watch.take()
-                    rows = store.view.volumes.by("has_copies", "yes")
-                    wanted = dict(job for row in rows for job in self._jobs(row))
-                    for key in [key for key in running if key not in wanted]:
-                        running.pop(key).cancel()
-                    for key, job in wanted.items():
-                        if key not in running:
-                            running[key] = group.create_task(job(), name="volume move")
+        await run_keyed_jobs(self._ctx.store, "volumes", self._all_jobs, "volume move")
 
-    def _jobs(self, volume: Volume) -> Iterator[tuple[JobKey, Job]]:
+    def _all_jobs(self) -> Iterator[KeyedJob]:
+        for volume in self._ctx.store.view.volumes.by("has_copies", "yes"):
+            yield from self._jobs(volume)
+
+    def _jobs(self, volume: Volume) -> Iterator[KeyedJob]:
         move = volume.move
         has_work = move.phase in {MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING, MOVE_PHASE_COMMITTING}
         if has_work and not move.phase_complete:
