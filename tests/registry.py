@@ -42,6 +42,8 @@ class Registry:
         self.refused = 0
         self.is_rate_limited = False
         """Manifest requests get 429."""
+        self.limits_after_push = False
+        """The next push of a manifest sets `is_rate_limited`."""
         self.stalls = ""
         """Requests of this kind ("manifests" or "blobs") hang for repositories "stalled*"."""
         self.stalled: list[str] = []
@@ -134,6 +136,7 @@ class _Handler(BaseHTTPRequestHandler):
             name, _, tag = path.removeprefix("/v2/").partition("/manifests/")
             for one in (f"{name}:{tag}", f"{name}@{digest}"):
                 self.registry.manifests[one] = data
+            self.registry.is_rate_limited |= self.registry.limits_after_push
         self._send(201, b"", "text/plain", location=path, digest=digest)
 
     def _read(self) -> bytes:

@@ -36,7 +36,7 @@ def prepare_images(
     already has are used. With `dry_run`, nothing is sent to the swarm or to a registry.
     """
     spec, tags = loaded.spec, _build(loaded) if builds else {}
-    predicted = _to_registries(loaded, tags, dry_run=dry_run)
+    built = _to_registries(loaded, tags, dry_run=dry_run)
     pushed: dict[str, PushedImage] = {}
     private: set[str] = set()  # names that no registry knows
     for build in (one for one in loaded.builds if not has_registry(one.image)):
@@ -48,11 +48,12 @@ def prepare_images(
         if image is not None or build.image in tags:
             private.add(name)
     response = client.resolve_stack_images(spec, only_changed=mode == "changed", skip=private)
-    for name, digest in predicted.items():
-        response.errors.pop(name, None)  # the tag may not have been pushed yet
-        # Where the lookup gives no digest, that of the deployment gives none either.
-        if mode == "always" and name in response.digests:
+    for name, digest in built.items():
+        # The push gives the digest. If a failed lookup counted, the old build would keep running.
+        if mode == "always":
             response.digests[name] = digest
+        if mode == "always" or dry_run:  # in a plan, the tag may not exist yet
+            response.errors.pop(name, None)
     nodes = client.nodes().nodes if pushed else ()
     for name, image in pushed.items():
         response.pushed[name].CopyFrom(resolved_image(nodes, image))
@@ -78,17 +79,15 @@ def _build(loaded: LoadedStack) -> dict[str, str]:
 def _to_registries(
     loaded: LoadedStack, tags: Mapping[str, str], *, dry_run: bool
 ) -> dict[str, str]:
-    """Push the built images that name a registry. A dry run returns their digests instead."""
+    """Push the built images that name a registry, unless `dry_run`, and return their digests."""
     builds = [one for one in loaded.builds if one.image in tags and has_registry(one.image)]
     if not builds:
         return {}
     from swarmpy.runtime.docker.build import push_to_registry, registry_digest  # noqa: PLC0415
 
-    if dry_run:
-        return {build.image: registry_digest(build) for build in builds}
-    for build in builds:
+    for build in () if dry_run else builds:
         push_to_registry(build)
-    return {}
+    return {build.image: registry_digest(build) for build in builds}
 
 
 def _to_swarm(

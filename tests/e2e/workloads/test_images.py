@@ -101,7 +101,13 @@ def test_an_image_that_is_built_is_pushed_and_pulled_back(
         assert "shop/web:1" in registry.manifests, "it was pushed"
         planned = swarm.run("stack", "plan", "-c", str(stack), "shop").returncode
         deployed = swarm.must("stack", "deploy", "-c", str(stack), "shop")
-        assert planned == (0 if "unchanged service" in deployed else 2), deployed
+        assert (planned, "unchanged service" in deployed) == (0, True), deployed
+        (tmp_path / "Dockerfile").write_text("FROM swarmpy/hello:1\nENV MADE=here AGAIN=yes\n")
+        registry.limits_after_push = True  # the new build is deployed although its lookup fails
+        deployed = swarm.must("stack", "deploy", "-c", str(stack), "shop")
+        registry.is_rate_limited = False
+        again = swarm.must("service", "exec", "shop_web", "sh", "-c", "echo $AGAIN")
+        assert again == "yes\n", deployed
         swarm.must("stack", "rm", "shop")
         _remove_image(image)
         swarm.must("service", "create", "--name", "back", "--timeout", "30s", image)
