@@ -117,6 +117,13 @@ def test_a_token_is_renewed_halfway_and_the_old_one_lasts_until_it_expires():
         swarm.authenticate(first)
 
 
+def test_no_task_gets_the_token_of_a_user():
+    swarm, user = Swarm(), account("a1", "s1", "shop_app")
+    user.user.added_by = "system:admin"
+    swarm.put("accounts", user)
+    assert swarm.files() == {}
+
+
 def test_a_token_ends_with_its_task():
     swarm = Swarm()
     token = swarm.files()["token"]
