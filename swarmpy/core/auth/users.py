@@ -71,7 +71,7 @@ def excess(wanted: Iterable[Grant], held: Iterable[Grant]) -> Iterator[AccessQue
                         verb=verb,
                         group=group,
                         resource=resource,
-                        name=name,
+                        name=name or "",
                         namespace=grant.namespace,
                     )
 
