@@ -11,6 +11,7 @@ import typer
 
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output.messages import warn
+from swarmpy.cli.output.render import echo
 from swarmpy.dockerapi.importer.directory import compose_problems, write_directory
 from swarmpy.dockerapi.importer.inventory import take_inventory
 from swarmpy.dockerapi.importer.render import SCRIPT, render
@@ -60,4 +61,4 @@ def import_swarm(
     for name, path in rendered.stacks.items():
         lines += [f"  swarmpy stack deploy -c {shlex.quote(str(directory / path))} {name}"]
     for line in lines:
-        render.echo(line)
+        echo(line)
