@@ -54,7 +54,7 @@ def prepare_images(
             response.digests[name] = digest
         if mode == "always" or dry_run:  # in a plan, the tag may not exist yet
             response.errors.pop(name, None)
-    nodes = client.nodes().nodes if pushed else ()
+    nodes = client.visible_nodes() if pushed else ()
     for name, image in pushed.items():
         response.pushed[name].CopyFrom(resolved_image(nodes, image))
         response.digests[name] = image.content_id

@@ -15,15 +15,14 @@ from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 
 def tasks_and_nodes(client: SyncClient, service_id: str) -> tuple[list[Task], dict[str, Node]]:
-    """Return a service's tasks, and the nodes by id. Unlike the lists, a watch suits accounts."""
+    """Return a service's tasks, and the nodes by id."""
     changes = client.watch(("tasks", "nodes"), service=service_id)
     rows = next(changes).rows
     changes.close()  # type: ignore[attr-defined]  # it is a generator
     tasks = [row for row in rows if isinstance(row, Task) and row.service_id == service_id]
     nodes = [row for row in rows if isinstance(row, Node)]
     if not nodes:  # a 0.2 manager omits them from the watch of a service
-        with suppress(PermissionDenied):
-            nodes = list(client.nodes().nodes)
+        nodes = client.visible_nodes()
     return tasks, {node.id: node for node in nodes}
 
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 
 from swarmpy.client.services import ServiceCalls
+from swarmpy.client.streams import StreamCalls
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import NotFound, WrongState
-from swarmpy.pb.control_pb2 import ListNodesRequest, ResolveImagesRequest, ResolveImagesResponse
+from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.pb.images_pb2 import (
     ImageOffer,
     ListPushedImagesRequest,
@@ -20,7 +21,7 @@ from swarmpy.pb.images_pb2 import (
 from swarmpy.pb.specs_pb2 import StackSpec
 
 
-class ImageCalls(ServiceCalls):
+class ImageCalls(StreamCalls, ServiceCalls):
     """Pass the `digests` of a result as `image_digests` to `deploy`, `plan_stack` or
     `update_service`. An image in its `errors` then keeps its current digest.
     """
@@ -31,7 +32,7 @@ class ImageCalls(ServiceCalls):
         """Return the digests that the tags have at their registries now, within 10 s.
 
         An image that names a digest, or exists only on the manager's engine, is in neither
-        `digests` nor `errors`. An account without full rights names the `service` that it updates.
+        `digests` nor `errors`. An account without full rights names a `service` or `namespace`.
         An image that was pushed to the service's namespace, or else to `namespace`, gives its
         content id.
         """
@@ -118,7 +119,7 @@ class ImageCalls(ServiceCalls):
     ) -> PushedImage:
         """Return the name, content id and platform that `push_image` would store. Nothing is sent.
 
-        Raises as `push_image`. It needs the permission to list nodes.
+        Raises as `push_image`.
         """
         from swarmpy.client.image_upload import exported  # noqa: PLC0415
         from swarmpy.core.container.pushed_images import check_nodes, validate_name  # noqa: PLC0415
@@ -132,8 +133,7 @@ class ImageCalls(ServiceCalls):
             content_id=config.content_id,
             platform=config.platform,
         )
-        listed = await self._connection.read(lambda c: c.ListNodes, ListNodesRequest())
-        check_nodes(listed.nodes, preview)
+        check_nodes(await self.visible_nodes(), preview)
         return preview
 
     async def pushed_images(self, namespace: str = "") -> ListPushedImagesResponse:

@@ -15,6 +15,7 @@ from swarmpy.pb.control_pb2 import (
     ListStacksRequest,
     ObjectName,
     RemoveStackRequest,
+    RemoveStackResponse,
     StackSummary,
 )
 from swarmpy.pb.objects_pb2 import StackRevision
@@ -119,10 +120,11 @@ class StackCalls(Calls):
         """Return one stack with its services and tasks. Raises NotFound."""
         return await self._connection.read(lambda c: c.GetStack, GetStackRequest(stack=name))
 
-    async def remove_stack(self, name: str, *, volumes: bool = False) -> None:
+    async def remove_stack(self, name: str, *, volumes: bool = False) -> RemoveStackResponse:
         """Remove a stack and all its objects. Volume data is deleted only with `volumes`.
 
-        Use `wait_gone` to wait until the stack can be deployed again.
+        If the caller may not delete the namespace, that stays, with its members, policies and
+        standalone objects. Use `wait_gone` to wait until the stack can be deployed again.
         """
         request = RemoveStackRequest(stack=name, volumes=volumes)
-        await self._connection.write(lambda c: c.RemoveStack, request)
+        return await self._connection.write(lambda c: c.RemoveStack, request)

@@ -140,6 +140,14 @@ class StreamCalls(Calls):
                 raise Unavailable("the managers repeatedly closed the watch without sending data")
             await asyncio.sleep(next(backoff))
 
+    async def visible_nodes(self) -> list[Node]:
+        """Return the nodes. Unlike `nodes`, this works for every account.
+
+        Without the permission to list nodes, each has only basics such as its name and state.
+        """
+        async with aclosing(self.watch(["nodes"])) as changes:
+            return [row for row in (await anext(changes)).rows if isinstance(row, Node)]
+
     async def logs(  # noqa: PLR0913  # one parameter per option of `docker logs`
         self,
         ref: str,

@@ -163,6 +163,7 @@ class SyncClient:
     rotate_ca = _blocking(Client.rotate_ca)
     backup = _blocking(Client.backup)
     nodes = _blocking(Client.nodes)
+    visible_nodes = _blocking(Client.visible_nodes)
     explain_network = _blocking(Client.explain_network)
     node = _blocking(Client.node)
     update_node = _blocking(Client.update_node)

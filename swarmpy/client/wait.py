@@ -136,17 +136,20 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         stacks: Iterable[str] = (),
         timeout_s: float = WAIT_S,
     ) -> None:
-        """Wait until these services (by name or ID) and stacks are removed. Raises TimedOut."""
+        """Wait until these services (by name or ID) and stacks are removed. Raises TimedOut.
+
+        A stack whose namespace stays counts as removed once it is empty.
+        """
         waited, named = set(services), set(stacks)
         cache, left = ObjectCache(), sorted(waited | named)
-        watch = self.watch(("services", "stacks"))
+        watch = self.watch(("services", "stacks", *(["cron_jobs"] if named else [])))
         try:
             async with asyncio.timeout(timeout_s), aclosing(watch) as changes:
                 async for batch in changes:
                     cache.take(batch)
                     rows = cache.services.values()
                     left = [row.spec.name for row in rows if waited & {row.id, row.spec.name}]
-                    left += named & {row.name for row in cache.tables["stacks"].values()}
+                    left += named & _occupied_stacks(cache)
                     if not left:
                         return
         except TimeoutError:
@@ -154,6 +157,15 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
                 f"timed out after {timeout_s:g} s waiting for the removal of {', '.join(left)}",
                 remedy="the removal continues in the background; check with swarmpy service ls",
             ) from None
+
+
+def _occupied_stacks(cache: ObjectCache) -> set[str]:
+    """Return the names of the stacks that are deployed or are still being removed."""
+    services = (row for row in cache.services.values() if not row.cron_job_id)
+    workloads = (*services, *cache.tables["cron_jobs"].values())
+    used = {row.stack_id for row in workloads if not row.standalone}
+    stacks = cache.tables["stacks"].values()
+    return {row.name for row in stacks if row.removing or row.source or row.id in used}
 
 
 class _WaitTarget:

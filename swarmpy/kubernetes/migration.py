@@ -15,9 +15,9 @@ from swarmpy.core.auth.users import is_of_user
 from swarmpy.core.model.claims import is_retained
 from swarmpy.core.model.kubernetes_object import LAST_APPLIED, Object
 from swarmpy.core.model.service import is_bare, kind_of
+from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.errors import InvalidInput
-from swarmpy.kubernetes.decode.request import SHARED_NETWORKS
 from swarmpy.kubernetes.encode.cluster import ClusterView
 from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty

@@ -37,6 +37,3 @@ def escape_template(text: str) -> str:
 def unescape_template(text: str) -> str:
     """Reverse `escape_template`."""
     return text.replace(ESCAPED_BRACES, "{{")
-
-
-HOST_NETWORK = "host"

@@ -33,6 +33,7 @@ from swarmpy.core.model.field_search import can_have, has_any
 from swarmpy.errors import NoLeader, NotLeader, OutcomeUnknown, SwarmPyError
 from swarmpy.interfaces import Transport
 from swarmpy.manager.auth.admission import ACTOR
+from swarmpy.manager.auth.calls import authorize_call
 from swarmpy.manager.auth.credential_check import (
     FOR_CREDENTIAL,
     certificate_of,
@@ -40,7 +41,7 @@ from swarmpy.manager.auth.credential_check import (
     while_valid,
 )
 from swarmpy.manager.auth.permission import require_control
-from swarmpy.manager.auth.rbac import Subject, authorize_call
+from swarmpy.manager.auth.rbac import Subject
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.server import (
@@ -49,7 +50,6 @@ from swarmpy.manager.server import (
     LeadershipScope,
     Method,
     ResponseWriter,
-    Send,
     invoke,
 )
 from swarmpy.rpc import call_warnings
@@ -137,12 +137,12 @@ class ControlForwarder:
                     return await self._forward(method, leader, request, caller, context, on_behalf)
                 for presented in (peer.certificate, certificate):
                     require_valid(self._ctx.store.view, presented)
-                send: Send = caller.send
+                served = method
                 ACTOR.set(ADMINISTRATOR)
                 if account_id or impersonated:
                     subject = Subject(account_id, impersonated)
-                    request, send = await authorize_call(self._ctx, subject, method, request, send)
-                serve = partial(self._serve_locally, method, request, send, caller)
+                    served, request = await authorize_call(self._ctx, subject, method, request)
+                serve = partial(self._serve_locally, served, request, caller)
                 return await while_valid(self._ctx, certificate, method, serve)
             except NotLeader:
                 done = caller.has_responded or method.streams_request or not may_forward
@@ -175,11 +175,11 @@ class ControlForwarder:
                 raise missing_capability([node_display_name(leader)], capability)
 
     async def _serve_locally(
-        self, method: Method, request: Any, send: Send, caller: ResponseWriter
+        self, method: Method, request: Any, caller: ResponseWriter
     ) -> bytes | None:
         leadership_scope = self._leadership_scope()
         try:
-            return await invoke(leadership_scope, method, request, send)
+            return await invoke(leadership_scope, method, request, caller.send)
         except NotLeader as error:
             if method.streams_request and not caller.has_responded:
                 # After NotLeader the client would run the command again; it may have started.

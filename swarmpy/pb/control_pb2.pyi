@@ -2662,12 +2662,17 @@ Global___RemoveStackRequest: _TypeAlias = RemoveStackRequest  # noqa: Y015
 class RemoveStackResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    NAMESPACE_KEPT_FIELD_NUMBER: _builtins.int
+    namespace_kept: _builtins.bool
+    """The caller may not delete the namespace, so only what a Compose file can declare was removed."""
     def __init__(
         self,
+        *,
+        namespace_kept: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["namespace_kept", b"namespace_kept"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1022,6 +1022,7 @@ class Service(_message.Message):
     RESTORED_VERSION_FIELD_NUMBER: _builtins.int
     DEPENDENCIES_FIELD_NUMBER: _builtins.int
     AWAITED_TO_COMPLETION_FIELD_NUMBER: _builtins.int
+    STANDALONE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1057,6 +1058,10 @@ class Service(_message.Message):
     """the latest spec_version that a rollback produced"""
     awaited_to_completion: _builtins.bool
     """another service waits until it has completed"""
+    standalone: _builtins.bool
+    """An account created it in its namespace with a Create call. No manifest declares it, so
+    deployments keep it.
+    """
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property
@@ -1123,10 +1128,11 @@ class Service(_message.Message):
         restored_version: _builtins.int = ...,
         dependencies: Global___DependencyStatus | None = ...,
         awaited_to_completion: _builtins.bool = ...,
+        standalone: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "previous_spec", b"previous_spec", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "one_off", b"one_off", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "restored_version", b"restored_version", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "one_off", b"one_off", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "restored_version", b"restored_version", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1289,6 +1295,7 @@ class CronJob(_message.Message):
     CONSIDERED_UNTIL_MS_FIELD_NUMBER: _builtins.int
     LAST_SCHEDULED_AT_MS_FIELD_NUMBER: _builtins.int
     POD_SECURITY_FIELD_NUMBER: _builtins.int
+    STANDALONE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1302,6 +1309,8 @@ class CronJob(_message.Message):
     """time of the latest scheduled run"""
     pod_security: _builtins.str
     """as in Service; its runs inherit it"""
+    standalone: _builtins.bool
+    """as in Service"""
     @_builtins.property
     def spec(self) -> _specs_pb2.CronJobSpec: ...
     def __init__(
@@ -1317,10 +1326,11 @@ class CronJob(_message.Message):
         considered_until_ms: _builtins.int = ...,
         last_scheduled_at_ms: _builtins.int = ...,
         pod_security: _builtins.str = ...,
+        standalone: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "last_scheduled_at_ms", b"last_scheduled_at_ms", "pod_security", b"pod_security", "removing", b"removing", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "last_scheduled_at_ms", b"last_scheduled_at_ms", "pod_security", b"pod_security", "removing", b"removing", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2023,6 +2033,7 @@ class Network(_message.Message):
     SUBNET_FIELD_NUMBER: _builtins.int
     VXLAN_ID_FIELD_NUMBER: _builtins.int
     IPV6_SUBNET_FIELD_NUMBER: _builtins.int
+    STANDALONE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2034,6 +2045,8 @@ class Network(_message.Message):
     """allocated VXLAN network identifier; overlays only"""
     ipv6_subnet: _builtins.str
     """allocated, CIDR; empty: IPv4 only"""
+    standalone: _builtins.bool
+    """as in Service"""
     @_builtins.property
     def spec(self) -> _specs_pb2.NetworkSpec: ...
     def __init__(
@@ -2048,10 +2061,11 @@ class Network(_message.Message):
         subnet: _builtins.str = ...,
         vxlan_id: _builtins.int = ...,
         ipv6_subnet: _builtins.str = ...,
+        standalone: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "ipv6_subnet", b"ipv6_subnet", "spec", b"spec", "stack_id", b"stack_id", "subnet", b"subnet", "updated_at_ms", b"updated_at_ms", "version", b"version", "vxlan_id", b"vxlan_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "ipv6_subnet", b"ipv6_subnet", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "subnet", b"subnet", "updated_at_ms", b"updated_at_ms", "version", b"version", "vxlan_id", b"vxlan_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2089,6 +2103,7 @@ class Config(_message.Message):
     STACK_ID_FIELD_NUMBER: _builtins.int
     NUMBER_FIELD_NUMBER: _builtins.int
     SIZES_FIELD_NUMBER: _builtins.int
+    STANDALONE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2096,6 +2111,8 @@ class Config(_message.Message):
     stack_id: _builtins.str
     number: _builtins.int
     """content version: 0 for the first, then from 2; in a stack, from 1"""
+    standalone: _builtins.bool
+    """as in Service"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ConfigSpec: ...
     @_builtins.property
@@ -2113,10 +2130,11 @@ class Config(_message.Message):
         stack_id: _builtins.str = ...,
         number: _builtins.int = ...,
         sizes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        standalone: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "number", b"number", "sizes", b"sizes", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "number", b"number", "sizes", b"sizes", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2154,6 +2172,7 @@ class Secret(_message.Message):
     STACK_ID_FIELD_NUMBER: _builtins.int
     NUMBER_FIELD_NUMBER: _builtins.int
     SIZES_FIELD_NUMBER: _builtins.int
+    STANDALONE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2161,6 +2180,8 @@ class Secret(_message.Message):
     stack_id: _builtins.str
     number: _builtins.int
     """content version: 0 for the first, then from 2; in a stack, from 1"""
+    standalone: _builtins.bool
+    """as in Service"""
     @_builtins.property
     def spec(self) -> _specs_pb2.SecretSpec: ...
     @_builtins.property
@@ -2178,10 +2199,11 @@ class Secret(_message.Message):
         stack_id: _builtins.str = ...,
         number: _builtins.int = ...,
         sizes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        standalone: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "number", b"number", "sizes", b"sizes", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "number", b"number", "sizes", b"sizes", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2563,6 +2585,7 @@ class Volume(_message.Message):
     FOUND_IDENTITIES_FIELD_NUMBER: _builtins.int
     DISCARDED_IDENTITIES_FIELD_NUMBER: _builtins.int
     CLAIM_FIELD_NUMBER: _builtins.int
+    STANDALONE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2591,6 +2614,8 @@ class Volume(_message.Message):
     """Identifies the data on its one node, as the runtime reports it; empty until a task has used it."""
     missing: _builtins.str
     """why its node no longer has that data; no task starts while it is set"""
+    standalone: _builtins.bool
+    """as in Service"""
     @_builtins.property
     def spec(self) -> _specs_pb2.VolumeSpec: ...
     @_builtins.property
@@ -2647,10 +2672,11 @@ class Volume(_message.Message):
         found_identities: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         discarded_identities: _abc.Iterable[_builtins.str] | None = ...,
         claim: Global___ClaimState | None = ...,
+        standalone: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["claim", b"claim", "hold", b"hold", "move", b"move", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "identity", b"identity", "implicit", b"implicit", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "identity", b"identity", "implicit", b"implicit", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

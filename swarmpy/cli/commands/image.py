@@ -14,7 +14,6 @@ from swarmpy.cli.output.push_progress import push_with_progress
 from swarmpy.cli.output.table import Columns, format_size
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.service import NO_STACK
-from swarmpy.errors import PermissionDenied
 from swarmpy.pb.images_pb2 import PushedImage
 
 app = group_app(
@@ -94,11 +93,8 @@ def _short_id(image: PushedImage) -> str:
 
 
 def _node_names(client: SyncClient) -> dict[str, str]:
-    """Return node id -> name; nothing if the account may not list nodes."""
-    try:
-        nodes = client.nodes().nodes
-    except PermissionDenied:
-        return {}
+    """Return node id -> name."""
+    nodes = client.visible_nodes()
     return {
         node.id: node.description.hostname + ("" if is_ready(node) else " (down)") for node in nodes
     }

@@ -39,7 +39,7 @@ def top(flags: ListFlags) -> None:
     """Display the current network traffic of each task, busiest first."""
     with SyncClient.connect() as client:
         tasks = {task.id: task for task in client.tasks()}
-        hosts = {node.id: node.description.hostname for node in client.nodes().nodes}
+        hosts = {node.id: node.description.hostname for node in client.visible_nodes()}
         usages = [usage for usage in client.measure_tasks() if usage.task_id in tasks]
     columns: Columns[TaskUse] = {
         "TASK": lambda usage: task_name(tasks[usage.task_id]),
@@ -178,7 +178,7 @@ def inspect(
     with SyncClient.connect() as client:
         row = _find(client.networks(), network)
         tasks = client.tasks()
-        found = client.nodes().nodes
+        found = client.visible_nodes()
     nodes = {node.id: node.description for node in found}
     attached = [
         {

@@ -193,8 +193,11 @@ def rm(
     with SyncClient.connect() as client:
         for stack in stacks:
             rows = listed_volumes(client, stack=stack) if volumes else []
-            client.remove_stack(stack, volumes=volumes)
+            is_kept = client.remove_stack(stack, volumes=volumes).namespace_kept
             render.echo(stack)
+            if is_kept:
+                rows = [row for row in rows if not row.standalone]
+                render.note(f"namespace {stack} stays, with its members and standalone objects")
             report_removed(client, rows)
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)

@@ -170,7 +170,7 @@ def ls(
     """List volumes with their nodes and users."""
     with SyncClient.connect() as client:
         volumes = client.volumes(node=node, stack=stack)
-        hostnames = {item.id: item.description.hostname for item in client.nodes().nodes}
+        hostnames = {item.id: item.description.hostname for item in client.visible_nodes()}
     rows = [
         _Row(item, hostnames) for item in sorted(volumes, key=lambda item: item.volume.spec.name)
     ]

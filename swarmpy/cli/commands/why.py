@@ -28,7 +28,7 @@ def why(
     """
     with SyncClient.connect() as client:
         explanation = client.explain(ref)
-        hostnames = {node.id: node.description.hostname for node in client.nodes().nodes}
+        hostnames = {node.id: node.description.hostname for node in client.visible_nodes()}
     if output is Format.TABLE:
         _print(explanation, hostnames)
     else:

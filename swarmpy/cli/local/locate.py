@@ -30,7 +30,7 @@ def resolve_self(client: SyncClient, node: str) -> str:
     Raises:
         InvalidInput: the CLI does not talk to a node on this host.
     """
-    if node != "self" or any(row.description.hostname == node for row in client.nodes().nodes):
+    if node != "self" or any(row.description.hostname == node for row in client.visible_nodes()):
         return node
     if node_id := local_node_id():
         return node_id

@@ -189,7 +189,7 @@ def _resolve(
     names[line.task_id] = line.task_id
     with suppress(SwarmPyError):
         if line.node_id not in hosts:
-            hosts[line.node_id] = client.node(line.node_id).description.hostname
+            hosts.update((node.id, node.description.hostname) for node in client.visible_nodes())
         names[line.task_id] = task_name(client.task(line.task_id), hosts)
 
 

@@ -85,7 +85,7 @@ def _report_canaries(progress: Progress, *, is_quiet: bool = False) -> None:
 
 def _warn_about_closed_ports(client: SyncClient, progress: Progress) -> None:
     """Warn about published ports that a node cannot listen on; the tasks run regardless."""
-    nodes = client.nodes().nodes
+    nodes = client.visible_nodes()
     if not any(node.status.closed_ports for node in nodes):
         return
     for service in progress.services:
@@ -108,7 +108,7 @@ def _print_lines(snapshots: Iterator[Progress]) -> Progress:
 
 def _redraw(client: SyncClient, snapshots: Iterator[Progress]) -> Progress:
     """Show a live table with one row per task until the wait ends."""
-    hostnames = {node.id: node.description.hostname for node in client.nodes().nodes}
+    hostnames = {node.id: node.description.hostname for node in client.visible_nodes()}
     last = Progress(())
     with render.live_table(["TASK", "STATE", "NODE", "MESSAGE"]) as update:
         for last in snapshots:

@@ -71,7 +71,7 @@ def show_tasks(
 
     If `service` is given, its outdated tasks also show why they are not being updated.
     """
-    nodes = {node.id: node for node in client.nodes().nodes}
+    nodes = {node.id: node for node in client.visible_nodes()}
     hostnames = {node.id: node.description.hostname for node in nodes.values()}
     wanted = [text.removeprefix("node=") for text in flags.filter if text.startswith("node=")]
     if wanted:

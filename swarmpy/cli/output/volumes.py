@@ -35,7 +35,7 @@ def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:
         is_template = volume.spec.scope == VOLUME_SCOPE_SLOT and not volume.node_ids
         if volume.removing or is_template:
             continue
-        nodes = nodes or {node.id: node for node in client.nodes().nodes}
+        nodes = nodes or {node.id: node for node in client.visible_nodes()}
         copies = volume.candidate_node_ids if follows_tasks(volume) else ()
         places = [
             node_name(node, key) + ("" if is_ready(node) else " (when it is back)")

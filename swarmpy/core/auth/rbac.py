@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.auth.resources import ACCESS, CORE, RESOURCES
-from swarmpy.errors import PermissionDenied
+from swarmpy.errors import PermissionDenied, SwarmPyError
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule, RoleBindingSpec
 
 ANY = "*"
@@ -66,6 +66,13 @@ BUILT_IN_ROLES: Mapping[str, Sequence[AccessRule]] = {
     ],
 }
 """The built-in cluster roles."""
+NAMESPACE_ROLES = ("view", "edit", "admin")
+"""The built-in roles that are meant to be bound in a namespace, smallest first."""
+STACK_RESOURCES = (
+    "deployments", "daemonsets", "statefulsets", "replicasets", "replicationcontrollers", "jobs",
+    "pods", "cronjobs", "configmaps", "secrets", "persistentvolumeclaims", "ingresses", "networks",
+)  # fmt: skip
+"""What deploying a Compose file can create, change or remove."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,13 +105,20 @@ class Authorizer:
         return hashlib.sha256(repr(sorted(rules)).encode()).hexdigest()
 
     def require(self, questions: Iterable[AccessQuestion]) -> None:
-        """Raise PermissionDenied, naming the missing rule, unless every request is allowed."""
-        for question in questions:
-            if not self.allows(question):
-                raise PermissionDenied(
-                    f"{self.user} may not {describe_request(question)}",
-                    remedy=f"bind a role to it that has the rule {rule_for(question)}",
-                )
+        """Raise PermissionDenied, naming the role that is needed, unless all are allowed."""
+        missing: list[AccessQuestion] = []
+        try:
+            for question in questions:
+                if not self.allows(question):
+                    missing.append(question)  # noqa: PERF401  kept if the generator raises
+        except SwarmPyError:  # from a generator; its details are only for those who got that far
+            if not missing:
+                raise
+        if missing:
+            first = EVERYTHING if EVERYTHING in missing else missing[0]
+            raise PermissionDenied(
+                f"{self.user} may not {describe_request(first)}", remedy=remedy_for(first, missing)
+            )
 
 
 def grants_to(
@@ -150,6 +164,23 @@ def needed_to_impersonate(user: str, groups: Iterable[str]) -> Iterator[AccessQu
     yield from (AccessQuestion(verb="impersonate", resource="groups", name=item) for item in groups)
 
 
+def needed_to_write(namespace: str, resources: Iterable[str]) -> list[AccessQuestion]:
+    """Return the permissions to replace all objects of some resources in a namespace."""
+    return [
+        AccessQuestion(verb=verb, resource=resource, namespace=namespace)
+        for resource in resources
+        for verb in ("create", "patch", "delete", "get")
+    ]
+
+
+def needed_to_deploy(namespace: str) -> list[AccessQuestion]:
+    """Return the permissions to plan, deploy, roll back or remove a stack.
+
+    They do not depend on the file, because a deployment also removes what the file omits.
+    """
+    return needed_to_write(namespace, STACK_RESOURCES)
+
+
 def allows(grants: Iterable[Grant], question: AccessQuestion) -> bool:
     """Return whether any of the grants allows the request."""
     return any(
@@ -188,6 +219,34 @@ def describe_request(question: AccessQuestion) -> str:
         what += f" {question.name!r}"
     scope = f"namespace {question.namespace!r}" if question.namespace else "every namespace"
     return f"{what} in {scope}"
+
+
+def smallest_role(questions: Sequence[AccessQuestion]) -> str:
+    """Return the smallest namespace role that has all these permissions, or "" if none has."""
+    for role in NAMESPACE_ROLES:
+        if all(allows([Grant("", BUILT_IN_ROLES[role])], question) for question in questions):
+            return role
+    return ""
+
+
+def remedy_for(question: AccessQuestion, others: Iterable[AccessQuestion] = ()) -> str:
+    """Return how to get a missing permission, together with `others` in the same namespace."""
+    namespace = question.namespace
+    if question == EVERYTHING:
+        return "ask a cluster administrator to do it"
+    if (question.verb, question.resource) == ("create", "namespaces") and question.name:
+        return (
+            "check the name, or ask a cluster administrator to create the namespace and to give "
+            "you the role edit in it"
+        )
+    where = f"in namespace {namespace!r}" if namespace else "in every namespace"
+    related = [question, *(other for other in others if other.namespace == namespace)]
+    if role := smallest_role(related):
+        is_single = all(item == question for item in related)
+        rule = f", or for one with the rule {rule_for(question)}" if is_single else ""
+        return f"ask for the role {role} {where}{rule}"
+    special = next(item for item in related if not smallest_role([item]))
+    return f"ask a cluster administrator for a role {where} with the rule {rule_for(special)}"
 
 
 def rule_for(question: AccessQuestion) -> str:

@@ -41,6 +41,7 @@ RESOURCES: Mapping[str, Resource] = {
     "poddisruptionbudgets": Resource(("policy",), _TASKS),
     "persistentvolumeclaims": Resource((CORE,), ("stacks", "volumes")),
     "persistentvolumes": Resource((CORE,), ("stacks", "volumes", "nodes")),
+    "networks": Resource((CORE,), ("stacks", "networks")),  # Kubernetes has no such resource
     "configmaps": Resource((CORE,), ("stacks", "configs")),
     "secrets": Resource((CORE,), ("stacks", "secrets")),
     "serviceaccounts": Resource((CORE,), ("stacks", "accounts")),

@@ -101,6 +101,14 @@ PUSHED_IMAGES: Final = _register(
     fields=("Cluster.pushed_images_format",),
 )
 SERVICE_DRY_RUN: Final = _register("service-dry-run", "check a service without writing it")
+STANDALONE_OBJECTS: Final = _register(
+    "standalone-objects",
+    "create an object in a namespace without a manifest",
+    fields=tuple(
+        f"{kind}.standalone"
+        for kind in ("Config", "CronJob", "Network", "Secret", "Service", "Volume")
+    ),
+)
 SUB_PATHS: Final = _register("sub-paths", "mount a sub-path of a volume")
 TRANSFERS: Final = _register("transfers", "transfer images or volumes")
 USERS: Final = _register("users", "add a user", fields=("Account.user",))

@@ -14,9 +14,19 @@ from typing import Final
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import Network
+from swarmpy.pb.specs_pb2 import NetworkSpec
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP
 
 POD_NETWORK: Final = "pods"
+"""The network of all pods in all namespaces, as Kubernetes has a single pod network."""
+HOST_NETWORK: Final = "host"
+SHARED_NETWORKS: Final = {
+    POD_NETWORK: NetworkSpec(name=POD_NETWORK, subnet="10.244.0.0/16"),
+    HOST_NETWORK: NetworkSpec(name=HOST_NETWORK, driver="host"),
+}
+"""Networks outside any stack, created if missing. The pod network has an explicit subnet, because
+the default size is too small.
+"""
 NAME: Final = "kubernetes"
 PORT: Final = 443
 PORT_NAME: Final = "https"

@@ -17,12 +17,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from swarmpy.core.model.requests import reservations_of
+from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata
 from swarmpy.kubernetes.decode.pod.resources import QUANTITY_HINT
 from swarmpy.kubernetes.decode.quantity import integer_quantity, nano_cpus
-from swarmpy.kubernetes.pod_fields import HOST_NETWORK
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import SourcePosition
@@ -32,7 +32,6 @@ from swarmpy.pb.http_pb2 import BasicAuth, HttpFilter
 from swarmpy.pb.specs_pb2 import (
     LabelSelector,
     LoadBalancerSpec,
-    NetworkSpec,
     ServiceSpec,
     StackSpec,
     TaskSpec,
@@ -197,17 +196,6 @@ def resolve_average_targets(
             message = f"the target's pods request no {average.resource} in these manifests"
             remedy = "set resources.requests or use averageUtilization"
             problems.add(average.place, average.path, message, remedy=remedy)
-
-
-POD_NETWORK = "pods"
-"""The network of all pods in all namespaces, as Kubernetes has a single pod network."""
-SHARED_NETWORKS = {
-    POD_NETWORK: NetworkSpec(name=POD_NETWORK, subnet="10.244.0.0/16"),
-    HOST_NETWORK: NetworkSpec(name=HOST_NETWORK, driver="host"),
-}
-"""Networks outside any stack, created if missing. The pod network has an explicit subnet, because
-the default size is too small.
-"""
 
 
 @dataclass(frozen=True, slots=True)

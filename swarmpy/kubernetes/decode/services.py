@@ -6,11 +6,12 @@ node, so two Services that publish the same port cause a warning.
 
 from __future__ import annotations
 
+from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selected_labels
 from swarmpy.kubernetes.decode.pod.container import PROTOCOLS
 from swarmpy.kubernetes.decode.pod.scope import read_port
-from swarmpy.kubernetes.decode.request import POD_NETWORK, ApplyRequestBuilder
+from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.control_pb2 import ObjectName

@@ -15,6 +15,7 @@ from swarmpy.core.container.devices import GPU
 from swarmpy.core.model.pod import all_containers, start_order
 from swarmpy.core.model.pod_identity import HASH_LETTERS, template_hash
 from swarmpy.core.model.protocol import format_protocol
+from swarmpy.core.network.kubernetes_service import HOST_NETWORK
 from swarmpy.core.scheduler.constraint import NODE_LABEL, OR
 from swarmpy.kubernetes.encode.metadata import (
     byte_quantity,
@@ -23,7 +24,7 @@ from swarmpy.kubernetes.encode.metadata import (
     omit_empty,
     sorted_by_key,
 )
-from swarmpy.kubernetes.pod_fields import FIELDS, HOST_NETWORK, unescape_template
+from swarmpy.kubernetes.pod_fields import FIELDS, unescape_template
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,

@@ -12,7 +12,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from swarmpy.kubernetes.pod_fields import HOST_NETWORK
+from swarmpy.core.network.kubernetes_service import HOST_NETWORK
 from swarmpy.pb.specs_pb2 import TaskSpec
 
 ITEM_KEYS: Mapping[str, Callable[[Any], Hashable]] = {

@@ -8,6 +8,7 @@ from swarmpy.core.stack.services import resolve_cron_job
 from swarmpy.core.stack.volumes import reject_invalid_slot_mounts
 from swarmpy.core.validation.stack import validate_cron_job, validate_cron_job_update
 from swarmpy.errors import AlreadyExists, Conflict, InUse
+from swarmpy.manager.api.lookup import assign_namespace
 from swarmpy.manager.api.services import names_for
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
@@ -42,7 +43,9 @@ class CronJobs:
                 raise AlreadyExists.named("cron job", request.spec.name)
             spec = resolve_cron_job(request.spec, names_for(request.spec.job, tx.view))
             reject_invalid_slot_mounts([(spec.name, spec.job)], volume_finder(tx.view))
-            tx.cron_jobs.create(init_cron_job(CronJob(id=cron_job_id, spec=spec), self._ctx.now_ms))
+            cron_job = init_cron_job(CronJob(id=cron_job_id, spec=spec), self._ctx.now_ms)
+            assign_namespace(tx.view, [cron_job])
+            tx.cron_jobs.create(cron_job)
 
         await self._ctx.write(decide)
         return self._ctx.store.view.cron_jobs.get(cron_job_id)

@@ -66,12 +66,12 @@ def next_version(table: Table[R], spec: ConfigSpec | SecretSpec) -> tuple[R, int
 
     Raises:
         NotFound: no object has this name.
-        InUse: the object belongs to a stack.
+        InUse: a stack's manifest declares the object.
     """
     found = newest_of(table.by("family", spec.name))
     if found is None:
         raise NotFound.named(table.kind, spec.name)
-    if found.stack_id:
+    if found.stack_id and not found.standalone:
         raise InUse(
             f"{table.kind} {spec.name!r} belongs to a stack, whose manifest defines its content",
             remedy="change the manifest, and deploy the stack again",

@@ -7,10 +7,11 @@ handlers and is sent only to the nodes that need it.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from hmac import compare_digest
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from swarmpy.core.model.file_versions import family_of, new_version, sizes
+from swarmpy.core.model.file_versions import family_of, new_version, next_number, sizes
 from swarmpy.core.validation.stack import validate_config, validate_configs
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.file_versions import (
@@ -20,7 +21,12 @@ from swarmpy.manager.api.file_versions import (
     resolve_versions,
     update_followers,
 )
-from swarmpy.manager.api.lookup import prune_stack, reject_if_file_used, reject_stale
+from swarmpy.manager.api.lookup import (
+    assign_namespace,
+    prune_stack,
+    reject_if_file_used,
+    reject_stale,
+)
 from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
     BatchCreateConfigsRequest,
@@ -80,11 +86,14 @@ class VersionedFiles(Generic[R]):
         ids = [self._ctx.ids.new_id() for _ in specs]
 
         def decide(tx: Transaction) -> None:
-            reject_taken_names(self._table(tx.view), [spec.name for spec in specs])
-            editor = self._editor(tx)
-            for row_id, spec in zip(ids, specs, strict=True):
-                row = self._row_type(id=row_id)
-                row.spec.CopyFrom(spec)
+            table, editor = self._table(tx.view), self._editor(tx)
+            reject_taken_names(table, [spec.name for spec in specs])
+            rows = [self._row_type(id=key, spec=spec) for key, spec in zip(ids, specs, strict=True)]
+            assign_namespace(tx.view, rows)
+            for row in rows:
+                if row.stack_id:  # in a stack, the first version has a number too
+                    row.number = next_number(row.spec.name, None, partial(_is_taken, table))
+                    row.spec.name += f".{row.number}"
                 editor.create(row)
 
         await self._ctx.write(decide)
@@ -101,7 +110,8 @@ class VersionedFiles(Generic[R]):
             before, number = next_version(self._table(tx.view), spec)
             if not number:
                 return before.id
-            row = new_version(self._row_type, row_id, spec, number)
+            row = new_version(self._row_type, row_id, spec, number, before.stack_id)
+            row.standalone = before.standalone
             update_followers(self._ctx, tx, [self._editor(tx).create(row)])
             return row_id
 
@@ -146,6 +156,10 @@ class VersionedFiles(Generic[R]):
                 prune_stack(tx, rows[0].stack_id)
 
         await self._ctx.write(decide)
+
+
+def _is_taken(table: Table[Any], name: str) -> bool:
+    return bool(table.by("name", name))
 
 
 class Configs:

@@ -8,8 +8,10 @@ from swarmpy.core.container.images import digests_for, is_tagged_name, registry_
 from swarmpy.core.container.pushed_images import find_pushed
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import EngineUnavailable, InvalidInput, SwarmPyError
+from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.images.queries import namespace_of_service, resolve_pushed
+from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.rpc import call_warnings
 from swarmpy.store.view import View
@@ -73,13 +75,15 @@ def _resolve_pushed(view: View, request: ResolveImagesRequest) -> ResolveImagesR
     response, namespace = ResolveImagesResponse(), request.namespace
     if request.service and len(view.pushed_images):
         namespace = namespace_of_service(view, view.services.resolve(request.service))
+    in_default = AccessQuestion(verb="list", resource="images", namespace=NO_STACK)
+    may_warn = namespace and not request.service and caller_may(view, in_default)
     for image in sorted({*request.images, *request.pushed_only}):
         pushed = None if "@" in image else resolve_pushed(view, namespace, image)
         if pushed is not None:
             response.pushed[image].CopyFrom(pushed)
             if image in request.images:
                 response.digests[image] = pushed.content_id
-        elif namespace and not request.service and "@" not in image:
+        elif may_warn and "@" not in image:
             _warn_of_default_namespace(view, image, namespace)
     return response
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from swarmpy.core.network.balancer import balancer_problem, receives_traffic
 from swarmpy.core.validation.network import validate_balancer
 from swarmpy.errors import AlreadyExists, Conflict, NotFound
+from swarmpy.manager.api.lookup import assign_namespace
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.pb.control_pb2 import (
@@ -35,6 +36,7 @@ class LoadBalancers:
             if tx.view.load_balancers.by("name", request.spec.name):
                 raise AlreadyExists.named("load balancer", request.spec.name)
             _reject_unknown_networks(tx.view, request.spec)
+            assign_namespace(tx.view, [balancer])
             tx.load_balancers.create(balancer)
 
         await self._ctx.write(decide)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Any
 
+from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import awaits_dependencies
@@ -13,10 +15,13 @@ from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.stack.objects import KINDS
 from swarmpy.errors import Ambiguous, Conflict, InUse, NotFound
 from swarmpy.manager.auth.admission import CALLER, NAME_LABEL
+from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     Config,
     CronJob,
+    LoadBalancer,
     Network,
     Node,
     Secret,
@@ -34,6 +39,29 @@ def reject_stale(what: str, stored_version: int, read_version: int) -> None:
         raise Conflict(
             f"{what} changed since it was read", remedy="read it again and repeat the change"
         )
+
+
+def assign_namespace(view: View, rows: Iterable[Any]) -> None:
+    """Put an account's new objects into the namespaces that their names start with.
+
+    Those of a cluster administrator belong to no stack. Raises InUse if a stack is being removed.
+    """
+    if caller_may(view, EVERYTHING):
+        return
+    for row in rows:
+        stack = Namespaces(view).owner(row.spec.name)
+        assert stack is not None, "the call was authorized in this view"
+        if stack.removing:
+            raise InUse(f"stack {stack.name!r} is being removed")
+        row.stack_id = stack.id
+        if not isinstance(row, LoadBalancer):  # a Compose file never removes one
+            row.standalone = True
+
+
+def caller_may(view: View, question: AccessQuestion) -> bool:
+    """Return whether the caller of the current request has a permission."""
+    call = CALLER.get()
+    return call is None or call.authorize(view).allows(question)
 
 
 def prune_stack(tx: Transaction, stack_id: str) -> None:

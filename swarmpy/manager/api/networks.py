@@ -14,7 +14,7 @@ from swarmpy.core.routes.table import IngressTable, ingress_table
 from swarmpy.core.stack.networks import reject_subnet_overlap
 from swarmpy.core.validation.stack import validate_network
 from swarmpy.errors import AlreadyExists
-from swarmpy.manager.api.lookup import prune_stack, reject_if_network_used
+from swarmpy.manager.api.lookup import assign_namespace, prune_stack, reject_if_network_used
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.health.certificates import certificate_states
@@ -127,6 +127,7 @@ class Networks:
             if tx.view.networks.by("name", request.spec.name):
                 raise AlreadyExists.named("network", request.spec.name)
             reject_subnet_overlap(request.spec, tx.view.networks, tx.view.nodes)
+            assign_namespace(tx.view, [network])
             tx.networks.create(network)
 
         await self._ctx.write(decide)

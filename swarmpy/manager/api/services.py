@@ -20,7 +20,7 @@ from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.validation.errors import REPLICAS_MAX
 from swarmpy.core.validation.stack import validate_service, validate_service_update
 from swarmpy.errors import AlreadyExists, InUse, InvalidInput, WrongState
-from swarmpy.manager.api.lookup import prune_stack, reject_stale
+from swarmpy.manager.api.lookup import assign_namespace, prune_stack, reject_stale
 from swarmpy.manager.api.service_changes import (
     init_service,
     reject_taken_ports,
@@ -87,8 +87,9 @@ class Services:
             warn_of_takeover(tx.view, spec)
             reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))
             reject_dependency_cycle([spec], dependencies_of(tx.view, [spec]))
-            service = tx.services.create(init_service(Service(id=service_id, spec=spec)))
-            record_revision(tx, service, "created", self._ctx.ids)
+            service = init_service(Service(id=service_id, spec=spec))
+            assign_namespace(tx.view, [service])
+            record_revision(tx, tx.services.create(service), "created", self._ctx.ids)
 
         if request.dry_run:
             await self._ctx.dry_run(decide)

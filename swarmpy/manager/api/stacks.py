@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -12,7 +12,7 @@ from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.migrations import with_migrations
-from swarmpy.core.stack.objects import ObjectPlan, pruned_by_deployment
+from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.volume_notes import VolumeNote
 from swarmpy.core.status.service import ServiceLookup
@@ -20,6 +20,7 @@ from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InUse, NotFound, StateConflict
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.file_versions import update_followers
+from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.service_changes import (
     init_service,
     prepare_deployment,
@@ -27,7 +28,12 @@ from swarmpy.manager.api.service_changes import (
     set_spec,
     warn_of_takeover,
 )
-from swarmpy.manager.api.volumes import reclaim_volume, redeclare_volume, remove_stack_volumes
+from swarmpy.manager.api.volumes import (
+    reclaim_volume,
+    redeclare_volume,
+    remove_declared_volumes,
+    remove_stack_volumes,
+)
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries import stack_revisions
@@ -35,8 +41,14 @@ from swarmpy.manager.queries.route_status import validate_route_certificates
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.manager.queries.service_status import service_lookup
-from swarmpy.manager.queries.stack_state import PRUNE_ALL, Pruning, current_state
+from swarmpy.manager.queries.stack_state import (
+    PRUNE_ALL,
+    Pruning,
+    current_state,
+    deployment_pruning,
+)
 from swarmpy.manager.volumes.plain import planned_volumes
+from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -138,6 +150,27 @@ class StackChanges:
         _mark_removing(self.tx, planned)
         if volumes:
             remove_stack_volumes(self.tx, stack.id)
+
+    def empty(self, stack: Stack, *, volumes: bool) -> None:
+        """Remove what a Compose file can declare, and the stack's history. The namespace stays.
+
+        Raises:
+            InUse: an object that stays uses one of them.
+        """
+        tx, view, nothing = self.tx, self.tx.view, StackSpec(name=stack.name)
+        pruning = deployment_pruning(view, stack.id, nothing, nothing)
+        # No rollback will need the configs and secrets, and no task will start with them.
+        current = replace(
+            current_state(view, nothing, stack.id, pruning), tasks=(), retained_file_ids=()
+        )
+        planned = plan(nothing, stack.id, current, self.ctx.ids.new_id, pruning.accepts)
+        _write(self.ctx, tx, planned, stack.id, self.reason, NO_DIGESTS)
+        for revision in view.stack_revisions.by("stack_id", stack.id):
+            tx.stack_revisions.delete(revision.id)
+        with tx.stacks.edit(stack.id) as edited:
+            edited.source = ""
+        if volumes:
+            remove_declared_volumes(tx, stack.id)
 
     def remove_namespace(self, stack: Stack) -> None:
         """Remove a stack and the volumes that are not retained, like a Kubernetes namespace."""
@@ -288,7 +321,7 @@ class Stacks:
     async def deploy_stack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Make the stack match a manifest or an earlier revision.
 
-        Other objects in it are removed, as far as `pruned_by_deployment` allows.
+        Other objects in it are removed, as far as `deployment_pruning` allows.
 
         Raises:
             StateConflict: the stack has changed since the index of the request's plan.
@@ -314,7 +347,7 @@ class Stacks:
             )
             revisions = stack_revisions.revisions_of(tx.view, stack.id)
             previous = revisions[-1].spec if revisions else StackSpec()
-            pruning = Pruning(pruned_by_deployment(spec, previous))
+            pruning = deployment_pruning(tx.view, stack.id, spec, previous)
             planned = changes.apply(spec, stack.id, pruning, digests, is_rollback=is_rollback)
             stack_revisions.record(self._ctx, tx, stack, spec, planned, request.reason)
             notes = planned_volumes(tx, spec)
@@ -341,7 +374,7 @@ class Stacks:
         response.services.extend(
             row
             for row in view.services.by("stack_id", stack.id)
-            if not row.removing and not row.cron_job_id
+            if not (row.removing or row.cron_job_id or row.standalone)
         )
         return response
 
@@ -389,14 +422,19 @@ class Stacks:
         )
 
     async def remove_stack(self, request: RemoveStackRequest) -> RemoveStackResponse:
-        """Mark a stack for removal. It is deleted once its tasks have stopped. Idempotent."""
+        """Mark a stack for removal. It is deleted once its tasks have stopped. Idempotent.
 
-        def decide(tx: Transaction) -> None:
-            found = tx.view.stacks.resolve(request.stack)
-            StackChanges(self._ctx, tx).remove(found, volumes=request.volumes)
+        For a caller that may not delete its namespace, the stack is emptied instead.
+        """
 
-        await self._ctx.write(decide)
-        return RemoveStackResponse()
+        def decide(tx: Transaction) -> RemoveStackResponse:
+            found, changes = tx.view.stacks.resolve(request.stack), StackChanges(self._ctx, tx)
+            question = AccessQuestion(verb="delete", resource="namespaces", name=found.name)
+            is_kept = not caller_may(tx.view, question)
+            (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
+            return RemoveStackResponse(namespace_kept=is_kept)
+
+        return await self._ctx.write(decide)
 
 
 def _check_index(name: str, index: int, expected: int) -> None:

@@ -28,7 +28,7 @@ from swarmpy.core.volumes.binding import redeclared
 from swarmpy.core.volumes.hold import check_available
 from swarmpy.core.volumes.identity import accept_found, replacement_for
 from swarmpy.errors import AlreadyExists, InUse, WrongState
-from swarmpy.manager.api.lookup import find_node
+from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries.volume_users import volume_users
@@ -66,12 +66,15 @@ class Volumes:
 
         def decide(tx: Transaction) -> str:
             stored = volume_finder(tx.view)(request.spec.name)
+            assign_namespace(tx.view, [volume])
             if stored is None:
                 return tx.volumes.create(volume).id
             if not stored.implicit:
                 raise AlreadyExists.named("volume", request.spec.name)
             reject_immutable_change(stored.spec, request.spec)
             redeclare_volume(tx, stored, request.spec, self._ctx.now_ms)
+            with tx.volumes.edit(stored.id) as declared:
+                declared.stack_id, declared.standalone = volume.stack_id, volume.standalone
             return stored.id
 
         volume_id = await self._ctx.write(decide)
@@ -229,6 +232,26 @@ def remove_stack_volumes(tx: Transaction, stack_id: str) -> None:
     for row in tx.view.volumes.by("stack_id", stack_id):
         if stack_id and not row.removing:
             mark_volume_removing(tx, row)
+
+
+def remove_declared_volumes(tx: Transaction, stack_id: str) -> None:
+    """Like `remove_stack_volumes`, but keep the standalone ones.
+
+    Raises:
+        InUse: a standalone service or cron job mounts one of the others.
+    """
+    view = tx.view
+    workloads = (*view.services.by("stack_id", stack_id), *view.cron_jobs.by("stack_id", stack_id))
+    remaining = {row.spec.name for row in workloads if row.standalone and not row.removing}
+    for row in view.volumes.by("stack_id", stack_id):
+        if row.standalone or row.removing:
+            continue
+        if users := users_of(view, row) & remaining:
+            raise InUse(
+                f"volume {row.spec.name!r} is used by {', '.join(sorted(users))}",
+                remedy="remove these first, or omit --volumes",
+            )
+        mark_volume_removing(tx, row)
 
 
 def _summary(view: View, row: Volume) -> VolumeSummary:

@@ -14,7 +14,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from swarmpy.core.auth.rbac import EVERYTHING, Authorizer, describe_request, rule_for
+from swarmpy.core.auth.rbac import EVERYTHING, Authorizer, describe_request, remedy_for
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
@@ -23,7 +23,14 @@ from swarmpy.manager.auth.pod_security import enforce_pod_security, task_templat
 from swarmpy.manager.auth.rules import requirements
 from swarmpy.manager.auth.scope import Cluster, Requirement, Scope
 from swarmpy.manager.auth.users import member_permissions
-from swarmpy.pb.control_pb2 import ApplyObjectsRequest, UpdateServiceRequest
+from swarmpy.pb.control_pb2 import (
+    ApplyObjectsRequest,
+    CreateCronJobRequest,
+    CreateServiceRequest,
+    DeployStackRequest,
+    UpdateCronJobRequest,
+    UpdateServiceRequest,
+)
 from swarmpy.pb.objects_pb2 import CronJob, KubernetesAuthor, Service, Stack
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.rpc.call_warnings import warn
@@ -105,7 +112,7 @@ def _require(rights: Authorizer, name: str, requirement: Requirement, hint: str 
         denial, remedy = f"{rights.user} is not a cluster administrator", requirement.remedy
     else:
         denial = f"{rights.user} may not {describe_request(question)}"
-        remedy = f"change it, or bind a role to the account that has the rule {rule_for(question)}"
+        remedy = f"change it, or {remedy_for(question)}"
     raise PermissionDenied(f"{name}: {requirement.reason}: {denial}", remedy=hint or remedy)
 
 
@@ -156,8 +163,13 @@ def _hide_foreign_objects(cluster: Cluster, rights: Authorizer, request: Any) ->
     if isinstance(request, UpdateServiceRequest):
         row = cluster.view.services.resolve(request.service)
         specs.append((cluster.namespaces.of_object(row), request.spec))
-    elif isinstance(request, ApplyObjectsRequest):
-        for stack in request.stacks:
+    elif isinstance(request, UpdateCronJobRequest):
+        cron_job = cluster.view.cron_jobs.resolve(request.cron_job)
+        specs.append((cluster.namespaces.of_object(cron_job), request.spec))
+    elif isinstance(request, CreateServiceRequest | CreateCronJobRequest):
+        specs.append((cluster.namespaces.candidates(request.spec.name)[0], request.spec))
+    elif isinstance(request, ApplyObjectsRequest | DeployStackRequest):
+        for stack in [request.spec] if isinstance(request, DeployStackRequest) else request.stacks:
             specs += [(stack.name, item) for item in (*stack.services, *stack.cron_jobs)]
             specs += [(stack.name, item) for item in stack.routes]
     for namespace, spec in specs:

@@ -14,7 +14,6 @@ ADMINISTRATORS_ONLY = frozenset(
         "ApplyObjectsRequest.role_bindings",
         "StackSpec.roles",
         "StackSpec.role_bindings",
-        "StackSpec.networks",
     }
 )
 """manager/auth/rbac.py denies these to other accounts, so their messages are not listed."""
@@ -38,6 +37,24 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RemovePushedImageRequest": "namespace",
         "ApplyObjectsRequest": "stacks declared networks care unsized",
         "DeleteObjectsRequest": "objects",
+        "DeployStackRequest": "spec revision keep_content",
+        "RemoveStackRequest": "stack volumes",
+        "CreateServiceRequest": "spec",
+        "CreateCronJobRequest": "spec",
+        "UpdateCronJobRequest": "cron_job spec",
+        "CreateConfigRequest": "spec",
+        "BatchCreateConfigsRequest": "specs",
+        "UpdateConfigRequest": "spec",
+        "CreateSecretRequest": "spec",
+        "BatchCreateSecretsRequest": "specs",
+        "UpdateSecretRequest": "spec",
+        "CreateNetworkRequest": "spec",
+        "RemoveNetworkRequest": "network",
+        "CreateLoadBalancerRequest": "spec",
+        "UpdateLoadBalancerRequest": "spec",
+        "CreateVolumeRequest": "spec",
+        "RemoveVolumeRequest": "volume force",
+        "MeasureTasksRequest": "task_ids",
         "ObjectName": "kind name",
         "UpdateServiceRequest": "service",
         "ScaleServiceRequest": "service",
@@ -77,6 +94,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RemoveServiceRequest": "prune_stack release_name",
         "RemoveConfigRequest": "prune_stack",
         "RemoveSecretRequest": "prune_stack",
+        "RemoveNetworkRequest": "prune_stack",
         "UpdateServiceRequest": "always_keep_previous dry_run",
         "RollbackServiceRequest": "swap version",
     },
@@ -101,6 +119,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "device_rules annotations"
         ),
         "HttpAction": "host",
+        "NetworkSpec": "driver",
         "VolumeSpec": "driver options",
     },
     "Names nodes or their resources, which belong to no namespace and are open to all.": {
@@ -141,9 +160,6 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "HostOptions": "domain",
         "LoadBalancerSpec": "external_name",
         "Redirect": "regex replacement",
-    },
-    "Needs the cluster-wide permission to create networks; overlapping subnets are rejected.": {
-        "NetworkSpec": "driver subnet ipv6_subnet",
     },
     "Managers do not act on it. Clients turn Traefik labels into routes, which have rules.": {
         "ServiceSpec": "labels annotations",
@@ -190,6 +206,10 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "failed_history job"
         ),
         "DeleteObjectsRequest": "dry_run",
+        "DeployStackRequest": "reason check_index dry_run image_digests",
+        "CreateServiceRequest": "dry_run",
+        "UpdateCronJobRequest": "version",
+        "UpdateLoadBalancerRequest": "version",
         "Dependency": "condition",
         "DeviceRate": "rate",
         "DeviceRequest": "count",
@@ -263,7 +283,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         ),
         "StackSpec": (
             "services configs secrets cron_jobs volumes load_balancers routes network_policies "
-            "accounts"
+            "accounts networks"
         ),
         "StatefulMode": "replicas parallel partition first_ordinal",
         "TaskAffinity": "weight",

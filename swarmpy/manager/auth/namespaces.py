@@ -29,13 +29,18 @@ class Namespaces:
         return {NO_STACK, *(stack.name for stack in (*self._view.stacks, *self._written.values()))}
 
     def of_object(self, row: Any) -> str:
-        """Return an object's namespace. For a volume that outlived its stack, use its
-        name prefix.
+        """Return an object's namespace. For a volume that outlived its stack, or that nobody has
+        declared, use its name prefix.
         """
-        if not row.stack_id:
+        if not row.stack_id and not getattr(row, "implicit", False):
             return NO_STACK
         stack = self.find(row.stack_id)
         return self.candidates(name_of(row))[-1] if stack is None else stack.name
+
+    def owner(self, name: str) -> Stack | None:
+        """Return the existing namespace whose prefix a name has."""
+        namespace = self.candidates(name)[0]
+        return self.named(namespace) if name.startswith(f"{namespace}_") else None
 
     def candidates(self, name: str) -> list[str]:
         """Return the namespaces that an object called `name` could belong to, now or later.

@@ -1,4 +1,4 @@
-"""Applies the Pod Security Standards to the workloads, volumes and namespaces being written.
+"""Applies the Pod Security Standards to the objects and namespaces being written.
 
 A namespace's enforce label applies to every caller. Without it, the cluster's default applies to
 accounts that are not cluster administrators. A workload is checked when its task template changes,
@@ -24,14 +24,16 @@ from swarmpy.core.auth.pod_security import (
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import file_references
 from swarmpy.core.model.volumes import mounted_volumes
+from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.auth.scope import Cluster, Scope
-from swarmpy.pb.objects_pb2 import CronJob, Service, Stack, Volume
+from swarmpy.pb.objects_pb2 import CronJob, Network, Service, Stack, Volume
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
 from swarmpy.rpc.call_warnings import warn
 
 Workload: TypeAlias = Service | CronJob
+Checked: TypeAlias = Workload | Volume | Network
 
 
 def enforce_pod_security(cluster: Cluster, *, is_administrator: bool) -> None:
@@ -45,7 +47,7 @@ def enforce_pod_security(cluster: Cluster, *, is_administrator: bool) -> None:
     for before, stack in tx.stacks.written():
         _check_labels(cluster, before or Stack(), stack, is_administrator=is_administrator)
     for stored, volume in tx.volumes.written():
-        if stored is None:
+        if stored is None or _location(stored) != _location(volume):
             _check(cluster, volume, is_administrator=is_administrator)
     for table in ("services", "cron_jobs"):
         for old, row in tx.table(table).written():
@@ -55,6 +57,10 @@ def enforce_pod_security(cluster: Cluster, *, is_administrator: bool) -> None:
                 row.pod_security = inherited if is_weaker(level, inherited) else level
             elif _is_restarted(old, row) and not _enforced(cluster, row, is_administrator=False):
                 row.pod_security = ""  # the level has been lifted
+    # A workload that refers to a network by name would otherwise get one that replaces it.
+    for known, network in tx.networks.written():
+        if known is None and not is_administrator and network.spec not in SHARED_NETWORKS.values():
+            _check(cluster, network, is_administrator=False)
 
 
 def task_template(task: TaskSpec) -> TaskSpec:
@@ -65,6 +71,10 @@ def task_template(task: TaskSpec) -> TaskSpec:
     for reference in file_references(template):
         reference.id = ""
     return template
+
+
+def _location(volume: Volume) -> tuple[str, dict[str, str]]:
+    return volume.spec.driver, dict(volume.spec.options)
 
 
 def _spec(row: Workload) -> ServiceSpec:
@@ -85,12 +95,12 @@ def _host_ports(spec: ServiceSpec) -> list[PortConfig]:
     return [port for port in spec.endpoint.ports if port.mode == PUBLISH_MODE_HOST]
 
 
-def _namespace(cluster: Cluster, row: Workload | Volume) -> Stack:
+def _namespace(cluster: Cluster, row: Checked) -> Stack:
     name = cluster.namespaces.of_object(row)
     return cluster.namespaces.named(name) or Stack(name=name)
 
 
-def _enforced(cluster: Cluster, row: Workload | Volume, *, is_administrator: bool) -> str:
+def _enforced(cluster: Cluster, row: Checked, *, is_administrator: bool) -> str:
     """Return the level that applies to the caller for an object, or "" for privileged."""
     level = level_of(_namespace(cluster, row).labels, ENFORCE_LABEL)
     if not level and not is_administrator:
@@ -98,11 +108,13 @@ def _enforced(cluster: Cluster, row: Workload | Volume, *, is_administrator: boo
     return "" if level == PRIVILEGED else level
 
 
-def _violations(cluster: Cluster, row: Workload | Volume, level: str) -> list[str]:
+def _violations(cluster: Cluster, row: Checked, level: str) -> list[str]:
     if not level:
         return []
     if isinstance(row, Volume):
         return volume_violations(row.spec, level)
+    if isinstance(row, Network):
+        return violations(ServiceSpec(), level, [row.spec])
     spec = _spec(row)
     networks = [net.spec for one in spec.task.networks for net in cluster.networks(one.network)]
     scope = Scope(cluster, cluster.namespaces.of_object(row), row.spec.name)
@@ -110,7 +122,7 @@ def _violations(cluster: Cluster, row: Workload | Volume, level: str) -> list[st
     return violations(spec, level, networks, volumes)
 
 
-def _check(cluster: Cluster, row: Workload | Volume, *, is_administrator: bool) -> str:
+def _check(cluster: Cluster, row: Checked, *, is_administrator: bool) -> str:
     """Return the level that an object is admitted under. Raises PermissionDenied."""
     namespace, name = _namespace(cluster, row), row.spec.name
     level = _enforced(cluster, row, is_administrator=is_administrator)
@@ -123,7 +135,7 @@ def _check(cluster: Cluster, row: Workload | Volume, *, is_administrator: bool) 
     warned = level_of(namespace.labels, WARN_LABEL)
     if found := _violations(cluster, row, warned):
         warn(f'{name} would violate PodSecurity "{warned}:latest": {"; ".join(found)}')
-    containers = () if isinstance(row, Volume) else all_containers(_spec(row).task)
+    containers = () if isinstance(row, Volume | Network) else all_containers(_spec(row).task)
     if level != RESTRICTED and any(container.run_as_non_root for container in containers):
         warn(
             f"{name}: runAsNonRoot without runAsUser has no effect: the image's user is checked "

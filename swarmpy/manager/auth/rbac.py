@@ -1,74 +1,69 @@
-"""RBAC for the control API: the permissions that each call requires, and filtering of watches.
+"""RBAC for the control API: the permissions that each call requires, and those that a user has.
 
-Permissions are evaluated for every call and every watch batch, so revoking one takes effect
-immediately. A call that is not listed here requires a cluster administrator. References inside
-written objects are checked in the transaction: see admission.py.
+A call that is not listed here requires a cluster administrator. References inside written objects
+are checked in the transaction: see admission.py. Listings are filtered: see visibility.py.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache
 from typing import Any, TypeAlias
 
 from swarmpy.core.auth.audit import ADMINISTRATOR, printable
 from swarmpy.core.auth.rbac import (
     EVERYTHING,
-    READ,
     USE,
     USER_PREFIX,
     Authorizer,
     grants_to,
+    needed_to_deploy,
     needed_to_impersonate,
+    needed_to_write,
 )
-from swarmpy.core.auth.resources import RESOURCES, object_permission, resource_of
+from swarmpy.core.auth.resources import resource_of
 from swarmpy.core.auth.users import member_permission
 from swarmpy.core.container.images import registry_of
+from swarmpy.core.model.claims import outlives_claim, persistent_volume_name
 from swarmpy.core.model.file_versions import family_of
-from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION, is_secret
-from swarmpy.core.model.labels import labels_of
+from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
+from swarmpy.core.stack.objects import NOT_IN_COMPOSE, NOUNS, pruned_by_deployment
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.manager.api.file_versions import resolve_versions
 from swarmpy.manager.api.lookup import find_target, find_task, service_of
 from swarmpy.manager.api.objects import TABLES, find_named
 from swarmpy.manager.api.volumes import find_volume
-from swarmpy.manager.auth.admission import ACTOR, CALLER, AccountCall
+from swarmpy.manager.auth.admission import TABLES as ADMITTED_TABLES
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.auth.service_accounts import account_with_id
-from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.server import Method, Send, prepended
+from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     ApplyObjectsRequest,
     DeleteObjectsRequest,
+    DeployStackRequest,
+    ListTasksRequest,
     RelabelFileRequest,
+    RemoveStackRequest,
     ResolveImagesRequest,
-    WatchBatch,
-    WatchChange,
-    WatchRequest,
 )
 from swarmpy.pb.objects_pb2 import (
     Account,
     Config,
     Event,
-    KubernetesAuthor,
     KubernetesObject,
     Node,
-    NodeDescription,
-    NodeStatus,
     Revision,
     Role,
     RoleBinding,
-    Route,
     Secret,
     Service,
     Stack,
     Task,
+    Volume,
 )
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
 from swarmpy.rpc.call_metadata import Impersonation
-from swarmpy.store.tables import BY_FIELD
 from swarmpy.store.view import View
 
 PermissionRule: TypeAlias = Callable[[View, Any], Iterable[AccessQuestion]]
@@ -80,6 +75,7 @@ RESOURCE_OF: Mapping[str, str] = {
     "volumes": "persistentvolumeclaims",
     "load_balancers": "services",
     "routes": "ingresses",
+    "networks": "networks",
     "network_policies": "networkpolicies",
     "accounts": "serviceaccounts",
 }
@@ -92,9 +88,17 @@ EMBEDDED_RESOURCES = {
 }
 """Kind of object that is stored inside a service -> its RBAC resource."""
 
+EVENT_SUBJECTS = ("tasks", "services", "kubernetes_objects", "cron_jobs", "volumes", "routes")
+"""The tables of namespaced objects that have events."""
+
 
 def required_permissions(view: View, call: str, request: Any) -> Iterable[AccessQuestion]:
-    """Return the permissions that a call requires. Raises NotFound if its target is missing."""
+    """Return the permissions that a call requires of anyone but a cluster administrator.
+
+    Raises:
+        NotFound: its target is missing.
+        PermissionDenied: it would create an object whose name lacks its namespace's prefix.
+    """
     return (
         REQUIRED_PERMISSIONS[call](view, request) if call in REQUIRED_PERMISSIONS else (EVERYTHING,)
     )
@@ -113,11 +117,19 @@ def namespace_of(view: View, row: Any) -> str:
             service = view.services.find(row.service_id)
             return "" if service is None else namespace_of(view, service)
         case Event():
-            tables = (view.tasks, view.services, view.kubernetes_objects)
-            subject = next(filter(None, (table.find(row.object_id) for table in tables)), None)
+            subject = _subject_of(view, row)
             return "" if subject is None else namespace_of(view, subject)
         case _:
             return Namespaces(view).of_object(row)
+
+
+def _subject_of(view: View, event: Event) -> Any:
+    """Return the object that an event is about. For a deleted task, return its service."""
+    for table in EVENT_SUBJECTS:
+        if (row := view.table(table).find(event.object_id)) is not None:
+            return row
+    services = view.services.by("name", event.service_name)
+    return next((row for row in services if row.created_at_ms <= event.created_at_ms), None)
 
 
 def permission_for(view: View, verb: str, resource: str, row: Any) -> AccessQuestion:
@@ -161,6 +173,12 @@ def _on_object(verb: str, table: str, field: str) -> PermissionRule:
     return required
 
 
+def _on_volume(verb: str) -> PermissionRule:
+    return lambda view, request: [
+        permission_for(view, verb, "persistentvolumeclaims", find_volume(view, request.volume))
+    ]
+
+
 def _on_volume_data(part: str) -> PermissionRule:
     """As for exec, the verb is `create`, so that no read-only role includes a volume's data."""
 
@@ -198,7 +216,7 @@ def _for_apply(view: View, request: ApplyObjectsRequest) -> Iterator[AccessQuest
     for name in request.declared:
         yield AccessQuestion(verb="create", resource="namespaces", name=name)
     for network in request.networks:
-        if not view.networks.by("name", network.name):
+        if not view.networks.by("name", network.name) and not _is_implied(network, request):
             yield AccessQuestion(verb="create", resource="networks", name=network.name)
     for embedded in request.care:
         kind = "autoscaler" if embedded.HasField("autoscale") else "disruption budget"
@@ -207,6 +225,20 @@ def _for_apply(view: View, request: ApplyObjectsRequest) -> Iterator[AccessQuest
         )
     for spec in request.stacks:
         yield from _for_stack(view, spec)
+
+
+def _is_implied(network: NetworkSpec, request: ApplyObjectsRequest) -> bool:
+    """Return whether a network is a predefined one that an object of the request joins."""
+    return network == SHARED_NETWORKS.get(network.name) and any(
+        attachment.network == network.name
+        for stack in request.stacks
+        for spec in (
+            *(service.task for service in stack.services),
+            *(cron_job.job.task for cron_job in stack.cron_jobs),
+            *stack.load_balancers,
+        )
+        for attachment in spec.networks
+    )
 
 
 def _for_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
@@ -228,6 +260,126 @@ def _for_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
             yield AccessQuestion(verb=verb, resource=resource, namespace=spec.name, name=name)
 
 
+def _for_deploy(view: View, request: DeployStackRequest) -> Iterator[AccessQuestion]:
+    """Objects keep the prefix of the namespace, unless an administrator has named them."""
+    name, spec = request.spec.name, request.spec
+    stack_id = next((row.id for row in view.stacks.by("name", name)), None)
+    if stack_id is None:
+        yield AccessQuestion(verb="create", resource="namespaces", name=name)
+    yield from needed_to_deploy(name)
+    revisions = [] if stack_id is None else revisions_of(view, stack_id)
+    if request.revision:
+        spec = next((row.spec for row in revisions if row.number == request.revision), StackSpec())
+    previous = revisions[-1].spec if revisions else StackSpec()
+    is_pruned = pruned_by_deployment(spec, previous)
+    for table in NOT_IN_COMPOSE:
+        before = getattr(previous, table)
+        if getattr(spec, table) or any(is_pruned(NOUNS[table], item.name) for item in before):
+            resource = RESOURCE_OF.get(table)
+            yield from needed_to_write(name, [resource]) if resource else [EVERYTHING]
+    for table in ADMITTED_TABLES:
+        index = "family" if table in {"configs", "secrets"} else "name"
+        for item in getattr(spec, table):
+            stored = view.table(table).by(index, item.name)
+            is_own = any(row.stack_id == stack_id for row in stored)
+            if not is_own and not item.name.startswith(f"{name}_"):
+                raise PermissionDenied(
+                    f"the name {item.name!r} is outside namespace {name!r}: "
+                    "only a cluster administrator may use it",
+                    remedy=f"remove its `name:` from the file, or start it with {name}_",
+                )
+
+
+def _for_remove_stack(view: View, request: RemoveStackRequest) -> Iterator[AccessQuestion]:
+    """The handler keeps the namespace unless the caller may delete that too."""
+    name = _stack_name(view, request.stack)
+    yield from needed_to_deploy(name)
+    for stack in view.stacks.by("name", name) if request.volumes else ():
+        for volume in view.volumes.by("stack_id", stack.id):
+            yield from _for_retained(volume)
+
+
+def _for_remove_volume(view: View, request: Any) -> Iterator[AccessQuestion]:
+    yield from _on_volume("delete")(view, request)
+    yield from _for_retained(find_volume(view, request.volume))
+
+
+def _for_retained(volume: Volume) -> Iterator[AccessQuestion]:
+    """The reclaim policy Retain protects the data from those who may delete its claim."""
+    if outlives_claim(volume):
+        name = persistent_volume_name(volume)
+        yield AccessQuestion(verb="delete", resource="persistentvolumes", name=name)
+
+
+def _stack_name(view: View, reference: str) -> str:
+    """A missing stack counts as a namespace too, so that a denial does not reveal which exist."""
+    try:
+        return view.stacks.resolve(reference).name
+    except NotFound:
+        return reference
+
+
+def _in_stack(*resources: str) -> PermissionRule:
+    """Reading one stack needs `list` in it. A listing of all stacks is only filtered."""
+    return lambda view, request: [
+        AccessQuestion(verb="list", resource=resource, namespace=_stack_name(view, request.stack))
+        for resource in (resources if request.stack else ())
+    ]
+
+
+def _for_list_tasks(view: View, request: ListTasksRequest) -> Iterator[AccessQuestion]:
+    yield from _in_stack("pods")(view, request)
+    if request.service:
+        namespace = namespace_of(view, view.services.resolve(request.service))
+        yield AccessQuestion(verb="list", resource="pods", namespace=namespace)
+
+
+def _to_create(table: str) -> PermissionRule:
+    """An account's new object belongs to the namespace whose prefix its name has."""
+
+    def required(view: View, request: Any) -> Iterator[AccessQuestion]:
+        for spec in request.specs if hasattr(request, "specs") else [request.spec]:
+            stack = Namespaces(view).owner(spec.name)
+            if stack is None:
+                raise PermissionDenied(
+                    f"the name {spec.name!r} is outside any namespace: "
+                    "only a cluster administrator may use it",
+                    remedy=f"start the name with your namespace: NAMESPACE_{spec.name}",
+                )
+            is_service = table == "services"
+            yield AccessQuestion(
+                verb="create",
+                resource=resource_of(Service(spec=spec)) if is_service else RESOURCE_OF[table],
+                namespace=stack.name,
+                name=spec.name.removeprefix(f"{stack.name}_"),
+            )
+
+    return required
+
+
+def _on_shared(view: View, verb: str, table: str, row: Any) -> AccessQuestion:
+    """Every namespace may depend on an object outside any stack, so `default` does not own it."""
+    question = permission_for(view, verb, RESOURCE_OF[table], row)
+    if not row.stack_id:
+        question.namespace = ""
+    return question
+
+
+def _to_update_file(table: str) -> PermissionRule:
+    """The result reveals whether the content was the same, so it counts as reading too."""
+    return lambda view, request: [
+        _on_shared(view, verb, table, row)
+        for row in resolve_versions(view.table(table), request.spec.name)
+        for verb in ("patch", "get")
+    ]
+
+
+def _for_update_balancer(view: View, request: Any) -> Iterator[AccessQuestion]:
+    """One outside any stack selects the tasks of every namespace."""
+    row = view.load_balancers.resolve(request.spec.name)
+    yield permission_for(view, "patch", "services", row) if row.stack_id else EVERYTHING
+
+
 def _for_delete(view: View, request: DeleteObjectsRequest) -> Iterator[AccessQuestion]:
     for item in request.objects:
         row = find_named(view, item)
@@ -240,11 +392,13 @@ def _for_delete(view: View, request: DeleteObjectsRequest) -> Iterator[AccessQue
 
 def _for_resolve_images(view: View, request: ResolveImagesRequest) -> Iterable[AccessQuestion]:
     """A lookup uses the swarm's registry credentials, as updating a service's image does."""
-    if not request.service:
+    if request.service:
+        yield from _on_service("patch")(view, request)
+        namespace = namespace_of(view, view.services.resolve(request.service))
+    elif namespace := request.namespace:
+        yield AccessQuestion(verb="create", resource="deployments", namespace=namespace)
+    else:
         yield EVERYTHING
-        return
-    yield from _on_service("patch")(view, request)
-    namespace = namespace_of(view, view.services.resolve(request.service))
     for registry in map(registry_of, request.images):
         if view.registry_credentials.by("registry", registry):
             yield AccessQuestion(
@@ -310,6 +464,50 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     # Its permissions depend on the objects' definitions: see manager/kubernetes/permissions.py.
     "WriteKubernetesObjects": lambda _view, _request: (),
     "DeleteObjects": _for_delete,
+    "DeployStack": _for_deploy,
+    "RemoveStack": _for_remove_stack,
+    "GetStack": _in_stack("deployments", "pods"),
+    "ListStackRevisions": _in_stack("deployments", "cronjobs", "configmaps", "ingresses"),
+    # Without a filter these need nothing, because visibility.py omits what is not readable.
+    "ListServices": _in_stack("deployments"),
+    "ListTasks": _for_list_tasks,
+    "ListCronJobs": _in_stack("cronjobs"),
+    "ListRoutes": _in_stack("ingresses"),
+    "ListVolumes": _in_stack("persistentvolumeclaims"),
+    **dict.fromkeys(
+        (
+            "ListStacks",
+            "ListConfigs",
+            "ListSecrets",
+            "ListNetworks",
+            "ListLoadBalancers",
+            "ListEvents",
+            "MeasureTasks",
+        ),
+        lambda _view, _request: (),
+    ),
+    "CreateService": _to_create("services"),
+    "CreateCronJob": _to_create("cron_jobs"),
+    "CreateNetwork": _to_create("networks"),
+    "CreateVolume": _to_create("volumes"),
+    "CreateLoadBalancer": _to_create("load_balancers"),
+    **dict.fromkeys(("CreateConfig", "BatchCreateConfigs"), _to_create("configs")),
+    **dict.fromkeys(("CreateSecret", "BatchCreateSecrets"), _to_create("secrets")),
+    "UpdateConfig": _to_update_file("configs"),
+    "UpdateSecret": _to_update_file("secrets"),
+    "UpdateCronJob": _on_object("patch", "cron_jobs", "cron_job"),
+    "UpdateLoadBalancer": _for_update_balancer,
+    "GetConfig": _on_versions("get", "configs", "config"),
+    "GetSecret": _on_versions("get", "secrets", "secret"),
+    "GetCronJob": _on_object("get", "cron_jobs", "cron_job"),
+    "GetLoadBalancer": _on_object("get", "load_balancers", "load_balancer"),
+    "GetRoute": _on_object("get", "routes", "route"),
+    "GetVolume": _on_volume("get"),
+    "RemoveVolume": _for_remove_volume,
+    "RemoveNetwork": lambda view, request: [
+        _on_shared(view, "delete", "networks", view.networks.resolve(request.network))
+    ],
+    "Explain": _on_pod("get", lambda view, request: find_target(view, request.target)),
     "GetService": _on_service("get"),
     "ListRevisions": _on_service("get"),
     "ScaleService": _on_service("patch", "/scale"),
@@ -325,13 +523,15 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "RemoveSecret": _on_versions("delete", "secrets", "secret"),
     "RelabelFile": _for_relabel,
     "RemoveLoadBalancer": _on_object("delete", "load_balancers", "load_balancer"),
-    "ReattachVolume": _on_object("patch", "volumes", "volume"),
+    "ReattachVolume": _on_volume("patch"),
     "BackupVolume": _on_volume_data("backup"),
     "RestoreVolume": _on_volume_data("restore"),
     "GetDiskUsage": lambda _view, _request: [AccessQuestion(verb="list", resource="nodes")],
     "ResolveImages": _for_resolve_images,
     "PushImage": lambda _view, request: _on_images("create", request.start.namespace),
-    "ListPushedImages": lambda _view, request: _on_images("list", request.namespace),
+    "ListPushedImages": lambda _view, request: (
+        _on_images("list", request.namespace) if request.namespace else ()
+    ),
     "RemovePushedImage": lambda _view, request: _on_images("delete", request.namespace),
     "GetTask": _on_pod("get", lambda view, request: find_task(view, request.task)),
     "RemoveTask": _on_pod("delete", lambda view, request: find_task(view, request.task)),
@@ -344,15 +544,6 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
         "create", lambda view, request: find_task(view, request.start.task_id), "/exec"
     ),
 }
-
-
-CONTAINER_FIELDS = {
-    "services": ("spec.task", "spec.docker", "previous_spec"),
-    "tasks": ("spec", "environment"),
-    "revisions": ("spec",),
-    "cron_jobs": ("spec.job",),
-}
-"""Table -> fields that hold container specs. Only accounts that may read workloads see them."""
 
 
 def rights_of(view: View, account: Account) -> Authorizer:
@@ -417,46 +608,6 @@ def find_account(view: View, reference: str) -> Account:
         ) from error
 
 
-async def authorize_call(
-    ctx: ManagerContext, subject: Subject, method: Method, request: Any, send: Send
-) -> tuple[Any, Send]:
-    """Authorize a call, and return the request and the `send` function to serve it with.
-
-    Every later write of the calling task is authorized for the same subject.
-
-    Raises:
-        PermissionDenied: the account lacks a permission, or was deleted.
-    """
-    if method.name == "AcceptInvitation":  # its caller has no account; the handler checks it
-        return request, send
-    view = await ctx.read()
-    if method.streams_request:
-        first = await anext(aiter(request), b"")
-        request, parsed = prepended(first, request), method.request.FromString(first)
-    else:
-        parsed = method.request.FromString(request)
-
-    def authorize(view: View) -> Authorizer:
-        rights = subject.rights(view)
-        rights.require(required_permissions(view, method.name, parsed))
-        return rights
-
-    groups = subject.impersonated.groups if subject.impersonated else ()
-    author = KubernetesAuthor(user=authorize(view).user, groups=groups)
-    CALLER.set(AccountCall(parsed, authorize, author))
-    ACTOR.set(subject.actor(view))
-    if method.name != "Watch":
-        return request, send
-
-    reads = WatchRequest.FromString(request).reads
-
-    async def send_readable(batch: WatchBatch) -> None:
-        view = ctx.store.view
-        await send(filter_batch(view, subject.rights(view), batch, reads))
-
-    return request, send_readable
-
-
 def _require_account(view: View, account_id: str) -> Account:
     """Return the account of a certificate. Raises PermissionDenied if it was deleted."""
     account = account_with_id(view, account_id)
@@ -466,107 +617,3 @@ def _require_account(view: View, account_id: str) -> Account:
             remedy="ask an administrator for another credential: swarmpy kubectl create token NAME",
         )
     return account
-
-
-def filter_batch(
-    view: View, rights: Authorizer, batch: WatchBatch, reads: Sequence[AccessQuestion] = ()
-) -> WatchBatch:
-    """Filter a watch batch for an account.
-
-    It gets the objects whose Kubernetes resources it may read. Workloads that it needs only as
-    related objects are included without their container specs.
-
-    Raises:
-        PermissionDenied: the batch has Secret values, and one of the watch's `reads` was revoked.
-    """
-
-    @cache
-    def may_read(table: str, namespace: str, *, whole: bool) -> bool:
-        return any(
-            rights.allows(AccessQuestion(verb=verb, resource=name, namespace=namespace))
-            for name, resource in RESOURCES.items()
-            if table in resource.tables and (resource.is_workload or not whole)
-            for verb in READ
-        )
-
-    visible = WatchBatch(index=batch.index, resync=batch.resync)
-    for change in batch.changes:
-        field = change.WhichOneof("row")
-        if field is None or field == "removed":
-            visible.changes.append(change)  # an id alone reveals nothing
-        elif field == "kubernetes_object":
-            if is_secret(change.kubernetes_object) and not change.kubernetes_object.redacted:
-                rights.require(reads)
-            if _may_read_object(rights, change.kubernetes_object):
-                visible.changes.append(change)
-        elif field == "node":
-            may_list_nodes = rights.allows(AccessQuestion(verb="list", resource="nodes"))
-            visible.changes.append(
-                change if may_list_nodes else WatchChange(node=_node_summary(change.node))
-            )
-        elif _filter_row(view, rights, BY_FIELD[field].name, getattr(change, field), may_read):
-            visible.changes.append(change)
-    return visible
-
-
-def _filter_row(
-    view: View, rights: Authorizer, table: str, row: Any, may_read: Callable[..., bool]
-) -> bool:
-    """Clear the fields of a native object that the account may not see. Return if it is visible."""
-    namespace = namespace_of(view, row)
-    if table == "stacks":
-        return any(grant.namespace in {"", namespace} for grant in rights.grants)
-    if table == "routes" and not may_read("secrets", namespace, whole=False):
-        _hide_password_hashes(row)
-    is_whole = may_read(table, namespace, whole=table in CONTAINER_FIELDS)
-    if is_whole or _may_get(view, rights, table, row):
-        return True
-    if table in CONTAINER_FIELDS:
-        _hide_containers(table, row)
-    return may_read(table, namespace, whole=False)
-
-
-def _may_read_object(rights: Authorizer, row: KubernetesObject) -> bool:
-    """Definitions are readable by everyone, because API discovery is built from them."""
-    is_definition = (row.group, row.kind) == ("apiextensions.k8s.io", "CustomResourceDefinition")
-    return is_definition or any(rights.allows(object_permission(verb, row)) for verb in READ)
-
-
-def _hide_password_hashes(route: Route) -> None:
-    """The users of an Ingress's basic auth are the value of a Secret."""
-    for item in route.spec.filters:
-        if item.HasField("basic_auth"):
-            item.basic_auth.ClearField("users")
-
-
-def _hide_containers(table: str, row: Any) -> None:
-    """Clear a workload's container specs. A task keeps its labels, which selectors need."""
-    labels = dict(labels_of(row.spec)) if table == "tasks" else {}
-    for path in CONTAINER_FIELDS[table]:
-        _clear(row, path)
-    if table == "services":
-        row.spec.annotations.pop(TEMPLATE_ANNOTATION, None)
-    if labels:
-        row.spec.labels.update(labels)
-
-
-def _may_get(view: View, rights: Authorizer, table: str, row: Any) -> bool:
-    """Return whether a rule allows reading this particular object."""
-    resource = resource_in(table, row)
-    return resource is not None and rights.allows(permission_for(view, "get", resource, row))
-
-
-def _node_summary(node: Node) -> Node:
-    """Return only the node fields that a pod's status exposes."""
-    return Node(
-        id=node.id,
-        description=NodeDescription(hostname=node.description.hostname),
-        status=NodeStatus(state=node.status.state, address=node.status.address),
-    )
-
-
-def _clear(message: Any, path: str) -> None:
-    *outer, last = path.split(".")
-    for name in outer:
-        message = getattr(message, name)
-    message.ClearField(last)

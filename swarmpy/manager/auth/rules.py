@@ -22,7 +22,7 @@ from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.network import kubernetes_service
 from swarmpy.core.network.balancer import has_labels
-from swarmpy.core.network.kubernetes_service import POD_NETWORK
+from swarmpy.core.network.kubernetes_service import POD_NETWORK, SHARED_NETWORKS
 from swarmpy.core.routes.host_claims import ANY_HOST, patterns_of
 from swarmpy.manager.auth.scope import VARIABLE, Requirement, Scope
 from swarmpy.manager.auth.users import user_named
@@ -35,6 +35,7 @@ from swarmpy.pb.specs_pb2 import (
     EnvironmentSource,
     LoadBalancerSpec,
     NetworkAttachment,
+    NetworkSpec,
     PodOptions,
     ServiceSpec,
     TaskSpec,
@@ -73,6 +74,7 @@ NAMED_KINDS = {
 }
 """Messages whose `name` is unique in the cluster -> their resource."""
 INGRESS_PORTS = frozenset({80, 443})
+NETWORKS_MAX = 64
 EPHEMERAL_VOLUME_PREFIX = "swarmpy-"
 RUNTIME_LABEL = re.compile(r"swarmpy\.[a-z_]+")
 
@@ -275,16 +277,38 @@ def _selected_labels(scope: Scope, task: TaskSpec) -> Requirements:
 # --- networks and DNS names
 
 
-def _is_shared(network: Network) -> bool:
+def is_shared_network(network: Network) -> bool:
     """Every namespace may join these networks. Pod security restricts the host network."""
     spec = network.spec
     return not network.stack_id and (spec.name == POD_NETWORK or spec.driver == "host")
 
 
+@rule("NetworkSpec", "subnet ipv6_subnet")
+def _subnets(scope: Scope, spec: NetworkSpec) -> Requirements:
+    """Nodes route a subnet to its network, so it could capture their traffic to any address."""
+    if spec not in SHARED_NETWORKS.values():
+        for subnet in filter(None, (spec.subnet, spec.ipv6_subnet)):
+            yield Requirement(f"subnet {subnet}", USE, "subnets", scope.namespace, subnet)
+
+
+@rule("NetworkSpec", "name")
+def _network_count(scope: Scope, spec: NetworkSpec) -> Requirements:
+    """All namespaces allocate their subnets from one pool."""
+    cluster = scope.cluster
+    if cluster.view.networks.by("name", spec.name) or spec in SHARED_NETWORKS.values():
+        return
+    created = [row for old, row in cluster.tx.networks.written() if old is None]
+    rows = filter(None, (cluster.tx.networks.find(row.id) for row in cluster.view.networks))
+    own = [row for row in (*rows, *created) if cluster.namespaces.of_object(row) == scope.namespace]
+    if len(own) > NETWORKS_MAX:
+        reason = f"namespace {scope.namespace!r} would have more than {NETWORKS_MAX} networks"
+        yield Requirement(reason, remedy="let services share networks, or remove unused ones")
+
+
 @rule("NetworkAttachment", "network address")
 def _network(scope: Scope, attachment: NetworkAttachment) -> Requirements:
     rows = scope.cluster.networks(attachment.network)
-    is_shared = all(map(_is_shared, rows)) if rows else attachment.network == POD_NETWORK
+    is_shared = all(map(is_shared_network, rows)) if rows else attachment.network == POD_NETWORK
     if is_shared and not attachment.address:
         return
     reason = f"network {attachment.network!r}"

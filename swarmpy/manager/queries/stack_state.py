@@ -12,8 +12,9 @@ from typing import Any, TypeVar
 
 from swarmpy.core.model.file_versions import family_of, revision_of
 from swarmpy.core.model.references import file_references
-from swarmpy.core.stack.objects import KINDS, NOUNS
+from swarmpy.core.stack.objects import KINDS, NOUNS, pruned_by_deployment
 from swarmpy.core.stack.plan import CurrentState, PrunePredicate, prune_all
+from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.queries.stack_revisions import referenced_file_ids
 from swarmpy.pb.objects_pb2 import Config, Network, Secret, Service
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
@@ -37,6 +38,25 @@ class Pruning:
 
 
 PRUNE_ALL = Pruning(prune_all)
+STANDALONE_TABLES = {
+    "service": "services",
+    "cron job": "cron_jobs",
+    "network": "networks",
+    "config": "configs",
+    "secret": "secrets",
+}
+
+
+def deployment_pruning(view: View, stack_id: str, spec: StackSpec, previous: StackSpec) -> Pruning:
+    """Return what deploying `spec` after `previous` removes. Standalone objects stay."""
+    is_pruned = pruned_by_deployment(spec, previous)
+    standalone = {
+        (kind, name_of(row))
+        for kind, table in STANDALONE_TABLES.items()
+        for row in view.table(table).by("stack_id", stack_id)
+        if row.standalone
+    }
+    return Pruning(lambda kind, name: is_pruned(kind, name) and (kind, name) not in standalone)
 
 
 def current_state(

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.network.kubernetes_service import HOST_NETWORK, POD_NETWORK
 from swarmpy.kubernetes.decode.pod.container import read_container
 from swarmpy.kubernetes.decode.pod.placement import read_placement, read_priority
 from swarmpy.kubernetes.decode.pod.scope import PodScope, to_stored_name
 from swarmpy.kubernetes.decode.pod.security import read_fs_group
 from swarmpy.kubernetes.decode.pod.volumes import read_volumes
-from swarmpy.kubernetes.decode.request import POD_NETWORK
-from swarmpy.kubernetes.pod_fields import HOST_NETWORK
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
