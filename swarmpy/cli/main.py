@@ -8,6 +8,8 @@ import importlib
 import io
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Annotated, Any
 
 import typer
@@ -95,6 +97,20 @@ DOCKER_EQUIVALENTS = {
 """A command of Docker or another tool -> the equivalent swarmpy command."""
 
 
+@contextmanager
+def _ungrouped() -> Iterator[None]:
+    """Raise the first error of a task group, unless one of them is a bug."""
+    try:
+        yield
+    except ExceptionGroup as group:
+        if group.split(SwarmPyError)[1] is not None:
+            raise
+        first: Exception = group
+        while isinstance(first, ExceptionGroup):
+            first = first.exceptions[0]
+        raise first from None
+
+
 class RootGroup(LazyGroup):
     """The root command group. It also accepts the kubectl commands."""
 
@@ -127,7 +143,7 @@ class RootGroup(LazyGroup):
     def invoke(self, ctx: Any) -> Any:
         """Run the command. Report a SwarmPyError as a message and exit code, not a traceback."""
         try:
-            with call_warnings.handled_by(warn):
+            with call_warnings.handled_by(warn), _ungrouped():
                 return super().invoke(ctx)
         except SwarmPyError as error:
             if os.environ.get("SWARMPY_DEBUG"):

@@ -117,9 +117,15 @@ class LiveConnection:
                 task.cancel()
 
     async def _watch(self) -> None:
-        """Watch until the credential is refused. Delay the reconnect, as each denial is audited."""
+        """Watch until the credential is refused. Delay the reconnect, as each denial is audited.
+
+        A watch also ends when its user loses the last role. A new one is then allowed.
+        """
         await self._cache.run()
-        await self._clock.sleep(DENIED_RETRY_S)
+        try:
+            await self._session.client.check_access()
+        except SwarmPyError:
+            await self._clock.sleep(DENIED_RETRY_S)
         await self._close(CLOSE_RECONNECT)
 
     async def _receive(self) -> Json | None:

@@ -50,6 +50,9 @@ class EngineAccess(Protocol):
     async def require(self, request: Request) -> None:
         """Call this before a request is passed to the engine. Raises PermissionDenied."""
 
+    def on_stream(self, request: Request) -> None:
+        """Call this before streaming from the engine without `require`."""
+
     def on_hijack(self, request: Request) -> None:
         """Called when the engine has taken over the connection of a request."""
 
@@ -62,6 +65,9 @@ class FullAccess:
 
     async def require(self, request: Request) -> None:
         """Allow every request: the socket's file mode controls access."""
+
+    def on_stream(self, request: Request) -> None:
+        """Local access cannot be revoked."""
 
     def on_hijack(self, request: Request) -> None:
         """Local use of the engine is not audited."""

@@ -10,6 +10,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable
+from contextlib import aclosing
 from typing import Any
 
 from starlette.requests import Request
@@ -20,11 +21,12 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth.audit import printable
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.dockerapi.app import DockerApp
-from swarmpy.dockerapi.connection import SERVER_OPTIONS, DockerConnection
+from swarmpy.dockerapi.connection import SERVER_OPTIONS, DockerConnection, connection_of
 from swarmpy.dockerapi.context import Context, LocalNode
+from swarmpy.dockerapi.engine.proxy import first_of
 from swarmpy.dockerapi.errors import DockerError, error_response
 from swarmpy.dockerapi.tls import TlsServer
-from swarmpy.errors import PermissionDenied
+from swarmpy.errors import PermissionDenied, SwarmPyError
 from swarmpy.httpapi.accounts import Accounts, AuthenticatingApp, audit_entry
 from swarmpy.httpapi.server import serve_http
 from swarmpy.pb.audit_pb2 import (
@@ -39,6 +41,10 @@ from swarmpy.rpc.peer import PeerCertificate
 API = "docker"
 ENTRY = "audit_entry"
 """The key in `scope["state"]` of the entry that still has to be recorded."""
+USES_ENGINE = "uses_engine"
+"""The key in `scope["state"]` of an event that is set once the request reaches the engine."""
+GUARD_DELAY_S = 1.0
+"""Most requests end sooner, and so need no watch."""
 IDLE_TIMEOUT_S = 120
 """Longer than that of Go's HTTP client, which does not repeat a POST on a closed connection."""
 
@@ -71,12 +77,47 @@ class AccountAccess:
             self._audit(entry)
             raise PermissionDenied(entry.error)
         request.scope["state"][ENTRY] = entry
+        self.on_stream(request)
+
+    def on_stream(self, request: Request) -> None:
+        request.scope["state"][USES_ENGINE].set()
 
     def on_hijack(self, request: Request) -> None:
         entry: AuditEntry = request.scope["state"][ENTRY]
         entry.outcome = AUDIT_OUTCOME_STARTED
         self._audit(entry)
         entry.outcome = AUDIT_OUTCOME_SUCCEEDED
+
+    def guarded(self, app: ASGIApp) -> ASGIApp:
+        """End a request to the engine when the caller is no longer a cluster administrator."""
+
+        async def guarding(scope: Scope, receive: Receive, send: Send) -> None:
+            uses_engine = scope["state"][USES_ENGINE] = asyncio.Event()
+
+            async def serve() -> None:
+                await app(scope, receive, send)
+
+            async def guard() -> None:
+                await uses_engine.wait()
+                await self._until_denied()
+                connection_of(scope).break_response()
+
+            await first_of(serve(), guard())
+
+        return guarding
+
+    async def _until_denied(self) -> None:
+        """The managers end the watch. While they do not respond, the request continues."""
+        while True:
+            await asyncio.sleep(GUARD_DELAY_S)
+            try:
+                async with aclosing(self._client.watch(["roles"], reads=[EVERYTHING])) as changes:
+                    async for _ in changes:
+                        pass
+            except PermissionDenied:
+                return
+            except SwarmPyError:
+                continue
 
     def audited(self, app: ASGIApp) -> ASGIApp:
         """Record each request that `require` has allowed, once its status is known or it ends."""
@@ -106,7 +147,7 @@ async def serve_remote(
 
     def app_of(client: Client, credential: PeerCertificate) -> ASGIApp:
         access = AccountAccess(client, credential, accounts.audit)
-        return access.audited(DockerApp(Context(node, client, access)))
+        return access.audited(access.guarded(DockerApp(Context(node, client, access))))
 
     def connection(**arguments: Any) -> asyncio.Protocol:
         return TlsServer(tls, DockerConnection(**arguments))

@@ -51,6 +51,7 @@ async def _open_sources(
         since, until = query.get("since", ""), query.get("until", "")
         sources.append(swarm_events(context.client, filters_of(request), since, until, version))
     if await context.access.is_allowed():
+        context.access.on_stream(request)
         try:
             exchange = await stack.enter_async_context(context.engine.exchange())
         except EngineDown:

@@ -19,7 +19,7 @@ from swarmpy.dockerapi.engine.versions import SUMMARIZED_DISK_USAGE, summarized_
 from swarmpy.dockerapi.errors import DockerError, to_docker_error
 from swarmpy.dockerapi.swarm.info import swarm_info
 from swarmpy.dockerapi.target import MAX_VERSION, MIN_VERSION, format_version
-from swarmpy.errors import Locked, PermissionDenied, SwarmPyError
+from swarmpy.errors import Locked, SwarmPyError
 from swarmpy.runtime.architecture import go_architecture
 
 PING_TIMEOUT_S = 2.0
@@ -63,13 +63,13 @@ async def version(request: Request) -> Response:
 
 async def info(request: Request) -> Response:
     context = context_of(request)
-    body = _host_info()
-    if await context.access.is_allowed():
+    body, is_administrator = _host_info(), await context.access.is_allowed()
+    if is_administrator:
         try:
             body = await engine_json(request)
         except EngineDown as error:
             body["Warnings"] = [f"WARNING: {error.message}"]
-    return JSONResponse({**body, "Swarm": await _swarm(context)})
+    return JSONResponse({**body, "Swarm": await _swarm(context, is_administrator=is_administrator)})
 
 
 def _host_info() -> Json:
@@ -86,15 +86,13 @@ def _host_info() -> Json:
     }
 
 
-async def _swarm(context: Context) -> Json:
+async def _swarm(context: Context, *, is_administrator: bool) -> Json:
     """Return the Swarm field. If the managers do not provide it, return what the node knows."""
     node, state, problem = context.node, "active", ""
-    if node.is_manager():
+    if node.is_manager() and is_administrator:
         try:
             async with asyncio.timeout(SWARM_TIMEOUT_S):
                 return await swarm_info(context.client, node.id)
-        except PermissionDenied:
-            pass  # the account may not read nodes, but it can still deploy a stack
         except (SwarmPyError, DockerError) as error:
             state = "locked" if isinstance(error, Locked) else state
             problem = to_docker_error(error).message

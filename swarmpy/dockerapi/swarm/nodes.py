@@ -9,6 +9,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from swarmpy.client.client import Client
+from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.dockerapi.errors import DockerError, rpc_error
 from swarmpy.dockerapi.swarm.cluster import tls_info
 from swarmpy.dockerapi.swarm.exchange import (
@@ -26,11 +27,8 @@ from swarmpy.dockerapi.swarm.exchange import (
 )
 from swarmpy.dockerapi.swarm.from_native import generic_resources
 from swarmpy.dockerapi.swarm.schema import NODE_SPEC, Json, decode
-from swarmpy.dockerapi.swarm.snapshot import read
 from swarmpy.dockerapi.swarm.to_native import ARCHITECTURES
-from swarmpy.errors import PermissionDenied
 from swarmpy.pb import types_pb2 as types
-from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ListNodesResponse
 from swarmpy.pb.objects_pb2 import Node, NodeDescription
 from swarmpy.pb.specs_pb2 import NodeSpec
@@ -59,12 +57,13 @@ def find_node(nodes: Iterable[Node], reference: str) -> Node:
 
 
 async def _read_nodes(client: Client) -> tuple[ListNodesResponse, Json]:
-    """Return the nodes and their TLSInfo. Other accounts than administrators get no Raft status."""
-    try:
+    """Return the nodes and their TLSInfo. Other accounts than administrators get no Raft status.
+
+    Every account gets the basics, because the Docker CLI lists nodes to show a service's progress.
+    """
+    if (await client.check_access(EVERYTHING)).allowed:
         return await client.nodes(), tls_info(await client.cluster())
-    except PermissionDenied:
-        await client.check_access(AccessQuestion(verb="list", resource="nodes"), enforce=True)
-        return ListNodesResponse(nodes=(await read(client, "nodes")).rows("nodes")), {}
+    return ListNodesResponse(nodes=await client.visible_nodes()), {}
 
 
 def encode_node(node: Node, listing: ListNodesResponse, tls: Json) -> Json:

@@ -1,7 +1,6 @@
 """Reads the objects that a caller may see, and creates objects in stacks.
 
-The List calls of the control API are for administrators. The first batch of a watch is filtered by
-the caller's permissions instead, and covers several tables at one point in time.
+Unlike the List calls, the first batch of a watch covers several tables at one point in time.
 """
 
 from __future__ import annotations

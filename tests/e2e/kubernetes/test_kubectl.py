@@ -138,7 +138,7 @@ def test_an_account_sees_the_pods_of_one_namespace_and_nothing_else(
         ("exec", "page", "-n", "shop", "--", "true"),
     ):
         code, output = run_as_viewer(*args)
-        assert (code, "(Forbidden)" in output, "has the rule {" in output) == (1, True, True), (
+        assert (code, "(Forbidden)" in output, "with the rule {" in output) == (1, True, True), (
             output
         )
     kubectl("delete", "rolebinding", *name_args)
