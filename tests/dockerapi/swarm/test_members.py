@@ -26,8 +26,8 @@ def network(name):
 
 
 @simulated
-async def test_a_member_deploys_scales_and_removes_a_stack(_admin, api):
-    await api.client.apply_objects(manifest(SETUP, DEPLOYMENT))
+async def test_a_member_deploys_scales_and_removes_a_stack(docker, api):
+    await docker.client.apply_objects(manifest(SETUP, DEPLOYMENT))
     async with SimulatedApi(api.swarm, api.store.view.accounts.resolve("a_ed").id).client as client:
         docker = Docker(client)
         await networks.create_network(client, network("a_default"))
