@@ -25,6 +25,7 @@ from swarmpy.rpc import call_warnings
 COMMANDS = {
     "machine": "Set up, upgrade and remove hosts over SSH.",
     "context": "Manage connections to swarms.",
+    "login": "Log in to a swarm with single sign-on.",
     "init": "Initialize a swarm.",
     "join": "Join a swarm as a worker or manager.",
     "start": "Start the local node, optionally at a new address.",
@@ -44,6 +45,7 @@ COMMANDS = {
     "dev": "Run a development swarm on this host.",
     "token": "Manage join tokens.",
     "user": "Manage the members of namespaces, and accept an invitation.",
+    "sso": "Set up single sign-on with OpenID Connect.",
     "credential": "Manage account credentials.",
     "kubeconfig": "Write a kubeconfig for kubectl and helm.",
     "docker-context": "Create a context for the docker CLI.",
@@ -88,7 +90,6 @@ DOCKER_EQUIVALENTS = {
     "ps": "swarmpy task ls",
     "inspect": "swarmpy service inspect, swarmpy node inspect, swarmpy task inspect, ...",
     "stats": "swarmpy top pods -A",
-    "login": "swarmpy registry login",
     "compose": "swarmpy stack deploy",
     "deploy": "swarmpy stack deploy",
     "job": "swarmpy service create --mode replicated-job",

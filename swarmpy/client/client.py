@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import time
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
@@ -30,7 +31,7 @@ from swarmpy.client.volume_moves import VolumeMoveCalls
 from swarmpy.client.volumes import VolumeCalls
 from swarmpy.client.wait import WaitCalls
 from swarmpy.core.auth.credentials import INVITATION_PREFIX
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.rpc.grpc_channel import channel_to
 
 if TYPE_CHECKING:
@@ -133,12 +134,23 @@ async def _connection_to(
 
         return SshConnection(target.targets, context)
     credentials = await asyncio.to_thread(_identity, identity)
+    if context and context.sign_in and identity == Path(context.identity):
+        _require_unexpired(context, credentials)
     return Connection(target.targets, lambda address: channel_to(address, credentials))
 
 
 def _is_invitation(identity: NodeIdentity | Path | None) -> bool:
     """An invitation may not list nodes, and trying it would leave a denial in the audit log."""
     return getattr(identity, "node_id", "").startswith(INVITATION_PREFIX)
+
+
+def _require_unexpired(context: Context, identity: NodeIdentity) -> None:
+    """TLS would fail without giving the reason."""
+    if identity.expires_at_s <= time.time():  # noqa: TID251  TLS uses the same clock
+        raise PermissionDenied(
+            f"the login of context {context.name} has expired",
+            remedy=f"swarmpy --context {context.name} login",
+        )
 
 
 def _identity(given: NodeIdentity | Path | None) -> NodeIdentity:

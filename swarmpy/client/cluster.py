@@ -23,6 +23,13 @@ from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, MetricHistory
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest, Health
 from swarmpy.pb.objects_pb2 import Cluster
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, ClusterSpec
+from swarmpy.pb.sso_pb2 import (
+    GetSsoRequest,
+    RemoveSsoRequest,
+    SetSsoRequest,
+    SsoSettings,
+    SsoStatus,
+)
 
 
 class ClusterCalls(Calls):
@@ -125,6 +132,24 @@ class ClusterCalls(Calls):
             WrongState: a node runs an older version, or it is too late to pause.
         """
         return await self._connection.write(lambda c: c.RotateCa, RotateCaRequest(pause=pause))
+
+    async def set_sso(self, settings: SsoSettings) -> SsoStatus:
+        """Set up single sign-on, or replace its settings.
+
+        Another issuer, client ID or claim ends all credentials from it.
+
+        Raises:
+            WrongState: the leader cannot use the provider, or a manager runs an older version.
+        """
+        return await self._connection.write(lambda c: c.SetSso, SetSsoRequest(settings=settings))
+
+    async def sso(self) -> SsoStatus:
+        """Return the settings of single sign-on without the secret, and check the provider."""
+        return await self._connection.read(lambda c: c.GetSso, GetSsoRequest())
+
+    async def remove_sso(self) -> None:
+        """Turn single sign-on off, and end all credentials from it."""
+        await self._connection.write(lambda c: c.RemoveSso, RemoveSsoRequest())
 
     async def backup(self) -> BackupContent:
         """Return the swarm's complete state. It includes secrets, so encrypt it before

@@ -54,6 +54,8 @@ class Context:
     """The addresses to try before `host`, starting with the one that responded last."""
     machines: dict[str, str] = field(default_factory=dict)
     """Node ID -> SSH address."""
+    sign_in: str = ""
+    """The cluster ports at which `swarmpy login` renews the identity, separated by commas."""
 
     @property
     def target(self) -> LocalSocket | Managers | SshManagers:
@@ -177,6 +179,7 @@ def _encode(stored: Contexts) -> dict[str, Any]:
             "cluster_id": context.cluster_id,
             "managers": list(context.managers),
             "machines": context.machines,
+            **({"sign_in": context.sign_in} if context.sign_in else {}),
         }
         for name, context in sorted(stored.contexts.items())
     }
@@ -207,6 +210,7 @@ def _decode_context(name: str, entry: object) -> Context:
         _field(entry, "cluster_id", ""),
         tuple(_field(entry, "managers", [])),
         _field(entry, "machines", {}),
+        _field(entry, "sign_in", ""),
     )
     addresses: Sequence[object] = (context.host, *context.managers, *context.machines.values())
     if not all(isinstance(address, str) and address.strip() for address in addresses):

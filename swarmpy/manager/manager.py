@@ -22,6 +22,7 @@ from swarmpy.manager.api.access.audit import LocalAudit
 from swarmpy.manager.api.handlers import control_handlers
 from swarmpy.manager.auth.audit import audited, denials_recorded
 from swarmpy.manager.auth.join import JoinServer, StoreLoopRunner, run_inline
+from swarmpy.manager.auth.oidc.gateway import SignInGateway
 from swarmpy.manager.auth.permission import require_manager
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import Controller
@@ -93,6 +94,7 @@ class Manager:
         self._forwarder = ControlForwarder(self._ctx, transport, self.leader_state, identify_peer)
         self.exporter = ManagerExporter(self._ctx)
         self.join_server = JoinServer(self._ctx, transport, on_store_loop)
+        self.sign_in_gateway = SignInGateway(self._ctx, transport, on_store_loop)
 
     def register(self, server: grpc.aio.Server) -> None:
         """Serve Control, Dispatcher, Audit and Monitoring. May be called for several servers."""

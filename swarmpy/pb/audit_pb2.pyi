@@ -69,7 +69,7 @@ class AuditEntry(_message.Message):
     manager_id: _builtins.str
     """the manager that recorded it"""
     api: _builtins.str
-    """"grpc", "kubernetes", "docker", "dashboard", "metrics" or "join" """
+    """"grpc", "kubernetes", "docker", "dashboard", "metrics", "join" or "login" """
     user: _builtins.str
     """the authenticated caller"""
     credential: _builtins.str

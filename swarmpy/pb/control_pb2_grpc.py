@@ -11,6 +11,7 @@ from swarmpy.pb import images_pb2 as swarmpy_dot_pb_dot_images__pb2
 from swarmpy.pb import metric_history_pb2 as swarmpy_dot_pb_dot_metric__history__pb2
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
+from swarmpy.pb import sso_pb2 as swarmpy_dot_pb_dot_sso__pb2
 from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
 from swarmpy.pb import users_pb2 as swarmpy_dot_pb_dot_users__pb2
 from swarmpy.pb import volume_archive_pb2 as swarmpy_dot_pb_dot_volume__archive__pb2
@@ -94,6 +95,21 @@ class ControlStub:
                 '/swarmpy.v1.Control/RevokeDashboardTicket',
                 request_serializer=swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketResponse.FromString,
+                _registered_method=True)
+        self.SetSso = channel.unary_unary(
+                '/swarmpy.v1.Control/SetSso',
+                request_serializer=swarmpy_dot_pb_dot_sso__pb2.SetSsoRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_sso__pb2.SsoStatus.FromString,
+                _registered_method=True)
+        self.GetSso = channel.unary_unary(
+                '/swarmpy.v1.Control/GetSso',
+                request_serializer=swarmpy_dot_pb_dot_sso__pb2.GetSsoRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_sso__pb2.SsoStatus.FromString,
+                _registered_method=True)
+        self.RemoveSso = channel.unary_unary(
+                '/swarmpy.v1.Control/RemoveSso',
+                request_serializer=swarmpy_dot_pb_dot_sso__pb2.RemoveSsoRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_sso__pb2.RemoveSsoResponse.FromString,
                 _registered_method=True)
         self.CreateToken = channel.unary_unary(
                 '/swarmpy.v1.Control/CreateToken',
@@ -660,6 +676,26 @@ class ControlServicer:
 
     def RevokeDashboardTicket(self, request, context):
         """Uses up a login link or ends a session. Fails if that has already happened.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetSso(self, request, context):
+        """Checks the provider, and replaces the settings of single sign-on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetSso(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveSso(self, request, context):
+        """Turns single sign-on off, and ends all credentials from it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1350,6 +1386,21 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RevokeDashboardTicket,
                     request_deserializer=swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketResponse.SerializeToString,
+            ),
+            'SetSso': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetSso,
+                    request_deserializer=swarmpy_dot_pb_dot_sso__pb2.SetSsoRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_sso__pb2.SsoStatus.SerializeToString,
+            ),
+            'GetSso': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetSso,
+                    request_deserializer=swarmpy_dot_pb_dot_sso__pb2.GetSsoRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_sso__pb2.SsoStatus.SerializeToString,
+            ),
+            'RemoveSso': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveSso,
+                    request_deserializer=swarmpy_dot_pb_dot_sso__pb2.RemoveSsoRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_sso__pb2.RemoveSsoResponse.SerializeToString,
             ),
             'CreateToken': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateToken,
@@ -2122,6 +2173,87 @@ class Control:
             '/swarmpy.v1.Control/RevokeDashboardTicket',
             swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketRequest.SerializeToString,
             swarmpy_dot_pb_dot_dashboard__pb2.RevokeDashboardTicketResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetSso(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/SetSso',
+            swarmpy_dot_pb_dot_sso__pb2.SetSsoRequest.SerializeToString,
+            swarmpy_dot_pb_dot_sso__pb2.SsoStatus.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetSso(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/GetSso',
+            swarmpy_dot_pb_dot_sso__pb2.GetSsoRequest.SerializeToString,
+            swarmpy_dot_pb_dot_sso__pb2.SsoStatus.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveSso(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/RemoveSso',
+            swarmpy_dot_pb_dot_sso__pb2.RemoveSsoRequest.SerializeToString,
+            swarmpy_dot_pb_dot_sso__pb2.RemoveSsoResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -15,6 +15,7 @@ from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
+from swarmpy.pb import sso_pb2 as _sso_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
 from swarmpy.pb import users_pb2 as _users_pb2
 from swarmpy.pb import volume_archive_pb2 as _volume_archive_pb2
@@ -59,6 +60,11 @@ class ControlStub:
     """Issues a link that logs a browser in to the dashboard once."""
     RevokeDashboardTicket: _grpc.UnaryUnaryMultiCallable[_dashboard_pb2.RevokeDashboardTicketRequest, _dashboard_pb2.RevokeDashboardTicketResponse]
     """Uses up a login link or ends a session. Fails if that has already happened."""
+    SetSso: _grpc.UnaryUnaryMultiCallable[_sso_pb2.SetSsoRequest, _sso_pb2.SsoStatus]
+    """Checks the provider, and replaces the settings of single sign-on."""
+    GetSso: _grpc.UnaryUnaryMultiCallable[_sso_pb2.GetSsoRequest, _sso_pb2.SsoStatus]
+    RemoveSso: _grpc.UnaryUnaryMultiCallable[_sso_pb2.RemoveSsoRequest, _sso_pb2.RemoveSsoResponse]
+    """Turns single sign-on off, and ends all credentials from it."""
     CreateToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateTokenRequest, _control_pb2.CreateTokenResponse]
     ListTokens: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListTokensRequest, _control_pb2.ListTokensResponse]
     RevokeToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.RevokeTokenRequest, _control_pb2.RevokeTokenResponse]
@@ -213,6 +219,11 @@ class ControlAsyncStub(ControlStub):
     """Issues a link that logs a browser in to the dashboard once."""
     RevokeDashboardTicket: _aio.UnaryUnaryMultiCallable[_dashboard_pb2.RevokeDashboardTicketRequest, _dashboard_pb2.RevokeDashboardTicketResponse]  # type: ignore[assignment]
     """Uses up a login link or ends a session. Fails if that has already happened."""
+    SetSso: _aio.UnaryUnaryMultiCallable[_sso_pb2.SetSsoRequest, _sso_pb2.SsoStatus]  # type: ignore[assignment]
+    """Checks the provider, and replaces the settings of single sign-on."""
+    GetSso: _aio.UnaryUnaryMultiCallable[_sso_pb2.GetSsoRequest, _sso_pb2.SsoStatus]  # type: ignore[assignment]
+    RemoveSso: _aio.UnaryUnaryMultiCallable[_sso_pb2.RemoveSsoRequest, _sso_pb2.RemoveSsoResponse]  # type: ignore[assignment]
+    """Turns single sign-on off, and ends all credentials from it."""
     CreateToken: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateTokenRequest, _control_pb2.CreateTokenResponse]  # type: ignore[assignment]
     ListTokens: _aio.UnaryUnaryMultiCallable[_control_pb2.ListTokensRequest, _control_pb2.ListTokensResponse]  # type: ignore[assignment]
     RevokeToken: _aio.UnaryUnaryMultiCallable[_control_pb2.RevokeTokenRequest, _control_pb2.RevokeTokenResponse]  # type: ignore[assignment]
@@ -424,6 +435,29 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_dashboard_pb2.RevokeDashboardTicketResponse, _abc.Awaitable[_dashboard_pb2.RevokeDashboardTicketResponse]]:
         """Uses up a login link or ends a session. Fails if that has already happened."""
+
+    @_abc_1.abstractmethod
+    def SetSso(
+        self,
+        request: _sso_pb2.SetSsoRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_sso_pb2.SsoStatus, _abc.Awaitable[_sso_pb2.SsoStatus]]:
+        """Checks the provider, and replaces the settings of single sign-on."""
+
+    @_abc_1.abstractmethod
+    def GetSso(
+        self,
+        request: _sso_pb2.GetSsoRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_sso_pb2.SsoStatus, _abc.Awaitable[_sso_pb2.SsoStatus]]: ...
+
+    @_abc_1.abstractmethod
+    def RemoveSso(
+        self,
+        request: _sso_pb2.RemoveSsoRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_sso_pb2.RemoveSsoResponse, _abc.Awaitable[_sso_pb2.RemoveSsoResponse]]:
+        """Turns single sign-on off, and ends all credentials from it."""
 
     @_abc_1.abstractmethod
     def CreateToken(

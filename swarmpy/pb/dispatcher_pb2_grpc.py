@@ -5,6 +5,7 @@ import warnings
 
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
 from swarmpy.pb import join_pb2 as swarmpy_dot_pb_dot_join__pb2
+from swarmpy.pb import sign_in_pb2 as swarmpy_dot_pb_dot_sign__in__pb2
 from swarmpy.pb import transfer_pb2 as swarmpy_dot_pb_dot_transfer__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
@@ -85,6 +86,11 @@ class DispatcherStub:
                 '/swarmpy.v1.Dispatcher/Join',
                 request_serializer=swarmpy_dot_pb_dot_join__pb2.JoinRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_join__pb2.JoinResponse.FromString,
+                _registered_method=True)
+        self.SignIn = channel.unary_unary(
+                '/swarmpy.v1.Dispatcher/SignIn',
+                request_serializer=swarmpy_dot_pb_dot_sign__in__pb2.SignInRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_sign__in__pb2.SignInResponse.FromString,
                 _registered_method=True)
         self.AttachNetwork = channel.unary_unary(
                 '/swarmpy.v1.Dispatcher/AttachNetwork',
@@ -177,6 +183,13 @@ class DispatcherServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SignIn(self, request, context):
+        """Forwards a step of a person's sign-in to the leader. Managers only.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def AttachNetwork(self, request, context):
         """Reserves an address on an attachable network for a standalone container on the calling node.
         """
@@ -250,6 +263,11 @@ def add_DispatcherServicer_to_server(servicer, server):
                     servicer.Join,
                     request_deserializer=swarmpy_dot_pb_dot_join__pb2.JoinRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_join__pb2.JoinResponse.SerializeToString,
+            ),
+            'SignIn': grpc.unary_unary_rpc_method_handler(
+                    servicer.SignIn,
+                    request_deserializer=swarmpy_dot_pb_dot_sign__in__pb2.SignInRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_sign__in__pb2.SignInResponse.SerializeToString,
             ),
             'AttachNetwork': grpc.unary_unary_rpc_method_handler(
                     servicer.AttachNetwork,
@@ -537,6 +555,33 @@ class Dispatcher:
             '/swarmpy.v1.Dispatcher/Join',
             swarmpy_dot_pb_dot_join__pb2.JoinRequest.SerializeToString,
             swarmpy_dot_pb_dot_join__pb2.JoinResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SignIn(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Dispatcher/SignIn',
+            swarmpy_dot_pb_dot_sign__in__pb2.SignInRequest.SerializeToString,
+            swarmpy_dot_pb_dot_sign__in__pb2.SignInResponse.FromString,
             options,
             channel_credentials,
             insecure,

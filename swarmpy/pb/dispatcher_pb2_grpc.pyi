@@ -7,6 +7,7 @@ from collections import abc as _abc
 from grpc import aio as _aio
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
 from swarmpy.pb import join_pb2 as _join_pb2
+from swarmpy.pb import sign_in_pb2 as _sign_in_pb2
 from swarmpy.pb import transfer_pb2 as _transfer_pb2
 import abc as _abc_1
 import grpc as _grpc
@@ -55,6 +56,8 @@ class DispatcherStub:
     """Adds a new manager, whose Raft server is already listening, as a member."""
     Join: _grpc.UnaryUnaryMultiCallable[_join_pb2.JoinRequest, _join_pb2.JoinResponse]
     """Forwards a join request from another manager's cluster port to the leader. Managers only."""
+    SignIn: _grpc.UnaryUnaryMultiCallable[_sign_in_pb2.SignInRequest, _sign_in_pb2.SignInResponse]
+    """Forwards a step of a person's sign-in to the leader. Managers only."""
     AttachNetwork: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.AttachNetworkRequest, _dispatcher_pb2.AttachNetworkResponse]
     """Reserves an address on an attachable network for a standalone container on the calling node."""
     DetachNetwork: _grpc.UnaryUnaryMultiCallable[_dispatcher_pb2.DetachNetworkRequest, _dispatcher_pb2.DetachNetworkResponse]
@@ -87,6 +90,8 @@ class DispatcherAsyncStub(DispatcherStub):
     """Adds a new manager, whose Raft server is already listening, as a member."""
     Join: _aio.UnaryUnaryMultiCallable[_join_pb2.JoinRequest, _join_pb2.JoinResponse]  # type: ignore[assignment]
     """Forwards a join request from another manager's cluster port to the leader. Managers only."""
+    SignIn: _aio.UnaryUnaryMultiCallable[_sign_in_pb2.SignInRequest, _sign_in_pb2.SignInResponse]  # type: ignore[assignment]
+    """Forwards a step of a person's sign-in to the leader. Managers only."""
     AttachNetwork: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.AttachNetworkRequest, _dispatcher_pb2.AttachNetworkResponse]  # type: ignore[assignment]
     """Reserves an address on an attachable network for a standalone container on the calling node."""
     DetachNetwork: _aio.UnaryUnaryMultiCallable[_dispatcher_pb2.DetachNetworkRequest, _dispatcher_pb2.DetachNetworkResponse]  # type: ignore[assignment]
@@ -176,6 +181,14 @@ class DispatcherServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_join_pb2.JoinResponse, _abc.Awaitable[_join_pb2.JoinResponse]]:
         """Forwards a join request from another manager's cluster port to the leader. Managers only."""
+
+    @_abc_1.abstractmethod
+    def SignIn(
+        self,
+        request: _sign_in_pb2.SignInRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_sign_in_pb2.SignInResponse, _abc.Awaitable[_sign_in_pb2.SignInResponse]]:
+        """Forwards a step of a person's sign-in to the leader. Managers only."""
 
     @_abc_1.abstractmethod
     def AttachNetwork(

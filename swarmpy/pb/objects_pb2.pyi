@@ -15,6 +15,7 @@ from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
+from swarmpy.pb import sso_pb2 as _sso_pb2
 from swarmpy.pb import types_pb2 as _types_pb2
 from swarmpy.pb import volume_move_pb2 as _volume_move_pb2
 import builtins as _builtins
@@ -244,6 +245,7 @@ class Cluster(_message.Message):
     PUSHED_IMAGES_FORMAT_FIELD_NUMBER: _builtins.int
     ACME_EXTERNAL_ACCOUNT_FIELD_NUMBER: _builtins.int
     DASHBOARD_TICKETS_FIELD_NUMBER: _builtins.int
+    SSO_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -285,6 +287,10 @@ class Cluster(_message.Message):
     def dashboard_tickets(self) -> _dashboard_pb2.DashboardTickets:
         """never returned by the control API"""
 
+    @_builtins.property
+    def sso(self) -> _sso_pb2.SsoSettings:
+        """only GetSso returns it"""
+
     def __init__(
         self,
         *,
@@ -305,10 +311,11 @@ class Cluster(_message.Message):
         pushed_images_format: _builtins.int = ...,
         acme_external_account: _specs_pb2.AcmeExternalAccount | None = ...,
         dashboard_tickets: _dashboard_pb2.DashboardTickets | None = ...,
+        sso: _sso_pb2.SsoSettings | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "spec", b"spec", "sso", b"sso"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "sso", b"sso", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2864,6 +2871,7 @@ class Account(_message.Message):
     UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
     STACK_ID_FIELD_NUMBER: _builtins.int
+    SSO_FIELD_NUMBER: _builtins.int
     CREDENTIALS_FIELD_NUMBER: _builtins.int
     USER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
@@ -2873,6 +2881,10 @@ class Account(_message.Message):
     stack_id: _builtins.str
     @_builtins.property
     def spec(self) -> _access_pb2.AccountSpec: ...
+    @_builtins.property
+    def sso(self) -> _sso_pb2.SsoIdentity:
+        """Set for a person who signed in through single sign-on. `spec.name` is then the user name."""
+
     @_builtins.property
     def credentials(self) -> _containers.RepeatedCompositeFieldContainer[Global___Credential]:
         """oldest first; bounded; expired ones are dropped"""
@@ -2890,12 +2902,13 @@ class Account(_message.Message):
         updated_at_ms: _builtins.int = ...,
         spec: _access_pb2.AccountSpec | None = ...,
         stack_id: _builtins.str = ...,
+        sso: _sso_pb2.SsoIdentity | None = ...,
         credentials: _abc.Iterable[Global___Credential] | None = ...,
         user: Global___UserRecord | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec", "user", b"user"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec", "sso", b"sso", "user", b"user"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "credentials", b"credentials", "id", b"id", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "user", b"user", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "credentials", b"credentials", "id", b"id", "spec", b"spec", "sso", b"sso", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "user", b"user", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

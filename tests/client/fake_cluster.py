@@ -14,6 +14,7 @@ from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.metric_history_pb2 import MetricHistory
 from swarmpy.pb.monitoring_pb2 import Health
 from swarmpy.pb.objects_pb2 import Cluster
+from swarmpy.pb.sso_pb2 import RemoveSsoResponse, SsoStatus
 from swarmpy.pb.transaction_pb2 import Changes, StoreSnapshot
 from tests.client.fake_swarm import FakeSwarm
 
@@ -64,6 +65,20 @@ class FakeCluster(FakeSwarm):
     async def RevokeDashboardTicket(self, request: Any, context: Any) -> Any:
         self.called("RevokeDashboardTicket")
         return RevokeDashboardTicketResponse()
+
+    async def SetSso(self, request: Any, context: Any) -> SsoStatus:
+        self.called("SetSso")
+        self.cluster.sso.CopyFrom(request.settings)
+        return SsoStatus(settings=self.cluster.sso)
+
+    async def GetSso(self, request: Any, context: Any) -> SsoStatus:
+        self.called("GetSso")
+        return SsoStatus(settings=self.cluster.sso if self.cluster.HasField("sso") else None)
+
+    async def RemoveSso(self, request: Any, context: Any) -> RemoveSsoResponse:
+        self.called("RemoveSso")
+        self.cluster.ClearField("sso")
+        return RemoveSsoResponse()
 
     async def RotateCa(self, request: Any, context: Any) -> Cluster:
         self.called("RotateCa")

@@ -19,6 +19,7 @@ from swarmpy.pb.specs_pb2 import (
     StackSpec,
     VolumeSpec,
 )
+from swarmpy.pb.sso_pb2 import SsoSettings
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN, NODE_ROLE_MANAGER
 from tests.client.fake_control import FakeControl
 from tests.client.specs import nightly, web
@@ -123,6 +124,9 @@ async def test_every_rpc_of_the_control_api_can_be_called(
     assert (await client.metric_history(service="web")).series[0].service_id == "web"
     assert (await client.create_dashboard_link(token="t")).user == "t"
     await client.revoke_dashboard_ticket("ticket")
+    await client.set_sso(SsoSettings(client_id="swarm"))
+    assert (await client.sso()).settings.client_id == "swarm"
+    await client.remove_sso()
     assert len((await client.audit_entries()).entries) == 1
 
     async def request():

@@ -12,16 +12,25 @@ const NOT_A_TOKEN: ApiError = {
   remedy: "Set SWARMPY_IDENTITY to the file, and run: swarmpy dashboard login",
 };
 
+const ATTEMPT_KEY = "sign-in";
+const NOT_STARTED: ApiError = {
+  kind: "PermissionDenied",
+  message: "this sign-in was not started in this browser",
+  remedy: "log in again",
+};
+
 export function Login() {
   const { path } = useRoute();
   const [code, setCode] = useQuery("code");
+  const [response, setResponse] = useQuery("response");
+  const [provider, setProvider] = useState("");
   const [token, setToken] = useState("");
   const [error, setError] = useState<ApiError>();
   const [busy, setBusy] = useState(false);
 
-  async function logIn(credential: { token: string } | { code: string }) {
+  async function logIn(credential: Record<string, string>, endpoint = "auth/login") {
     setBusy(true);
-    const { data, error } = await post<{ csrf_token: string }>("auth/login", credential);
+    const { data, error } = await post<{ csrf_token: string }>(endpoint, credential);
     setBusy(false);
     setError(error);
     if (!data) return;
@@ -30,6 +39,31 @@ export function Login() {
     connect();
     if (path[0] === "login") location.replace("#/");
   }
+
+  async function goToProvider() {
+    setBusy(true);
+    const { data, error } = await post<{ url: string; attempt: string }>("auth/sso/begin");
+    setBusy(false);
+    setError(error);
+    if (!data) return;
+    localStorage.setItem(ATTEMPT_KEY, data.attempt);
+    location.assign(data.url);
+  }
+
+  useEffect(() => {
+    post<{ provider: string }>("auth/methods").then(({ data }) =>
+      setProvider(data?.provider ?? ""),
+    );
+  }, []);
+
+  useEffect(() => {
+    if (!response) return;
+    setResponse("");
+    const attempt = localStorage.getItem(ATTEMPT_KEY);
+    localStorage.removeItem(ATTEMPT_KEY);
+    if (attempt) logIn({ attempt, response }, "auth/sso/finish");
+    else setError(NOT_STARTED);
+  }, [response]);
 
   useEffect(() => {
     document.title = "Log in · SwarmPy";
@@ -52,6 +86,16 @@ export function Login() {
         <img src="icon.svg" alt="" width="44" height="44" />
         <h1>Log in to SwarmPy</h1>
         {error && <ErrorNotice error={error} />}
+        {provider && (
+          <button
+            type="button"
+            class="primary provider"
+            aria-busy={busy}
+            onClick={() => busy || goToProvider()}
+          >
+            Continue with {provider}
+          </button>
+        )}
         <label class="field">
           Account token
           <input
@@ -62,7 +106,7 @@ export function Login() {
             onInput={(event) => setToken(event.currentTarget.value)}
           />
         </label>
-        <button type="submit" class="primary" aria-busy={busy}>
+        <button type="submit" class={provider ? "" : "primary"} aria-busy={busy}>
           Log in
         </button>
         <dl class="help">

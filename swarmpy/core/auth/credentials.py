@@ -15,6 +15,10 @@ SHORTEST_SERIAL_DIGITS: Final = 32
 """Serial numbers are 159 random bits, so anything shorter is a prefix or a typing error."""
 ACTIVE_MAX: Final = 256
 REVOKED_MAX: Final = 1024
+NEW_CREDENTIAL: Final = (
+    "with single sign-on, run swarmpy login; otherwise ask an administrator for another credential"
+)
+"""The remedy for a credential that is no longer valid."""
 INVITATION_PREFIX: Final = "invitation"
 """With an account's id, the subject of an invitation's certificate. No account has such an id, so
 every API treats the certificate like one of a deleted account.

@@ -109,6 +109,9 @@ STANDALONE_OBJECTS: Final = _register(
         for kind in ("Config", "CronJob", "Network", "Secret", "Service", "Volume")
     ),
 )
+SINGLE_SIGN_ON: Final = _register(
+    "single-sign-on", "set up single sign-on", fields=("Cluster.sso", "Account.sso")
+)
 SUB_PATHS: Final = _register("sub-paths", "mount a sub-path of a volume")
 TRANSFERS: Final = _register("transfers", "transfer images or volumes")
 USERS: Final = _register("users", "add a user", fields=("Account.user",))

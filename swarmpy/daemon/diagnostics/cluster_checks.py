@@ -8,12 +8,13 @@ from pathlib import Path
 
 from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.core.auth import sso
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.node import is_incompatible
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import SwarmPyError
-from swarmpy.manager.auth.rbac import namespace_of, rights_of
+from swarmpy.manager.auth.rbac import namespace_of, rights_of, rights_of_user
 from swarmpy.rpc.grpc_transport import is_listening
 from swarmpy.store.view import View
 
@@ -64,7 +65,7 @@ def pod_security_warnings(settings: Settings) -> list[str]:
 
 def unconfined_accounts(view: View) -> list[str]:
     """Return the accounts, other than cluster administrators, that belong to or have permissions in
-    a namespace without a Pod Security level.
+    a namespace without a Pod Security level, and such users and groups of single sign-on.
     """
     if view.cluster.spec.default_pod_security:
         return []
@@ -75,6 +76,18 @@ def unconfined_accounts(view: View) -> list[str]:
         namespaces = {grant.namespace for grant in rights.grants} or {namespace_of(view, account)}
         if not rights.allows(EVERYTHING) and not namespaces <= labelled:
             users.append(rights.user)
+    bindings = [row.spec for row in view.role_bindings]
+    subjects: list[tuple[str, tuple[str, ...]]] = [
+        (name, ()) for spec in bindings for name in spec.users
+    ]
+    subjects += [(name, (name,)) for spec in bindings for name in spec.groups]
+    for name, groups in {subject for subject in subjects if subject[0].startswith(sso.PREFIX)}:
+        rights = rights_of_user(view, name, groups)
+        if (
+            not rights.allows(EVERYTHING)
+            and not {one.namespace for one in rights.grants} <= labelled
+        ):
+            users.append(name)
     return sorted(users)
 
 

@@ -27,6 +27,7 @@ from swarmpy.daemon.settings import Settings
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.auth.credential_check import FOR_CREDENTIAL, authenticate_token
+from swarmpy.manager.auth.oidc.gateway import SignInGateway
 from swarmpy.manager.forwarding import FOR_ACCOUNT
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.pb.audit_pb2 import AuditEntry
@@ -85,12 +86,12 @@ class ApiPorts:
 
         await self._serve("docker", self._settings.docker_port, start)
 
-    async def serve_dashboard(self) -> None:
+    async def serve_dashboard(self, gateway: SignInGateway) -> None:
         """Serve the dashboard while the cluster settings enable it."""
         while True:
-            await self._follow_dashboard(cluster_settings(self._store.view).dashboard)
+            await self._follow_dashboard(cluster_settings(self._store.view).dashboard, gateway)
 
-    async def _follow_dashboard(self, wanted: DashboardSettings) -> None:
+    async def _follow_dashboard(self, wanted: DashboardSettings, gateway: SignInGateway) -> None:
         """Serve with these settings until they change."""
         hostname = self._settings.hostname or socket.gethostname()
         names = [name.lower() for name in ("localhost", hostname, *wanted.allowed_hosts)]
@@ -101,7 +102,7 @@ class ApiPorts:
 
             ids = IdSource(random.SystemRandom())
             manager = LocalManager(
-                self._store, thread, self._client_of, self._clock, ids, self._audit
+                self._store, thread, self._client_of, self._clock, ids, self._audit, gateway
             )
             await serve(listener, tls, wanted, names, manager)
 

@@ -47,7 +47,7 @@ from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.offline import OfflineStorage
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.address import join_address
-from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
+from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, SIGN_IN_PROTOCOL, ClusterPort
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.streams import on_streams
@@ -138,6 +138,8 @@ class ManagerRole:
         self._port.register(
             JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False
         )
+        sign_in = on_streams(self._manager.sign_in_gateway.handle)
+        self._port.register(SIGN_IN_PROTOCOL, sign_in, needs_certificate=False)
 
     async def sign_locally(self, identity: NodeIdentity) -> NodeIdentity:
         """Return a new identity signed with the stored CA key. Raises as `sign_from_log`."""
@@ -251,7 +253,9 @@ class ManagerRole:
             )
             group.create_task(ports.serve_kubernetes(), name="kubernetes")
             group.create_task(ports.serve_docker(self._docker_api), name="docker")
-            group.create_task(ports.serve_dashboard(), name="dashboard")
+            group.create_task(
+                ports.serve_dashboard(self._manager.sign_in_gateway), name="dashboard"
+            )
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:

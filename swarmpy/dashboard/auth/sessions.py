@@ -6,31 +6,36 @@ host, including published ones. The CSRF token is kept by the page, so only its 
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 import math
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, Protocol, TypeVar
+from urllib.parse import quote, urlsplit
 
 from starlette.requests import HTTPConnection, Request
-from starlette.responses import JSONResponse, Response
+from starlette.responses import JSONResponse, RedirectResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.audit import ANONYMOUS, set_outcome
+from swarmpy.core.auth.sso import DASHBOARD_CALLBACK
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.dashboard.app import error_response, read_params
 from swarmpy.dashboard.auth import CLOSE_UNAUTHENTICATED, Session, Unauthenticated
 from swarmpy.dashboard.auth.attempts import LoginAttempts
-from swarmpy.errors import PermissionDenied, SwarmPyError
+from swarmpy.errors import PermissionDenied, SwarmPyError, Unavailable
 from swarmpy.httpapi.server import source_of
 from swarmpy.ids import IdSource
 from swarmpy.interfaces.clock import Clock
 from swarmpy.manager.auth.credential_check import authenticate_token
 from swarmpy.manager.auth.dashboard_tickets import ValidTicket, check_ticket, issue_ticket
+from swarmpy.manager.auth.oidc.gateway import SignInGateway
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.pb.audit_pb2 import AuditEntry
+from swarmpy.pb.sign_in_pb2 import BeginSignIn, FinishSignIn, SignInRequest, SignInResponse
 from swarmpy.rpc.call_metadata import DASHBOARD_SOURCE, attached
 from swarmpy.rpc.peer import PeerCertificate
 from swarmpy.security.dashboard_tickets import LINK, SESSION
@@ -46,6 +51,7 @@ CSRF_PARAMETER: Final = "csrf"
 LOGIN_MAX_BYTES: Final = 32 << 10
 LOGINS_PER_S, LOGINS_BURST = 1 / 30, 60
 """For each user. Every logout is stored until its session would have expired."""
+REPLICATION_TIMEOUT_S: Final = 5.0
 _SESSION: Final = "swarmpy.session"
 
 
@@ -65,6 +71,7 @@ class LocalManager:
     clock: Clock
     ids: IdSource
     audit: Callable[[AuditEntry], None]
+    gateway: SignInGateway
 
     async def read(self, function: Callable[[View, float], T]) -> T:
         """Return `function(view, now_s)` for this manager's replica, which needs no quorum."""
@@ -93,13 +100,21 @@ class Sessions:
         self._manager = manager
         self._attempts = LoginAttempts()
         self._logins = RateLimit(LOGINS_PER_S, LOGINS_BURST)
+        self.endpoints = {
+            ("POST", "/auth/login"): self._log_in,
+            ("POST", "/auth/logout"): self._log_out,
+            ("POST", "/auth/methods"): self._methods,
+            ("POST", "/auth/sso/begin"): self._begin_sign_in,
+            ("GET", DASHBOARD_CALLBACK): _pass_to_page,
+            ("POST", "/auth/sso/finish"): self._finish_sign_in,
+        }
+        """The routes that need no session."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        endpoints = {"/auth/login": self._log_in, "/auth/logout": self._log_out}
         with attached(DASHBOARD_SOURCE, source_of(scope)):
-            if scope.get("method") == "POST" and scope["path"] in endpoints:
+            if endpoint := self.endpoints.get((scope.get("method", ""), scope["path"])):
                 try:
-                    response = await endpoints[scope["path"]](Request(scope, receive))
+                    response = await endpoint(Request(scope, receive))
                 except SwarmPyError as error:
                     response = error_response(error)
                 await response(scope, receive, send)
@@ -175,10 +190,50 @@ class Sessions:
         if wait_s := self._logins.wait_s(session.user, manager.clock.monotonic()):
             return _too_many(f"too many logins as {session.user}", wait_s)
         self._record("login", source, session)
+        return self._logged_in(session)
+
+    def _logged_in(self, session: ValidTicket) -> Response:
         response = JSONResponse({"user": session.user, "csrf_token": session.csrf_token})
-        lifetime_s = session.ticket.expires_at_s - int(manager.clock.now())
+        lifetime_s = session.ticket.expires_at_s - int(self._manager.clock.now())
         _set_cookie(response, session.text, lifetime_s)
         return response
+
+    async def _methods(self, _request: Request) -> Response:
+        """Tell the login page the host name of the single sign-on provider, if there is one."""
+        issuer = await self._manager.read(lambda view, _now_s: view.cluster.sso.issuer)
+        return JSONResponse({"provider": urlsplit(issuer).hostname or ""})
+
+    async def _begin_sign_in(self, request: Request) -> Response:
+        """The page keeps the attempt. As a cookie, a published port could read or replace it."""
+        redirect_uri = f"https://{request.headers['host'].lower()}{DASHBOARD_CALLBACK}"
+        begin = BeginSignIn(redirect_uri=redirect_uri)
+        begun = await self._sign_in(request, SignInRequest(begin=begin))
+        return JSONResponse({"url": begun.authorization_url, "attempt": begun.attempt})
+
+    async def _finish_sign_in(self, request: Request) -> Response:
+        """Exchange {"attempt": ..., "response": ...} for a session."""
+        manager, params = self._manager, await read_params(request, LOGIN_MAX_BYTES)
+        finish = FinishSignIn(attempt=params.text("attempt"), response=params.text("response"))
+        person = await self._sign_in(request, SignInRequest(finish=finish))
+        if wait_s := self._logins.wait_s(person.user, manager.clock.monotonic()):
+            return _too_many(f"too many logins as {person.user}", wait_s)
+        credential = PeerCertificate.decode(person.credential)
+        await manager.store_loop.run_on_main(self._until_replicated(credential.account_id))
+        return self._logged_in(await self._session_for(credential))
+
+    async def _sign_in(self, request: Request, step: SignInRequest) -> SignInResponse:
+        serving = self._manager.gateway.serve(step, "dashboard", source_of(request.scope))
+        return await self._manager.store_loop.run_on_main(serving)
+
+    async def _until_replicated(self, account_id: str) -> None:
+        """A follower learns of a new account after the leader has responded."""
+        try:
+            async with asyncio.timeout(REPLICATION_TIMEOUT_S):
+                await self._manager.store.until(
+                    lambda view: account_id in view.accounts, ("accounts",)
+                )
+        except TimeoutError as error:
+            raise Unavailable("this manager is behind the leader", remedy="log in again") from error
 
     async def _new_session(self, token: str, code: str) -> ValidTicket:
         manager = self._manager
@@ -192,6 +247,10 @@ class Sessions:
             credential = await manager.read(
                 lambda view, now_s: authenticate_token(view, token.strip(), now_s)
             )
+        return await self._session_for(credential)
+
+    async def _session_for(self, credential: PeerCertificate) -> ValidTicket:
+        manager = self._manager
         return await manager.read(
             lambda view, now_s: issue_ticket(view, SESSION, manager.ids.new_id(), credential, now_s)
         )
@@ -218,6 +277,12 @@ class Sessions:
             entry.user, entry.credential = session.user, session.credential.serial
         set_outcome(entry, error)
         self._manager.audit(entry)
+
+
+async def _pass_to_page(request: Request) -> Response:
+    """Give the provider's response to the login page. Only that has the attempt it belongs to."""
+    query = quote(request.scope["query_string"], safe="")
+    return RedirectResponse(f"/#/login?response={query}", 303)
 
 
 def _set_cookie(response: Response, value: str, lifetime_s: int) -> None:

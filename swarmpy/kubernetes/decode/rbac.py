@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarmpy.core.auth import sso
 from swarmpy.core.auth.rbac import USER_PREFIX
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata
@@ -111,6 +112,9 @@ def _add_subject(spec: RoleBindingSpec, subject: Reader, namespace: str) -> None
             spec.groups.append(name)
         case _:
             spec.users.append(name)
-    if not name.startswith(SYSTEM):
-        message = f"no user or group {name!r} exists; create a ServiceAccount for each person"
+    if not name.startswith((SYSTEM, sso.PREFIX)):
+        message = (
+            f"no user or group {name!r} exists; with single sign-on, write "
+            f"{sso.PREFIX + name!r}, and otherwise use swarmpy user add"
+        )
         subject.problems.warn(subject.position_of("name"), subject.path_of("name"), message)

@@ -169,6 +169,7 @@ def _redacted(cluster: Cluster) -> Cluster:
     copy.ClearField("unlock_key")
     copy.ClearField("gossip_keys")
     copy.ClearField("dashboard_tickets")
+    copy.ClearField("sso")
     copy.ClearField("acme_key_pem")
     if copy.HasField("acme_external_account"):
         copy.acme_external_account.ClearField("hmac_key")

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from swarmpy.interfaces import Transport
 from swarmpy.manager.api.access.audit import Audit
 from swarmpy.manager.api.access.credentials import Accounts, Tokens
+from swarmpy.manager.api.access.sso import SingleSignOn
 from swarmpy.manager.api.access.users import Users
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.api.cron_jobs import CronJobs
@@ -52,6 +53,7 @@ def control_handlers(
         Metrics(ctx, leader_state),
         Users(ctx),
         Dashboard(ctx),
+        SingleSignOn(ctx),
         VolumeMoves(ctx),
         Audit(ctx, transport),
     ]

@@ -122,7 +122,7 @@ class WatchFilter:
             rows: Iterable[Any] = view.table(table)
             if table == "tasks" and self._services and not self._stack_id:
                 rows = view.tasks.by("service_id", min(self._services))
-            if self._is_filtered or table == kubernetes_object.TABLE:
+            if self._is_filtered or table in {"accounts", kubernetes_object.TABLE}:
                 rows = [row for row in rows if self._matches(view, table, row)]
             if table in {"secrets", kubernetes_object.TABLE}:  # these are redacted
                 batch.changes.extend(self._to_change(table, row) for row in rows)
@@ -145,6 +145,8 @@ class WatchFilter:
             kinds, namespace = self._kubernetes.kinds, self._kubernetes.namespace
             is_in_scope = not namespace or row.namespace in {"", namespace}
             return is_in_scope and (not kinds or row.kind in kinds)
+        if table == "accounts" and row.HasField("sso"):  # a person, not a service account
+            return False
         return not self._is_filtered or self._matches_filter(view, table, row)
 
     def _matches_filter(self, view: View, table: str, row: Any) -> bool:

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from typing import Any, Final
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
-from swarmpy.core.auth.credentials import is_revoked
+from swarmpy.core.auth.credentials import NEW_CREDENTIAL, is_revoked
 from swarmpy.core.model.task import is_live
 from swarmpy.errors import PermissionDenied
 from swarmpy.manager.auth.service_accounts import account_with_id
@@ -74,8 +74,7 @@ def require_valid(view: View, certificate: PeerCertificate) -> None:
         return
     if is_revoked(account, certificate.serial):
         raise PermissionDenied(
-            f"credential {certificate.serial} was revoked",
-            remedy="ask an administrator for another: swarmpy kubectl create token NAME",
+            f"credential {certificate.serial} was revoked", remedy=NEW_CREDENTIAL
         )
     if not certificate.serial and any(
         credential.revoked_at_ms for credential in account.credentials
@@ -98,10 +97,7 @@ async def while_valid(
     PRESENTED.set(certificate)
     # A connection can outlive its certificate, and with it the record of its revocation.
     if 0 < certificate.expires_at_s < ctx.clock.now():
-        raise PermissionDenied(
-            f"credential {certificate.serial} has expired",
-            remedy="ask an administrator for another: swarmpy kubectl create token NAME",
-        )
+        raise _expired(certificate)
     if not method.streams_response or certificate == PeerCertificate():
         return await serve()
 
@@ -117,5 +113,16 @@ async def while_valid(
                 if account_id and account_with_id(ctx.store.view, account_id) is None:
                     raise PermissionDenied("the account of this credential no longer exists")
 
-    await run_until_first_done(until_invalid(), stream())
+    async def until_expired() -> None:
+        await ctx.clock.sleep(certificate.expires_at_s - ctx.clock.now())
+        raise _expired(certificate)
+
+    # Only expiry ends the access of a person whom the provider has removed.
+    account = ctx.store.view.accounts.find(certificate.account_id)
+    expiry = [until_expired()] if account is not None and account.HasField("sso") else []
+    await run_until_first_done(until_invalid(), stream(), *expiry)
     return None
+
+
+def _expired(certificate: PeerCertificate) -> PermissionDenied:
+    return PermissionDenied(f"credential {certificate.serial} has expired", remedy=NEW_CREDENTIAL)

@@ -347,7 +347,7 @@ class JoinServer:
             OSError, asyncio.IncompleteReadError: the joining node disconnected.
             SwarmPyError: it sent an invalid frame, or timed out.
         """
-        host = _host_of(writer)
+        host = host_of(writer)
         try:
             async with asyncio.timeout(self._ctx.settings.join_timeout_s):
                 await write_frame(writer, await self._on_store_loop(self._offer()))
@@ -411,6 +411,6 @@ class JoinServer:
             await channel.close(None)
 
 
-def _host_of(writer: asyncio.StreamWriter) -> str:
+def host_of(writer: asyncio.StreamWriter) -> str:
     peername = writer.get_extra_info("peername")
     return str(peername[0]) if isinstance(peername, tuple) else str(peername or "")

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from swarmpy.core.auth.audit import ADMINISTRATOR, printable
+from swarmpy.core.auth.credentials import NEW_CREDENTIAL
 from swarmpy.core.auth.rbac import (
     EVERYTHING,
     USE,
@@ -35,7 +36,7 @@ from swarmpy.manager.api.objects import TABLES, find_named
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.auth.admission import TABLES as ADMITTED_TABLES
 from swarmpy.manager.auth.namespaces import Namespaces
-from swarmpy.manager.auth.service_accounts import account_with_id
+from swarmpy.manager.auth.service_accounts import account_with_id, sso_account
 from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
@@ -111,7 +112,7 @@ def namespace_of(view: View, row: Any) -> str:
             return row.name
         case KubernetesObject() | Node():
             return getattr(row, "namespace", "")
-        case Role() | RoleBinding() if not row.stack_id:
+        case Role() | RoleBinding() | Account() if _is_cluster_scoped(row):
             return ""
         case Task() | Revision():
             service = view.services.find(row.service_id)
@@ -130,6 +131,10 @@ def _subject_of(view: View, event: Event) -> Any:
             return row
     services = view.services.by("name", event.service_name)
     return next((row for row in services if row.created_at_ms <= event.created_at_ms), None)
+
+
+def _is_cluster_scoped(row: Role | RoleBinding | Account) -> bool:
+    return row.HasField("sso") if isinstance(row, Account) else not row.stack_id
 
 
 def permission_for(view: View, verb: str, resource: str, row: Any) -> AccessQuestion:
@@ -553,12 +558,19 @@ def rights_of(view: View, account: Account) -> Authorizer:
 
 def user_of(view: View, account: Account) -> str:
     """Return the Kubernetes user name of an account."""
+    if account.HasField("sso"):
+        return account.spec.name
     namespace = namespace_of(view, account)
     return f"{USER_PREFIX}{namespace}:{account.spec.name.removeprefix(f'{namespace}_')}"
 
 
 def rights_of_user(view: View, user: str, groups: Sequence[str] = ()) -> Authorizer:
-    """Return a user's permissions. No account is needed, because bindings may name any user."""
+    """Return a user's permissions. No account is needed, because bindings may name any user.
+
+    Without `groups`, a person from single sign-on has those of their latest sign-in.
+    """
+    if not groups and (person := sso_account(view, user)) is not None:
+        groups = person.sso.groups
     bindings = [
         (namespace_of(view, row) if row.stack_id else "", row.spec) for row in view.role_bindings
     ]
@@ -603,6 +615,8 @@ def find_account(view: View, reference: str) -> Account:
     try:
         return view.accounts.resolve(stored_name)
     except NotFound as error:
+        if (person := sso_account(view, reference)) is not None:
+            return person
         raise NotFound(
             f"account {reference} does not exist", remedy="swarmpy get serviceaccounts -A"
         ) from error
@@ -614,6 +628,6 @@ def _require_account(view: View, account_id: str) -> Account:
     if account is None:
         raise PermissionDenied(
             "the account of this certificate no longer exists",
-            remedy="ask an administrator for another credential: swarmpy kubectl create token NAME",
+            remedy=NEW_CREDENTIAL,
         )
     return account

@@ -6,6 +6,7 @@ import random
 from collections.abc import Sequence
 from typing import Final
 
+from swarmpy.core.auth import sso
 from swarmpy.core.auth.credentials import ID_DIGITS, credential_id
 from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT
 from swarmpy.core.model.service import NO_STACK
@@ -43,6 +44,12 @@ def account_named(view: View, namespace: str, name: str) -> Account | None:
         return account_with_id(view, IMPLICIT_PREFIX)
     stack = namespaces.named(namespace)
     return None if stack is None else account_with_id(view, IMPLICIT_PREFIX + stack.id)
+
+
+def sso_account(view: View, user: str) -> Account | None:
+    """Return the account of a person who has signed in through single sign-on."""
+    named = view.accounts.by("name", user) if user.startswith(sso.PREFIX) else ()
+    return next((account for account in named if account.HasField("sso")), None)
 
 
 def new_claims(

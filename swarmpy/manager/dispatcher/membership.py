@@ -11,6 +11,7 @@ from swarmpy.core.cluster.restart import RESTART_GRACE_S
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.join import Enrollment, sign_node_certificate
+from swarmpy.manager.auth.oidc.sign_in import sign_in
 from swarmpy.manager.auth.permission import require_manager, require_node
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session import effective_role
@@ -28,6 +29,7 @@ from swarmpy.pb.dispatcher_pb2 import (
 )
 from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.objects_pb2 import NodeCa
+from swarmpy.pb.sign_in_pb2 import SignInRequest, SignInResponse
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.transaction import Transaction
@@ -126,3 +128,10 @@ class Membership:
         require_manager(self._ctx.store.view, peer)
         require_valid(self._ctx.store.view, peer.certificate)
         return await Enrollment(self._ctx).admit(request)
+
+    async def sign_in(self, peer: Peer, request: SignInRequest) -> SignInResponse:
+        """Serve a step of a sign-in that another manager forwarded, and which that one audits."""
+        self._leader_state()
+        require_manager(self._ctx.store.view, peer)
+        require_valid(self._ctx.store.view, peer.certificate)
+        return await sign_in(self._ctx, request)

@@ -60,8 +60,8 @@ class HttpsClient:
         except OSError:
             return 0
 
-    def log_in(self, **credential: str) -> HttpsClient:
-        response, body = self.request("/auth/login", credential)
+    def log_in(self, path: str = "/auth/login", **credential: str) -> HttpsClient:
+        response, body = self.request(path, credential)
         assert response.status == 200, body
         cookie = response.headers["Set-Cookie"].partition(";")[0]
         return replace(self, cookie=cookie, csrf=json.loads(body)["csrf_token"])

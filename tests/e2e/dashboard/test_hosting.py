@@ -10,9 +10,10 @@ import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 import pytest
+from playwright.sync_api import expect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
@@ -24,14 +25,17 @@ from swarmpy.pb.specs_pb2 import ClusterSpec
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 from tests.e2e.dashboard.accounts import create_accounts
-from tests.e2e.dashboard.driver import swarmpy_ui
+from tests.e2e.dashboard.driver import check_page, chromium, open_tab, swarmpy_ui
 from tests.e2e.dashboard.https_client import HttpsClient, code_of
 from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
+from tests.oidc_provider import ALICE, SECRET, OidcProvider, oidc_provider
 
 pytestmark = pytest.mark.timeout(300)
 
 HOST = "swarm.example"
 EDITOR = "system:serviceaccount:team:edit"
+PERSON = "oidc:alice@example.com"
+CLIENT_FILES = ("XDG_CONFIG_HOME", "KUBECONFIG", "DOCKER_CONFIG")
 STACK = """
 services:
   web: {image: process, entrypoint: [sh, -c, "echo started; exec sleep 3600"]}
@@ -302,3 +306,94 @@ def test_swarmpy_dev_prints_a_working_address() -> None:
         finally:
             dev.terminate()
     assert (dev.returncode, errors) == (0, "")
+
+
+@pytest.fixture
+def provider(swarm, admin, browsers) -> Iterator[OidcProvider]:
+    """Single sign-on is set up as its page describes. The group shop-team may edit shop."""
+    with oidc_provider() as started:
+        flags = ("--issuer", started.issuer, "--client-id", "swarm", "--client-secret-stdin")
+        swarm.swarmpy(1, "sso", "set", *flags, stdin=f"{SECRET}\n")
+        binding = ("rolebinding", "shop-team", "-n", "shop")
+        group = ("--clusterrole=edit", "--group=oidc:shop-team")
+        assert not swarm.swarmpy(1, "kubectl", "create", *binding, *group).stderr
+        started.redirect_uris = swarm.json(1, "sso", "show")["redirect_uris"]
+        started.behave()
+        yield started
+        admin.remove_sso()
+        swarm.swarmpy(1, "kubectl", "delete", *binding)
+
+
+def log_in_with(provider: OidcProvider, environment: dict[str, str], *args: str) -> str:
+    """Run swarmpy login, act as its browser, and return what it prints."""
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen([SWARMPY, "login", *args], env=environment, text=True, **pipes) as login:
+        try:
+            first, url = login.stderr.readline(), login.stderr.readline().strip()
+            assert url.startswith(provider.issuer), first + url
+            redirect = provider.visit(url)
+            if "--no-browser" not in args:
+                with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8250)) as page:
+                    page.request("GET", f"/callback?{urlsplit(redirect).query}")
+                    assert page.getresponse().status == 200
+            printed, errors = login.communicate(f"{redirect}\n", timeout=60)
+        finally:
+            login.kill()
+    assert login.returncode == 0, errors
+    return printed
+
+
+def test_a_person_signs_in_to_the_cli_and_the_dashboard(swarm, admin, browsers, provider, tmp_path):
+    environment = {name: str(tmp_path / name) for name in CLIENT_FILES}
+    *_, digest = swarm.json(1, "sso", "show")["login_command"].split()
+    follower = swarm.address(2)
+    assert PERSON in log_in_with(provider, environment, follower, "--ca-digest", digest)
+    assert PERSON in log_in_with(provider, environment, "--no-browser")
+    assert all((tmp_path / name).exists() for name in CLIENT_FILES)
+    [identity] = (tmp_path / "XDG_CONFIG_HOME").rglob("*.pem")
+    refused = swarm.swarmpy(1, "login", follower, "--ca-digest", "0" * 64, code=1)
+    assert "belongs to another swarm" in refused.stderr
+
+    browser = browsers[1]
+    assert json.loads(browser.request("/auth/methods", {})[1]) == {"provider": "127.0.0.1"}
+    assert browser.status("/auth/sso/begin", {}, Origin="https://other.example") == 403
+    begun = json.loads(browser.request("/auth/sso/begin", {})[1])
+    callback = provider.visit(begun["url"]).removeprefix(f"https://{browser.authority}")
+    location = browser.request(callback)[0].headers["Location"]
+    response = unquote(location.removeprefix("/#/login?response="))
+    session = browser.log_in("/auth/sso/finish", attempt=begun["attempt"], response=response)
+    assert session.user() == PERSON
+    logins = admin.audit_entries(AuditQuery(user=PERSON, verb="login")).entries
+    assert [entry.api for entry in logins[-3:]] == ["login", "login", "dashboard"]
+
+    provider.behave(outage="error")
+    assert "503" in swarm.swarmpy(1, "sso", "show", code=4).stderr
+    assert "is not available" in browser.request("/auth/sso/begin", {})[1]
+    assert browser.log_in(code=code_of(admin.create_dashboard_link().urls[0])).user()
+    with SyncClient.connect(f"{follower}:2378", identity=identity) as person:
+        assert person.service("shop_web").spec.name == "shop_web"
+        with pytest.raises(PermissionDenied, match=PERSON):
+            person.remove_sso()
+        with session.websocket() as live:
+            live.recv(60)
+            swarm.swarmpy(1, "sso", "rm")
+            assert close_code(live) == 4401
+        with pytest.raises(PermissionDenied):
+            person.service("shop_web")
+
+
+@pytest.mark.long
+def test_chromium_signs_in_through_the_provider(browsers, provider) -> None:
+    url = f"https://{browsers[1].authority}/"
+    with chromium() as browser, open_tab(browser, url, ignore_https_errors=True) as page:
+        button = page.get_by_role("button", name="Continue with 127.0.0.1")
+        provider.behave(person=ALICE | {"email_verified": False})
+        button.click()
+        expect(page.get_by_role("alert")).to_contain_text("has not verified the email address")
+        expect(button).to_be_visible()
+        check_page(page, "login-sso")
+        provider.behave()
+        button.click()
+        expect(page.get_by_role("button", name="Log out")).to_be_visible()
+        expect(page.locator("body")).to_contain_text("alice@example.com")
+        assert page.url == f"{url}#/"

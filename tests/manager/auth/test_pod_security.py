@@ -169,5 +169,8 @@ async def test_doctor_names_accounts_until_a_level_applies_to_them(swarm):
     assert unconfined_accounts(view) == []
     await swarm.bind("edit", "b")
     assert unconfined_accounts(view) == ed
+    team = {"name": "b_team", "role": "edit", "groups": ["oidc:team"]}
+    await swarm.admin.apply_objects(stack("b", role_bindings=[team]))
+    assert unconfined_accounts(view) == ["oidc:team", *ed]
     await swarm.admin.update_cluster(ClusterSpec(default_pod_security="baseline"))
     assert unconfined_accounts(view) == []

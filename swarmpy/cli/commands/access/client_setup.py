@@ -36,7 +36,7 @@ def check_clients(name: str, cluster_id: str = "") -> None:
     docker_context.ContextStore(name).check()
 
 
-def set_up_clients(
+def set_up_clients(  # noqa: PLR0913  most are optional
     name: str,
     identity: NodeIdentity,
     managers: Sequence[ManagerStatus],
@@ -44,6 +44,7 @@ def set_up_clients(
     namespace: str = "default",
     address: str = "",
     description: str = "",
+    sign_in: str = "",
 ) -> None:
     """Store a credential under `name` for swarmpy, kubectl and docker, and print what was written.
 
@@ -58,7 +59,9 @@ def set_up_clients(
     with contexts.edit() as stored:
         _require_replaceable(stored, name, identity.cluster_id)
         path = contexts.store_identity(name, identity.pem)
-        stored.contexts[name] = Context(name, host, str(path), description, identity.cluster_id)
+        stored.contexts[name] = Context(
+            name, host, str(path), description, identity.cluster_id, sign_in=sign_in
+        )
         stored.current = name
     render.echo(f"✔ swarmpy: context {name} is now the current one")
     warn_if_overridden(name)

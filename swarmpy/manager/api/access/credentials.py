@@ -140,7 +140,13 @@ class Accounts:
         ttl_s = request.ttl_s or TTL_S
         if not 0 < ttl_s <= TTL_MAX_S:
             raise InvalidInput(f"invalid ttl_s {ttl_s:g}: expected more than 0 and at most a year")
-        account_id = find_account(view, request.account).id
+        account = find_account(view, request.account)
+        if account.HasField("sso"):
+            raise InvalidInput(
+                f"{account.spec.name} gets credentials only through single sign-on",
+                remedy="that person runs swarmpy login",
+            )
+        account_id = account.id
         authority, roots_pem = await signer(self._ctx)
         certificate_pem = authority.sign(
             request.csr_pem,
