@@ -21,6 +21,7 @@ from swarmpy.agent.network.diagnostics import ConnectivityChecker
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.gossip_sync import GossipSync
 from swarmpy.agent.network.http_routes import HttpRoutes
+from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
@@ -141,6 +142,8 @@ class Agent:
     """If None, the node neither stores nor runs pushed images."""
     transfer_port: TransferPort | None = None
     """If None, transfers between nodes pass through the leader."""
+    listeners: NodeListeners = field(default_factory=NodeListeners)
+    """The daemon's own ports, which published ports must leave alone."""
     transfers: NodeTransfers = field(init=False)
     session_state: SessionState = field(default_factory=SessionState)
     """Kept up to date by `run`."""
@@ -213,6 +216,7 @@ class Agent:
             dns,
             http,
             supports_overlays=not self.overlay.unable,
+            listeners=self.listeners,
         )
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
         due = context.inventory_due
@@ -235,6 +239,7 @@ class Agent:
                 self.generic_resources,
                 self.overlay,
                 ingress_ports=() if self.ingress is None else self.ingress.port_numbers,
+                listeners=self.listeners.described(),
                 metrics_address=self.metrics_address,
                 missing_addresses=self.missing_addresses,
             ),

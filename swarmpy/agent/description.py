@@ -11,7 +11,7 @@ from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Clock, Overlay, Runtime
-from swarmpy.pb.objects_pb2 import NodeDescription
+from swarmpy.pb.objects_pb2 import NodeDescription, NodeListener
 
 log = structlog.get_logger()
 
@@ -35,6 +35,7 @@ class NodeDescriber:
         overlay: Overlay,
         *,
         ingress_ports: Sequence[int] = (),
+        listeners: Sequence[NodeListener] = (),
         metrics_address: str = "",
         missing_addresses: Callable[[], Sequence[str]] = tuple,
     ) -> None:
@@ -47,6 +48,7 @@ class NodeDescriber:
         self._generic = generic
         self._overlay = overlay
         self._ingress_ports = ingress_ports
+        self._listeners = listeners
         self._metrics_address = metrics_address
         self._missing_addresses = missing_addresses
         self._current: NodeDescription | None = None
@@ -90,6 +92,7 @@ class NodeDescriber:
         description.encryption = self._overlay.encryption
         description.has_ingress = bool(self._ingress_ports)
         description.ingress_ports.extend(self._ingress_ports)
+        description.listeners.extend(self._listeners)
         description.metrics_address = self._metrics_address
         description.missing_addresses.extend(self._missing_addresses())
         description.subnets.extend(await self._overlay.subnets())

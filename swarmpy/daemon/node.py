@@ -7,11 +7,14 @@ import contextlib
 import random
 import shutil
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 
 import grpc
 import structlog
 
 from swarmpy.agent.agent import Agent
+from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.core.network.reserved_ports import GOSSIP
 from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.dashboard.relay import TlsDashboardRelay
@@ -33,6 +36,7 @@ from swarmpy.daemon.roles.data_plane import open_data_plane
 from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.host_network import HostNetwork
+from swarmpy.daemon.roles.listeners import node_listeners, reserve_for_role
 from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
 from swarmpy.daemon.roles.threads import DnsThread
 from swarmpy.daemon.roles.worker import WorkerRole
@@ -85,7 +89,8 @@ class Node:
         self._renewal: Renewal
         """Set once the TLS key has been decrypted."""
         self._docker_api: DockerApi
-        """Set before a role runs."""
+        """Set before a role runs, as is `_listeners`."""
+        self._listeners: NodeListeners
         self._status = NodeStatus(self._clock, [])
         self._exporter = Exporter(settings, self._status, self._clock)
         self._role_changed = asyncio.Event()
@@ -159,6 +164,8 @@ class Node:
         host = HostNetwork(
             settings, node_id, choice.name, self._clock, lambda: gossip.neighbours.picture
         )
+        self._listeners = listeners = node_listeners(settings, is_manager=self._is_manager())
+        gossip.report_errors_to(partial(listeners.report, GOSSIP, settings.gossip_port))
         agent = Agent(
             node_id=node_id,
             runtime=runtime,
@@ -195,7 +202,8 @@ class Node:
             published_address=settings.published_on,
             metrics_address=settings.metrics_address,
             missing_addresses=addresses.missing,
-            transfer_port=create_transfer_port(settings, lambda: self._identity),
+            transfer_port=create_transfer_port(settings, lambda: self._identity, listeners),
+            listeners=listeners,
         )
         if settings.address_change_pending:
             agent.apply_address_change()
@@ -229,6 +237,7 @@ class Node:
             renewal=self._renewal,
             transport=self._transport,
             managers=self._manager_addresses,
+            listeners=self._listeners,
         )
 
     async def _report_listening(self) -> None:
@@ -402,6 +411,7 @@ class Node:
         """Run the role named in the certificate, and switch whenever that changes."""
         while True:
             self._role_changed.clear()
+            reserve_for_role(self._listeners, self._settings, is_manager=self._is_manager())
             role = (
                 self._run_manager(node_key, seal, gossip)
                 if self._is_manager()
@@ -420,6 +430,7 @@ class Node:
 
         keys = await self._open_raft(node_key)
         await self._wait_for_listen_address()
+        await self._listeners.wait_until_free()  # as a worker, it may have published these ports
         manager = ManagerRole(
             self._settings,
             lambda: self._identity,
@@ -433,6 +444,7 @@ class Node:
             self._status,
             self._docker_api,
             self._exporter,
+            self._listeners,
         )
         self._renewal.sign_locally = manager.sign_locally
         try:

@@ -16,6 +16,7 @@ from typing import Any
 from swarmpy.client.targets import API_PORT, default_socket
 from swarmpy.core.cluster.capabilities import RELEASE_0_2, require_known
 from swarmpy.core.dns.zone import DOMAIN
+from swarmpy.core.network import reserved_ports
 from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.core.validation.errors import NAME
 from swarmpy.core.validation.task import GENERIC_MAX
@@ -27,7 +28,7 @@ CLUSTER_PORT = 2377
 """Raft and the join protocol, over TLS."""
 GOSSIP_PORT = 7947
 """UDP and TCP between all nodes. Docker Swarm uses 7946."""
-TRANSFER_PORT = 7950
+TRANSFER_PORT = reserved_ports.TRANSFER_PORT
 DOCKER_PORT = 2374
 """The engine itself may use 2375 and 2376."""
 DEFAULT_ENGINE = "unix:///var/run/docker.sock"
@@ -214,6 +215,11 @@ class Settings:
     def tcp_ports(self) -> tuple[int, ...]:
         """Every port that the node listens on."""
         return self.cluster_port, self.api_port, self.gossip_port
+
+    def is_shadowed(self, name: str) -> bool:
+        """Return whether another port setting has this one's number, which a default may have."""
+        ports = [getattr(self, other) for other in (*REQUIRED_PORTS, *OPTIONAL_PORTS)]
+        return ports.count(getattr(self, name)) > 1
 
     def checked(self) -> Settings:
         """Validate the settings and return them with absolute paths.

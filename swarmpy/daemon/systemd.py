@@ -105,7 +105,7 @@ def unit(settings: Settings, variables: Mapping[str, str] | None = None) -> str:
     return f"""# SwarmPy rewrites this file. Use systemctl edit for changes.
 [Unit]
 Description=SwarmPy node
-After=network-online.target docker.service
+After=network-online.target docker.service ssh.service sshd.service
 Wants=network-online.target
 StartLimitIntervalSec=0
 

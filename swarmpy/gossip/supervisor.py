@@ -76,6 +76,8 @@ class GossipSupervisor:
         """`credentials` is called at each process start. Call `reload_credentials` if
         they change.
         """
+        self.on_error: Callable[[str], object] = lambda _reason: None
+        """Called with the reason why the port cannot be bound, and with "" once it can."""
         self.before_binding: Callable[[], Awaitable[None]] | None = None
         """Awaited when a process has started and is about to bind, to make the port free."""
         self._config = config
@@ -218,6 +220,7 @@ class GossipSupervisor:
                 await self.before_binding()
             process.send(GossipOrder(start=self._start_message()))
             started = await process.read()
+            self.on_error(started.refusal.message)
             if started.HasField("refusal"):
                 raise WrongState(started.refusal.message, remedy=started.refusal.remedy)
             log.info("gossip_started", address=started.started.address)

@@ -461,6 +461,7 @@ class NodeDescription(_message.Message):
     CAPABILITIES_FIELD_NUMBER: _builtins.int
     METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
     INGRESS_PORTS_FIELD_NUMBER: _builtins.int
+    LISTENERS_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine: _builtins.str
     """"docker 20.10.24" or "process" """
@@ -503,6 +504,10 @@ class NodeDescription(_message.Message):
     def ingress_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """it leaves these to a service that publishes them"""
 
+    @_builtins.property
+    def listeners(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeListener]:
+        """the ports that it listens on in every role"""
+
     def __init__(
         self,
         *,
@@ -522,38 +527,71 @@ class NodeDescription(_message.Message):
         capabilities: _abc.Iterable[_builtins.str] | None = ...,
         metrics_address: _builtins.str = ...,
         ingress_ports: _abc.Iterable[_builtins.int] | None = ...,
+        listeners: _abc.Iterable[Global___NodeListener] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "listeners", b"listeners", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeDescription: _TypeAlias = NodeDescription  # noqa: Y015
 
 @_typing.final
+class NodeListener(_message.Message):
+    """A port on which a node listens for SwarmPy itself."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROTOCOL_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    PURPOSE_FIELD_NUMBER: _builtins.int
+    protocol: _types_pb2.Protocol.ValueType
+    port: _builtins.int
+    purpose: _builtins.str
+    """"gossip" """
+    def __init__(
+        self,
+        *,
+        protocol: _types_pb2.Protocol.ValueType = ...,
+        port: _builtins.int = ...,
+        purpose: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["port", b"port", "protocol", b"protocol", "purpose", b"purpose"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeListener: _TypeAlias = NodeListener  # noqa: Y015
+
+@_typing.final
 class ClosedPort(_message.Message):
-    """A published port that this node cannot open."""
+    """A published port, or a port of its own, that this node cannot open."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     PROTOCOL_FIELD_NUMBER: _builtins.int
     PORT_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    LISTENER_FIELD_NUMBER: _builtins.int
     protocol: _types_pb2.Protocol.ValueType
     port: _builtins.int
     reason: _builtins.str
     """"address already in use" """
+    listener: _builtins.str
+    """the purpose of the node's own port; empty for a published port"""
     def __init__(
         self,
         *,
         protocol: _types_pb2.Protocol.ValueType = ...,
         port: _builtins.int = ...,
         reason: _builtins.str = ...,
+        listener: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["port", b"port", "protocol", b"protocol", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["listener", b"listener", "port", b"port", "protocol", b"protocol", "reason", b"reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

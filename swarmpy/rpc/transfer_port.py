@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, closing, contextmanager
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -30,6 +30,7 @@ log = structlog.get_logger()
 PROTOCOL: Final = "swarmpy-transfer/1"
 MAX_WIRE_BYTES: Final = MAX_FRAME_BYTES + 16
 """A full data frame with its protobuf header."""
+RETRY_S: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,13 +53,16 @@ class TransferPort:
         self._expected: dict[str, _Expected] = {}
         self._users = 0
         self._is_bound = False
+        self._error = ""
         self._changed = asyncio.Event()
+        self.on_error: Callable[[str], object] = lambda _reason: None
+        """Called with the reason why the port cannot be bound, and with "" once it can."""
 
     async def run(self) -> None:
         """Accept connections whenever the port is bound, and close it when it is unused."""
         try:
             while True:
-                await self._until(lambda: self._is_bound)
+                await self._until_bound()
                 async with in_background(self._port.run()):
                     await self._until(lambda: not self._users)
                 if not self._users:
@@ -116,11 +120,23 @@ class TransferPort:
             try:
                 self._port.bind(self._listen_address)
             except WrongState as error:
-                log.warning("transfer_port_not_opened", error=error.message)
+                if not self._error:
+                    log.warning("transfer_port_not_opened", error=error.message)
+                self._error = error.message
             else:
-                self._is_bound = True
-                self._changed.set()
+                self._is_bound, self._error = True, ""
+            self.on_error(self._error)
+            self._changed.set()
         return self._is_bound
+
+    async def _until_bound(self) -> None:
+        """After a failure, keep trying without a transfer, so that the error is withdrawn."""
+        await self._until(lambda: self._is_bound or bool(self._error))
+        while not self._is_bound:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(RETRY_S):
+                    await self._until(lambda: self._is_bound)
+            self._bind()
 
     def _unbind(self) -> None:
         self._port.close()

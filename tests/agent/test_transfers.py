@@ -270,3 +270,19 @@ async def test_the_port_accepts_only_the_authorized_node(caller, expected):
             except SwarmPyError as error:
                 received = type(error)
     assert received == expected
+
+
+async def test_a_port_that_is_in_use_is_reported_until_it_is_free(monkeypatch):
+    monkeypatch.setattr("swarmpy.rpc.transfer_port.RETRY_S", 0.01)
+    worker, errors = Worker("w2", reachable=True), asyncio.Queue()
+    worker.port.on_error = errors.put_nowait
+    request = TransferRequest(id="t1", caller_id="w1")
+    async with in_background(worker.port.run()):
+        with (
+            socket.create_server(("127.0.0.1", int(worker.address.partition(":")[2]))),
+            worker.port.expect(request, FramedStream("caller")) as offer,
+        ):
+            assert not offer.address
+            assert "in use" in await errors.get()
+        while await errors.get():
+            pass

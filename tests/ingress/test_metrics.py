@@ -7,6 +7,8 @@ import urllib.request
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.metrics.loopback_port import serve_metrics
 from swarmpy.ingress.metrics import IngressMetrics
 from swarmpy.observe.metrics import registered
@@ -29,7 +31,7 @@ def scrape(port: int) -> dict[tuple[str, ...], float]:
 async def test_prometheus_sees_requests_by_service_and_status() -> None:
     async with real_environment() as stage:
         metrics_port = free_port()
-        serving = asyncio.create_task(serve_metrics(metrics_port))
+        serving = asyncio.create_task(serve_metrics(metrics_port, NodeListeners(), SystemClock()))
         tasks = [stage.upstream(name) for name in TASKS]
         await stage.ingress.install(table(1, SHOP, tasks))
         for _ in range(3):

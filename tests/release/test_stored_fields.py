@@ -16,6 +16,8 @@ from tests.release.checkout import environment_for, release_tree
 
 SAFE_TO_IGNORE = {
     "ClusterSpec.per_node_volumes": "0.2 binds no plain volume",
+    "NodeDescription.listeners": "0.2 reserves no ports",
+    "ClosedPort.listener": "0.2 reports it as a published port",
     "Volume.claim": "0.2 reclaims as it always did, and keeps a volume that is already released",
     "VolumeSpec.per_node": "0.2 binds no plain volume",
     "Service.volume_error": "set only for bound plain volumes",

@@ -12,6 +12,7 @@ import structlog
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.endpoint_merger import EndpointMerger
 from swarmpy.agent.network.http_routes import HttpRoutes
+from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.core.container.step import DRAIN_POLL_S
 from swarmpy.core.model.protocol import PROTOCOLS, UDP
@@ -19,6 +20,7 @@ from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.core.network.hold import HoldTimer
 from swarmpy.core.network.kubernetes_service import pod_network, relay_endpoints
 from swarmpy.core.network.ports import CLIENTS, tunnel_probe_result
+from swarmpy.core.network.reserved_ports import DNS_PORT
 from swarmpy.core.network.routing import Endpoint, Listener, LocalNode, RoutingTableBuilder
 from swarmpy.core.routes.traffic import merge_traffic
 from swarmpy.interfaces import ApiRelay, DataPlane
@@ -30,7 +32,6 @@ log = structlog.get_logger()
 
 RETRY_S = 5.0
 """The delay before retrying a port that is in use."""
-DNS_PORT = 53
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +47,7 @@ class RouteReport:
 class RouteSync:
     """The desired state of the data plane. It stays in effect without managers."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         data_plane: DataPlane,
         node_id: str = "",
@@ -55,6 +56,7 @@ class RouteSync:
         http: HttpRoutes | None = None,
         *,
         supports_overlays: bool = True,
+        listeners: NodeListeners | None = None,
     ) -> None:
         """`networks` are those of the node's tasks, by id, kept up to date by the worker."""
         self._node_id = node_id
@@ -91,6 +93,8 @@ class RouteSync:
         if dns is not None:
             dns.on_errors_changed = self.refresh
         self.http.on_closed = self.refresh
+        self._listeners = listeners or NodeListeners()
+        self._listeners.on_change = self.refresh
 
     def refresh(self) -> None:
         """Schedule an update of the routing table."""
@@ -183,8 +187,10 @@ class RouteSync:
             dual_stack = DualStack.of(self._networks.values())
             guards = tuple(dual_stack.extend_guard(self.guards[key]) for key in sorted(self.guards))
             table = replace(self._tables.next(balancers, local), guards=guards, nodes=self.nodes)
+            table, withheld = self._listeners.withhold(table)
             closed = await self._data_plane.install(table)
-            closed = {**self.http.closed, **closed, **self._dns_errors()}
+            self._listeners.installed(table, closed)
+            closed = {**self.http.closed, **closed, **withheld, **self._dns_errors()}
             self._log(closed, self._closed_ports or {})
             self._closed_ports, self._index = closed, index
             self._endpoints = table.endpoints
@@ -225,12 +231,11 @@ class RouteSync:
     def _closed_ports_report(self) -> ClosedPorts | None:
         if self._closed_ports is None:
             return None
-        return ClosedPorts(
-            ports=[
-                ClosedPort(protocol=PROTOCOLS[protocol], port=port, reason=reason)
-                for (protocol, port), reason in sorted(self._closed_ports.items())
-            ]
-        )
+        published = [
+            ClosedPort(protocol=PROTOCOLS[protocol], port=port, reason=reason)
+            for (protocol, port), reason in sorted(self._closed_ports.items())
+        ]
+        return ClosedPorts(ports=[*self._listeners.failures(), *published])
 
     @staticmethod
     def _log(closed: Mapping[tuple[str, int], str], before: Mapping[tuple[str, int], str]) -> None:

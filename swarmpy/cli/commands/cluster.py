@@ -23,6 +23,7 @@ from swarmpy.core.cluster.capabilities import (
     has_capability,
     require_capability,
 )
+from swarmpy.core.network.reserved_ports import RANGE_SYNTAX, parse_range
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import ClusterSpec, ImageCleanupPolicy
 
@@ -73,6 +74,16 @@ class UpdateFlags(ClusterFlags):
     unshare_host: Annotated[StringList, repeatable("HOST", "Stop sharing this host.")] = (
         empty_list()
     )
+    reserved_port: Annotated[
+        StringList,
+        repeatable(
+            "PORT[-PORT][/PROTOCOL]",
+            "Let only cluster administrators publish this port, like 22 and SwarmPy's own ports.",
+        ),
+    ] = empty_list()
+    reserved_port_rm: Annotated[
+        StringList, repeatable("PORT[-PORT][/PROTOCOL]", "Remove an entry of --reserved-port.")
+    ] = empty_list()
     default_pod_security: Annotated[
         str,
         typer.Option(
@@ -143,6 +154,8 @@ def update(flags: UpdateFlags) -> None:
     changes = [field.name for field, _ in settings.ListFields()]
     if flags.share_host or flags.unshare_host:
         changes.append("shared_hosts")
+    if flags.reserved_port or flags.reserved_port_rm:
+        changes.append("reserved_ports")
     if flags.autolock is None and not changes:
         raise InvalidInput("nothing to change", remedy="swarmpy cluster update --help")
     with SyncClient.connect() as client:
@@ -164,6 +177,9 @@ def _update_settings(
     if "shared_hosts" in changes:
         shown["shared_hosts"] = _shared_hosts(client, flags)
         settings.shared_hosts.extend(shown["shared_hosts"] or [""])
+    if "reserved_ports" in changes:
+        shown["reserved_ports"] = _reserved_ports(client, flags)
+        settings.reserved_ports.extend(shown["reserved_ports"] or [""])
     client.update_cluster(settings)
     for name in changes:
         render.echo(f"✔ {name}: {json.dumps(shown[name])}")
@@ -191,6 +207,22 @@ def _shared_hosts(client: SyncClient, flags: UpdateFlags) -> list[str]:
                 f"--unshare-host: {host!r} is not shared", remedy=f"shared hosts: {shared}"
             )
     return sorted(hosts.difference(map(str.lower, flags.unshare_host)))
+
+
+def _reserved_ports(client: SyncClient, flags: UpdateFlags) -> list[str]:
+    """Return the setting after the update. Raises InvalidInput."""
+    for text in flags.reserved_port:
+        if parse_range(text) is None:
+            raise InvalidInput(f"--reserved-port: invalid value {text!r}: expected {RANGE_SYNTAX}")
+    entries = {*client.cluster().spec.reserved_ports, *flags.reserved_port}
+    for text in flags.reserved_port_rm:
+        if text not in entries:
+            raise InvalidInput(
+                f"--reserved-port-rm: the setting has no entry {text!r}",
+                remedy=f"its entries: {', '.join(sorted(entries)) or 'none'}; port 22 and "
+                "SwarmPy's own ports are always reserved",
+            )
+    return sorted(entries.difference(flags.reserved_port_rm))
 
 
 def _warn_about_old_managers(client: SyncClient) -> None:

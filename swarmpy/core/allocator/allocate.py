@@ -25,6 +25,7 @@ from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.network.host_subnets import reserved_subnets
 from swarmpy.core.network.kubernetes_service import pod_network
 from swarmpy.core.network.overlay import needs_subnet
+from swarmpy.core.network.reserved_ports import ALWAYS_RESERVED, ReservedPorts
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task
 
 
@@ -52,6 +53,7 @@ class AllocatorInput:
     """Those of all services and load balancers. If they are given, `services` and `balancers`
     may omit the fully allocated ones.
     """
+    reserved_ports: ReservedPorts = ALWAYS_RESERVED
 
 
 def allocate(state: AllocatorInput) -> Iterator[Action]:
@@ -61,7 +63,7 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
     """
     holdings = state.holdings or Holdings([*state.services.values(), *state.balancers])
     holders = holdings.ports()
-    for ports in allocate_ports(state.services.values(), holders):
+    for ports in allocate_ports(state.services.values(), holders, state.reserved_ports):
         yield ports
         if ports.error:
             service = state.services[ports.service_id]
@@ -85,7 +87,9 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
     pods = pod_network(state.networks.values())
     addresses = AddressPools(subnet_of, state.held, holdings, "" if pods is None else pods.id)
     yield from allocate_virtual_addresses(state.services.values(), networks, addresses)
-    yield from allocate_balancers(state.balancers, holders, networks, addresses)
+    yield from allocate_balancers(
+        state.balancers, holders, networks, addresses, state.reserved_ports
+    )
     affinities = VolumeAffinityResolver(
         state.tasks, state.find_volume, state.users_of, state.tasks_of
     )

@@ -18,6 +18,7 @@ from swarmpy.core.allocator.virtual_addresses import allocate_vips
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, AllocateBalancer
 from swarmpy.core.model.events import port_name
+from swarmpy.core.network.reserved_ports import ALWAYS_RESERVED, ReservedPorts
 from swarmpy.pb.objects_pb2 import LoadBalancer
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_VIRTUAL_ADDRESS, BalancedPort
 
@@ -27,6 +28,7 @@ def allocate_balancers(
     holders: PortHolders,
     networks: NetworkIndex,
     addresses: AddressPools,
+    reserved: ReservedPorts = ALWAYS_RESERVED,
 ) -> Iterator[Action]:
     """Yield the updates for load balancers whose allocation does not match their spec.
 
@@ -42,7 +44,7 @@ def allocate_balancers(
         vips, address_error = allocate_vips(
             attached, balancer.virtual_addresses, networks, addresses
         )
-        ports, port_error = _ports(balancer, holders)
+        ports, port_error = _ports(balancer, holders, reserved)
         error = "; ".join(filter(None, (address_error, port_error)))
         desired = (vips, ports, not error, error)
         held = (
@@ -57,7 +59,9 @@ def allocate_balancers(
             yield events.balancer_event(balancer, "NotAllocated", error)
 
 
-def _ports(balancer: LoadBalancer, holders: PortHolders) -> tuple[tuple[BalancedPort, ...], str]:
+def _ports(
+    balancer: LoadBalancer, holders: PortHolders, reserved: ReservedPorts
+) -> tuple[tuple[BalancedPort, ...], str]:
     """Return the spec's ports with the allocations that succeeded, and the errors of the others."""
     before = {
         (port.protocol, port.port): port.published for port in balancer.ports if port.published
@@ -78,7 +82,12 @@ def _ports(balancer: LoadBalancer, holders: PortHolders) -> tuple[tuple[Balanced
             key = (
                 requested.protocol,
                 free_port(
-                    requested.protocol, [previous] if previous else [], balancer.id, holders, used
+                    requested.protocol,
+                    [previous] if previous else [],
+                    balancer.id,
+                    holders,
+                    used,
+                    reserved,
                 ),
             )
             port.published = key[1]

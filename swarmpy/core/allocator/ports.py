@@ -13,6 +13,7 @@ from typing import NamedTuple, TypeAlias
 
 from swarmpy.core.model.actions import AllocatePorts
 from swarmpy.core.model.events import port_name
+from swarmpy.core.network.reserved_ports import ALWAYS_RESERVED, ReservedPorts
 from swarmpy.pb.objects_pb2 import LoadBalancer, Service
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PUBLISH_MODE_ROUTED, PortConfig, Protocol
 
@@ -61,7 +62,9 @@ def _holder(service: Service, port: PortConfig) -> PortHolder:
     return PortHolder(service.id, description, on_host, port.address)
 
 
-def allocate_ports(services: Iterable[Service], holders: PortHolders) -> list[AllocatePorts]:
+def allocate_ports(
+    services: Iterable[Service], holders: PortHolders, reserved: ReservedPorts = ALWAYS_RESERVED
+) -> list[AllocatePorts]:
     """Return the updates for services whose ports do not match their spec, and update `holders`.
 
     On a conflict, the service keeps its previous ports and gets an error that names the owner. If
@@ -71,7 +74,7 @@ def allocate_ports(services: Iterable[Service], holders: PortHolders) -> list[Al
     updates: list[AllocatePorts] = []
     for service in services:
         if not service.removing and not is_allocated(service):
-            updates.extend(_allocate(service, holders))
+            updates.extend(_allocate(service, holders, reserved))
     return updates
 
 
@@ -100,7 +103,9 @@ def _satisfies(port: PortConfig, request: PortConfig) -> bool:
     )
 
 
-def _allocate(service: Service, holders: PortHolders) -> Iterator[AllocatePorts]:
+def _allocate(
+    service: Service, holders: PortHolders, reserved: ReservedPorts
+) -> Iterator[AllocatePorts]:
     """Allocate the ports of one service and record them in `holders`."""
     requested = service.spec.endpoint.ports
     filled: dict[int, PortConfig] = {}
@@ -111,7 +116,7 @@ def _allocate(service: Service, holders: PortHolders) -> Iterator[AllocatePorts]
             name = port_name(requested[i].protocol, requested[i].published)
             errors.append(f"port {name} is already published by {owner.description}")
             continue
-        port = _with_published_port(requested[i], service, holders, filled.values())
+        port = _with_published_port(requested[i], service, holders, filled.values(), reserved)
         if port is None:
             errors.append(
                 f"no port from {DYNAMIC_PORTS[0]} to {DYNAMIC_PORTS[-1]} "
@@ -149,7 +154,11 @@ def addresses_overlap(address: str, other: str) -> bool:
 
 
 def _with_published_port(
-    request: PortConfig, service: Service, holders: PortHolders, chosen: Iterable[PortConfig]
+    request: PortConfig,
+    service: Service,
+    holders: PortHolders,
+    chosen: Iterable[PortConfig],
+    reserved: ReservedPorts,
 ) -> PortConfig | None:
     """Return the port with a published number: the requested, previous or lowest free one.
 
@@ -161,7 +170,7 @@ def _with_published_port(
         return port
     used = {_key(other) for other in chosen}
     previous = [old.published for old in service.ports if _satisfies(old, request)]
-    port.published = free_port(request.protocol, previous, service.id, holders, used)
+    port.published = free_port(request.protocol, previous, service.id, holders, used, reserved)
     return port if port.published else None
 
 
@@ -171,12 +180,14 @@ def free_port(
     owner_id: str,
     holders: PortHolders,
     used: Collection[PortKey],
+    reserved: ReservedPorts,
 ) -> int:
     """Return the first port that is neither in `used` nor held by another owner, or 0 if none is.
 
-    The owner's previous ports are tried first, then the dynamic range.
+    The owner's previous ports are tried first, then the dynamic ports that are not reserved.
     """
-    for number in chain(previous, DYNAMIC_PORTS):
+    dynamic = (number for number in DYNAMIC_PORTS if not reserved.purpose((protocol, number)))
+    for number in chain(previous, dynamic):
         key: PortKey = (protocol, number)
         others = any(holder.owner_id != owner_id for holder in holders.get(key, ()))
         if not others and key not in used:

@@ -100,6 +100,9 @@ PUSHED_IMAGES: Final = _register(
     tables=("pushed_images",),
     fields=("Cluster.pushed_images_format",),
 )
+RESERVED_PORTS: Final = _register(
+    "reserved-ports", "reserve a port", fields=("ClusterSpec.reserved_ports",)
+)
 SERVICE_DRY_RUN: Final = _register("service-dry-run", "check a service without writing it")
 STANDALONE_OBJECTS: Final = _register(
     "standalone-objects",

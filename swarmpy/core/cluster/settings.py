@@ -10,6 +10,7 @@ from swarmpy.core.auth.pod_security import LEVELS
 from swarmpy.core.cluster.dashboard import check_dashboard
 from swarmpy.core.cluster.gossip_profile import PROFILES
 from swarmpy.core.container.cleanup import check_cleanup_policy
+from swarmpy.core.network.reserved_ports import RANGE_SYNTAX, parse_range
 from swarmpy.core.routes.host_claims import ANY_HOST
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.placement import check_strategy
@@ -19,6 +20,7 @@ from swarmpy.pb.specs_pb2 import ClusterSpec
 
 HEARTBEAT_MIN_S, HEARTBEAT_MAX_S = 0.5, 60.0
 HISTORY_MAX = 1000
+RESERVED_PORTS_MAX = 256
 DAY_S = 86400.0
 CERTIFICATE_GRACE_S = 365 * DAY_S
 
@@ -37,6 +39,7 @@ def merge_settings(spec: ClusterSpec, settings: ClusterSpec) -> None:
         spec.ClearField(field.name)  # type: ignore[arg-type]
     spec.MergeFrom(settings)
     spec.shared_hosts[:] = sorted({host.lower() for host in spec.shared_hosts} - {""})
+    spec.reserved_ports[:] = sorted(set(spec.reserved_ports) - {""})
 
 
 def check_settings(settings: ClusterSpec, faults: ErrorList) -> None:
@@ -67,6 +70,14 @@ def check_settings(settings: ClusterSpec, faults: ErrorList) -> None:
         known = f"one of {', '.join(LEVELS)}"
         faults.add("default_pod_security", f"is {level!r}", known, "use one of these levels")
     _check_pools(list(settings.address_pools), faults)
+    _check_reserved_ports(list(settings.reserved_ports), faults)
+
+
+def _check_reserved_ports(texts: list[str], faults: ErrorList) -> None:
+    faults.check_number("reserved_ports", len(texts), 0, RESERVED_PORTS_MAX)
+    for index, text in enumerate(texts):
+        if text and parse_range(text) is None:
+            faults.add(f"reserved_ports[{index}]", f"is {text!r}", RANGE_SYNTAX, "correct it")
 
 
 def _check_pools(texts: list[str], faults: ErrorList) -> None:

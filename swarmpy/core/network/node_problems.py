@@ -6,9 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from swarmpy.core.model.events import port_name
+from swarmpy.core.network.reserved_ports import DNS_PORT
 from swarmpy.pb.objects_pb2 import Node
-
-DNS_PORT = 53
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +32,13 @@ def closed_port_problems(node: Node) -> Iterator[NetworkProblem]:
     name = node.description.hostname or node.id
     for closed in node.status.closed_ports:
         port = port_name(closed.protocol, closed.port)
+        if closed.listener:
+            yield NetworkProblem(
+                f"{name}: port {port} for {closed.listener}: {closed.reason}",
+                "stop the program that uses the port on that host, or change or disable the port "
+                "(docs/operations/configuration.md); the node keeps trying to open it",
+            )
+            continue
         subject = "DNS" if closed.port == DNS_PORT else f"published port {port}"
         yield NetworkProblem(
             f"{name}: {subject}: {closed.reason}",

@@ -22,7 +22,7 @@ def closed_ports(service: Service, nodes: Iterable[Node]) -> list[str]:
         for node in nodes
         if node.status.state == NODE_STATE_READY
         for closed in node.status.closed_ports
-        if (closed.protocol, closed.port) in published
+        if (closed.protocol, closed.port) in published and not closed.listener
     ]
 
 

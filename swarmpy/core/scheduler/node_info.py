@@ -8,6 +8,7 @@ from typing import TypeAlias, TypeVar
 
 from swarmpy.core.model.requests import reservations_of
 from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot, since_ms
+from swarmpy.core.network.reserved_ports import PortKey, listeners_of
 from swarmpy.core.scheduler.affinity import AffinityTerm, required_anti_terms
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
@@ -77,6 +78,7 @@ class NodeInfo:
     """
 
     __slots__ = (
+        "_listeners",
         "anti_affinities",
         "by_service",
         "disk_bytes",
@@ -126,6 +128,14 @@ class NodeInfo:
         self.total_memory_bytes = node.description.resources.memory_bytes
         self.total_disk_bytes = node.description.resources.disk_bytes
         self.total_generic = dict(node.description.resources.generic)
+        self._listeners: dict[PortKey, str] | None = None
+
+    @property
+    def listeners(self) -> dict[PortKey, str]:
+        """The ports of the node's daemon, and what each is for."""
+        if self._listeners is None:
+            self._listeners = listeners_of(self.node)
+        return self._listeners
 
     @property
     def name(self) -> str:

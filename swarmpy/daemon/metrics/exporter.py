@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
+from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.core.model.task import is_running
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.keys.renewal import Renewal
@@ -55,7 +56,7 @@ class Exporter:
         finally:
             self._manager = None
 
-    async def run(
+    async def run(  # noqa: PLR0913
         self,
         *,
         runtime: Runtime,
@@ -64,6 +65,7 @@ class Exporter:
         renewal: Renewal,
         transport: Transport,
         managers: Callable[[], Sequence[str]],
+        listeners: NodeListeners,
     ) -> None:
         """Serve the enabled metrics ports until cancelled. Return at once if there is none."""
         settings, clock = self._settings, self._clock
@@ -86,8 +88,10 @@ class Exporter:
         access = ScrapeAccess(lambda: self._manager, managers, transport)
         with registered(collectors):
             async with TaskGroup() as group:
-                group.create_task(serve_metrics(settings.metrics_port))
-                group.create_task(serve_metrics_over_tls(settings, renewal, access, clock))
+                group.create_task(serve_metrics(settings.metrics_port, listeners, clock))
+                group.create_task(
+                    serve_metrics_over_tls(settings, renewal, access, listeners, clock)
+                )
 
 
 class _NodeCollector(Collector):

@@ -3,26 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
-import structlog
 from prometheus_client import start_http_server
 
+from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.core.network.reserved_ports import METRICS
+from swarmpy.daemon.roles.listeners import LOOPBACK
+from swarmpy.interfaces import Clock
 from swarmpy.observe.metrics import REGISTRY
 
-log = structlog.get_logger()
 
-HOST = "127.0.0.1"
-
-
-async def serve_metrics(port: int) -> None:
+async def serve_metrics(port: int, listeners: NodeListeners, clock: Clock) -> None:
     """Serve the registry's metrics until cancelled. Return at once if the port is 0."""
     if not port:
         return
-    try:
-        server, thread = start_http_server(port, HOST, REGISTRY)
-    except OSError as error:
-        log.warning("metrics_port_not_opened", port=port, error=str(error))
-        return
+    start = partial(start_http_server, port, LOOPBACK, REGISTRY)
+    server, thread = await listeners.bind(METRICS, port, start, clock, "metrics_port_not_opened")
     try:
         await asyncio.Event().wait()
     finally:

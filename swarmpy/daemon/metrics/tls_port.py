@@ -9,14 +9,16 @@ from __future__ import annotations
 import socket
 import ssl
 from collections.abc import Callable
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final
 
 import structlog
 
+from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.core.network.reserved_ports import METRICS
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.metrics.access import ScrapeAccess
-from swarmpy.daemon.roles.listeners import wait_for_connection
+from swarmpy.daemon.roles.listeners import listen, wait_for_connection
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import SwarmPyError
@@ -34,21 +36,18 @@ RETRY_MAX_S: Final = 300.0
 
 
 async def serve_metrics_over_tls(
-    settings: Settings, renewal: Renewal, access: ScrapeAccess, clock: Clock
+    settings: Settings,
+    renewal: Renewal,
+    access: ScrapeAccess,
+    listeners: NodeListeners,
+    clock: Clock,
 ) -> None:
-    """Serve until cancelled. Return at once if the port is disabled or cannot be bound."""
+    """Serve until cancelled. Return at once if the port is disabled."""
     host, port = settings.listen_address, settings.metrics_tls_port
     if not port:
         return
-    try:
-        listener = socket.create_server(
-            (host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET
-        )
-    except OSError as error:
-        log.warning("metrics_port_not_opened", port=port, error=str(error))
-        return
-    with listener:
-        listener.setblocking(False)
+    bind = partial(listen, host, port)
+    with await listeners.bind(METRICS, port, bind, clock, "metrics_port_not_opened") as listener:
         async with TaskGroup() as group:
             group.create_task(obtain_common_name(renewal, clock))
             await wait_for_connection(listener)

@@ -10,18 +10,18 @@ import random
 import socket
 import ssl
 from collections.abc import Callable, Coroutine, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-import structlog
-
+from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
 from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.core.network.kubernetes_service import HOST_NAMES, pod_network, service_address
+from swarmpy.core.network.reserved_ports import DASHBOARD, DOCKER_API, KUBERNETES_API
 from swarmpy.daemon.roles.docker_socket import DockerApi
-from swarmpy.daemon.roles.listeners import wait_for_connection
+from swarmpy.daemon.roles.listeners import listen, reserve_for_dashboard, wait_for_connection
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
 from swarmpy.ids import IdSource
@@ -46,15 +46,13 @@ if TYPE_CHECKING:
 
     from swarmpy.httpapi.accounts import Accounts
 
-log = structlog.get_logger()
-
 PROTOCOL = "http/1.1"
 DAY_S = 86400
-PORT_RETRY_S = 10.0
+PURPOSES = {"kubernetes": KUBERNETES_API, "docker": DOCKER_API, "dashboard": DASHBOARD}
 
 
 class ApiPorts:
-    """Each method serves until cancelled, or returns at once if its port is not available."""
+    """Each method serves until cancelled, or returns at once if its port is disabled."""
 
     def __init__(
         self,
@@ -63,7 +61,9 @@ class ApiPorts:
         store: Store,
         clock: Clock,
         audit: Callable[[AuditEntry], None],
+        listeners: NodeListeners,
     ) -> None:
+        self._listeners = listeners
         self._settings = settings
         self._identity = identity
         self._store = store
@@ -84,7 +84,8 @@ class ApiPorts:
 
             await serve_remote(listener, tls, api.local_node(thread), self._accounts(thread))
 
-        await self._serve("docker", self._settings.docker_port, start)
+        if not self._settings.is_shadowed("docker_port"):
+            await self._serve("docker", self._settings.docker_port, start)
 
     async def serve_dashboard(self, gateway: SignInGateway) -> None:
         """Serve the dashboard while the cluster settings enable it."""
@@ -106,19 +107,15 @@ class ApiPorts:
             )
             await serve(listener, tls, wanted, names, manager)
 
-        async def keep_serving() -> None:
-            while True:
-                hosts = [name for name in names if name.isascii()]
-                await self._serve("dashboard", port_of(wanted), start, hosts)
-                await self._clock.sleep(PORT_RETRY_S)
-
+        port = port_of(wanted) if wanted.enabled else 0
+        reserve_for_dashboard(self._listeners, self._settings, port)
+        hosts = [name for name in names if name.isascii()]
         async with TaskGroup() as group:
-            serving = group.create_task(keep_serving()) if wanted.enabled else None
+            serving = group.create_task(self._serve("dashboard", port, start, hosts))
             await self._store.until(
                 lambda view: cluster_settings(view).dashboard != wanted, ("clusters",)
             )
-            if serving is not None:
-                serving.cancel()
+            serving.cancel()
 
     async def _serve(
         self,
@@ -128,17 +125,13 @@ class ApiPorts:
         hosts: Sequence[str] = (),
     ) -> None:
         """`hosts` replace the names of the `kubernetes` service in the certificate."""
-        host = self._settings.listen_address
         if not port:
             return
-        family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        try:
-            listener = socket.create_server((host, port), family=family)
-        except OSError as error:
-            log.warning(f"{name}_port_not_opened", port=port, error=str(error))  # noqa: G004
-            return
-        with listener:
-            listener.setblocking(False)
+        bind, event = (
+            partial(listen, self._settings.listen_address, port),
+            f"{name}_port_not_opened",
+        )
+        with await self._listeners.bind(PURPOSES[name], port, bind, self._clock, event) as listener:
             await wait_for_connection(listener)
             thread = LoopThread(name)
             certificates = _ServerCertificates(self._settings, self._identity, self._clock, hosts)

@@ -12,6 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.core.network.reserved_ports import TRANSFERS
 from swarmpy.daemon.settings import Settings
 from swarmpy.interfaces import Clock, NameServer, Overlay
 from swarmpy.listening_sockets import ListeningSockets
@@ -129,10 +131,15 @@ def has_net_admin() -> bool:
     return False
 
 
-def create_transfer_port(settings: Settings, identity: Callable[[], NodeIdentity]) -> TransferPort:
+def create_transfer_port(
+    settings: Settings, identity: Callable[[], NodeIdentity], listeners: NodeListeners
+) -> TransferPort:
     """Return the transfer port. If it is disabled, the node still connects to those of others."""
     listen, advertised = (
         join_address(host, settings.transfer_port) if settings.transfer_port else ""
         for host in (settings.listen_address, settings.advertise_address)
     )
-    return TransferPort(identity, listen, advertised)
+    port = TransferPort(identity, listen, advertised)
+    if not settings.is_shadowed("transfer_port"):
+        port.on_error = lambda reason: listeners.report(TRANSFERS, settings.transfer_port, reason)
+    return port

@@ -142,6 +142,10 @@ class GossipComponent:
                 if self._leave_marker.is_set:
                     await self._neighbours.leave()
 
+    def report_errors_to(self, report: Callable[[str], object]) -> None:
+        """Call `report` with the reason why the port cannot be bound, and with "" once it can."""
+        self._neighbours.on_error = report
+
     def before_binding(self, free_port: Callable[[], Awaitable[None]]) -> None:
         """Await `free_port` whenever the gossip process is about to bind its port."""
         self._neighbours.before_binding = free_port

@@ -1,9 +1,72 @@
-"""Opens the sockets of API servers that start on their first connection."""
+"""Lists the ports on which the daemon listens, and opens the sockets of its API servers."""
 
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import socket
+
+from swarmpy.agent.network.listeners import EVERY_ROLE, NodeListeners
+from swarmpy.core.model.protocol import TCP, UDP
+from swarmpy.core.network import reserved_ports as reserved
+from swarmpy.core.network.routing import Listener
+from swarmpy.daemon.settings import Settings
+
+LOOPBACK = "127.0.0.1"
+
+
+def node_listeners(settings: Settings, *, is_manager: bool) -> NodeListeners:
+    """Return the reservations of a node that starts."""
+    listeners, host = NodeListeners(settings.published_on), settings.listen_address
+    ports = _reservations(
+        (TCP, host, settings.transfer_port, reserved.TRANSFERS),
+        (TCP, LOOPBACK, settings.metrics_port, reserved.METRICS),
+        (TCP, host, settings.metrics_tls_port, reserved.METRICS),
+        (TCP, host, settings.gossip_port, reserved.GOSSIP),
+        (UDP, host, settings.gossip_port, reserved.GOSSIP),
+        (UDP, "::", reserved.VXLAN_PORT, reserved.OVERLAYS),
+        (UDP, "::", reserved.WIREGUARD_PORT, reserved.OVERLAYS),
+    )
+    listeners.reserve(EVERY_ROLE, ports)
+    reserve_for_role(listeners, settings, is_manager=is_manager)
+    return listeners
+
+
+def reserve_for_role(listeners: NodeListeners, settings: Settings, *, is_manager: bool) -> None:
+    """Reserve a manager's ports, or release them on a worker."""
+    host = settings.listen_address
+    ports = _reservations(
+        (TCP, host, settings.docker_port, reserved.DOCKER_API),
+        (TCP, host, settings.kubernetes_port, reserved.KUBERNETES_API),
+        (TCP, host, settings.api_port, reserved.CONTROL_API),
+        (TCP, host, settings.cluster_port, reserved.RAFT),
+    )
+    listeners.reserve("manager", ports if is_manager else {})
+    if not is_manager:
+        reserve_for_dashboard(listeners, settings, 0)
+
+
+def reserve_for_dashboard(listeners: NodeListeners, settings: Settings, port: int) -> None:
+    """Reserve the dashboard's port, which is a cluster setting. 0 releases it."""
+    port_and_purpose = TCP, settings.listen_address, port, reserved.DASHBOARD
+    listeners.reserve("dashboard", _reservations(port_and_purpose))
+
+
+def _reservations(*ports: tuple[str, str, int, str]) -> dict[Listener, str]:
+    """Convert (protocol, host, port, purpose), and leave out the disabled ports."""
+    return {
+        Listener(protocol, port, "" if ipaddress.ip_address(host).is_unspecified else host): purpose
+        for protocol, host, port, purpose in ports
+        if port
+    }
+
+
+def listen(host: str, port: int) -> socket.socket:
+    """Return a non-blocking TCP listener. Raises OSError."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    listener = socket.create_server((host, port), family=family)
+    listener.setblocking(False)
+    return listener
 
 
 async def wait_for_connection(listener: socket.socket) -> None:

@@ -11,6 +11,7 @@ from contextlib import suppress
 import grpc
 import structlog
 
+from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.core.cluster.capabilities import require_known
 from swarmpy.core.cluster.keyring import KEY_BYTES
 from swarmpy.daemon.bootstrap_state import BootstrapState
@@ -83,7 +84,9 @@ class ManagerRole:
         status: NodeStatus,
         docker_api: DockerApi,
         exporter: Exporter,
+        listeners: NodeListeners,
     ) -> None:
+        self._listeners = listeners
         self._settings = settings
         self._disk = disk
         self._transport = transport
@@ -249,7 +252,12 @@ class ManagerRole:
             )
             group.create_task(advertising, name="gossip")
             ports = ApiPorts(
-                self._settings, self._identity, self._store, self._clock, self._manager.record
+                self._settings,
+                self._identity,
+                self._store,
+                self._clock,
+                self._manager.record,
+                self._listeners,
             )
             group.create_task(ports.serve_kubernetes(), name="kubernetes")
             group.create_task(ports.serve_docker(self._docker_api), name="docker")

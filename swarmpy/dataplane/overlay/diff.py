@@ -13,10 +13,11 @@ from ipaddress import IPv4Interface, IPv6Interface
 from typing import TypeAlias
 
 from swarmpy.core.model.diff import changed_keys
+from swarmpy.core.network import reserved_ports
 from swarmpy.core.network.dual_stack import ipv6_counterpart
 from swarmpy.core.network.overlay import OverlayNetwork, mac_of
 
-VXLAN_PORT = 7948
+VXLAN_PORT = reserved_ports.VXLAN_PORT
 """UDP, between all nodes. The standard port 4789 is used by Docker Swarm."""
 OVERHEAD_BYTES = 50
 """VXLAN over IPv4: IP 20, UDP 8, VXLAN 8, and the inner Ethernet header 14 (RFC 7348)."""

@@ -18,12 +18,13 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from swarmpy.core.network.reserved_ports import WIREGUARD_PORT
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.probe import link_error
 from swarmpy.dataplane.rtnetlink import Rtnetlink
 from swarmpy.dataplane.wireguard.control import BIND_ADDRESS, SOCKETS, UNPRIVILEGED
 
-TUNNEL_PORT: Final = 7949
+TUNNEL_PORT: Final = WIREGUARD_PORT
 """UDP, between all nodes."""
 START_TIMEOUT_S: Final = 60.0
 """Startup takes seconds on a busy host, and half a minute on an emulated one."""

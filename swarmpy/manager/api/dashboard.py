@@ -7,6 +7,7 @@ from typing import Final
 from swarmpy.core.cluster.capabilities import DASHBOARD, require_capability
 from swarmpy.core.cluster.dashboard import dashboard_route, dashboard_urls, port_of
 from swarmpy.core.model.events import node_display_name
+from swarmpy.core.network.reserved_ports import listeners_of
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.errors import InvalidInput, PermissionDenied, StateConflict, WrongState
@@ -23,6 +24,7 @@ from swarmpy.pb.dashboard_pb2 import (
     RevokeDashboardTicketResponse,
 )
 from swarmpy.pb.objects_pb2 import Cluster
+from swarmpy.pb.types_pb2 import PROTOCOL_TCP
 from swarmpy.rpc.peer import PeerCertificate
 from swarmpy.security.certificates import CLOCK_SKEW_S
 from swarmpy.security.dashboard_tickets import LINK
@@ -131,15 +133,11 @@ def _require_free_port(view: View, port: int) -> None:
         for service in view.services
         if any(published.published == port for published in service.ports)
     ]
-    for node in view.nodes.by("manager", "yes"):
-        status = node.manager
-        addresses = (
-            status.raft_address, status.api_address, status.kubernetes_address,
-            status.docker_address, node.description.metrics_address,
-        )  # fmt: skip
-        is_listening = any(address.endswith(f":{port}") for address in addresses)
-        if is_listening or port in node.description.ingress_ports:
-            users.append(f"manager {node_display_name(node)}")
+    users += (
+        f"manager {node_display_name(node)}"
+        for node in view.nodes.by("manager", "yes")
+        if (PROTOCOL_TCP, port) in listeners_of(node) or port in node.description.ingress_ports
+    )
     if users:
         raise StateConflict(
             f"port {port} is used by {users[0]}", remedy="choose another with --port"

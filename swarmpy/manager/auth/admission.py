@@ -15,8 +15,10 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer, describe_request, remedy_for
+from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
+from swarmpy.core.network.reserved_ports import port_claims
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.auth.pod_security import enforce_pod_security, task_template
@@ -82,6 +84,7 @@ def admit(tx: Transaction, decide: Callable[[Transaction], T]) -> T:
         cluster = Cluster(tx)
         enforce_pod_security(cluster, is_administrator=True)
         _warn_of_nested_namespaces(cluster)
+        _warn_of_reserved_ports(cluster)
         return result
     try:
         result = decide(tx)
@@ -218,3 +221,18 @@ def _warn_of_nested_namespaces(cluster: Cluster) -> None:
                     f"accounts in namespace {other.name!r} may already use names that start with "
                     f"{stack.name}_; prefer a namespace name that does not start with {other.name}_"
                 )
+
+
+def _warn_of_reserved_ports(cluster: Cluster) -> None:
+    """Warn an administrator of each reserved port that the transaction publishes."""
+    for table in ("services", "load_balancers"):
+        for old, row in cluster.tx.table(table).written():
+            before = () if old is None else port_claims(old.spec)
+            added = {claim.key for claim in set(port_claims(row.spec)) - set(before)}
+            for key in sorted(added):
+                if purpose := cluster.reserved_ports.purpose(key):
+                    warn(
+                        f"{row.spec.name}: port {port_name(*key)} is reserved for {purpose}; it "
+                        "may not open on nodes that use it, and on the others the service gets "
+                        "its traffic"
+                    )

@@ -189,7 +189,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "balancing sticky_cookie version max_in_flight timeout_s max_body_bytes health_check "
             "send_proxy_protocol"
         ),
-        "BalancedPort": "name port target publish",
+        "BalancedPort": "name target publish",
         "BasicAuth": "users realm keep_header",
         "BlockIo": "weight weights read_bytes write_bytes read_operations write_operations",
         "Budget": "count ratio",

@@ -15,7 +15,6 @@ from typing import Any, TypeAlias
 from google.protobuf.message import Message
 
 from swarmpy.core.auth.rbac import USE, USER_PREFIX
-from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
@@ -23,6 +22,7 @@ from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.network import kubernetes_service
 from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.network.kubernetes_service import POD_NETWORK, SHARED_NETWORKS
+from swarmpy.core.network.reserved_ports import port_claims
 from swarmpy.core.routes.host_claims import ANY_HOST, patterns_of
 from swarmpy.manager.auth.scope import VARIABLE, Requirement, Scope
 from swarmpy.manager.auth.users import user_named
@@ -442,6 +442,19 @@ def _balancer_ports(scope: Scope, spec: LoadBalancerSpec) -> Requirements:
         yield from _published(scope, port.protocol, port.published, is_host_port=False)
 
 
+@rule("ServiceSpec", "PortConfig.published")
+@rule("LoadBalancerSpec", "BalancedPort.port BalancedPort.published")
+def _reserved_ports(scope: Scope, spec: ServiceSpec | LoadBalancerSpec) -> Requirements:
+    """A container on such a port could pose as the host or as SwarmPy, or lock them out."""
+    for claim in port_claims(spec):
+        if purpose := scope.cluster.reserved_ports.purpose(claim.key):
+            yield Requirement(
+                f"port {port_name(*claim.key)} is reserved for {purpose}",
+                remedy="publish another port",
+                terms=f"{claim.address}/{claim.mode}".encode(),
+            )
+
+
 def _external_address(scope: Scope, address: str) -> Requirement:
     """Nodes intercept all traffic to the address, regardless of its owner (CVE-2020-8554)."""
     reason = f"external address {address}"
@@ -452,11 +465,6 @@ def _published(scope: Scope, protocol: Any, number: int, *, is_host_port: bool) 
     """Several services may use the same host port: the scheduler puts them on different nodes."""
     if not number:
         return
-    dashboard = cluster_settings(scope.cluster.view).dashboard
-    if dashboard.enabled and (protocol, number) == (PROTOCOL_TCP, port_of(dashboard)):
-        yield Requirement(
-            f"port {number} is in use by the dashboard", remedy="publish another port"
-        )
     is_ingress = protocol == PROTOCOL_TCP and number in INGRESS_PORTS
     holders = [namespace for namespace, _ in scope.foreign("routes")] if is_ingress else []
     for namespace, row in (*scope.foreign("services"), *scope.foreign("load_balancers")):

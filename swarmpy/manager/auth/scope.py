@@ -9,8 +9,10 @@ from typing import Any
 
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.container.template import FIELDS, is_template, render
+from swarmpy.core.network.reserved_ports import ReservedPorts
 from swarmpy.core.routes.host_claims import HostClaim, HostOwners, patterns_of
 from swarmpy.manager.auth.namespaces import Namespaces, name_of
+from swarmpy.manager.queries.selectors import reserved_ports
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import Network, Volume
 from swarmpy.store.tables import BY_NAME
@@ -74,6 +76,10 @@ class Cluster:
         """Return the networks that a name or id could refer to."""
         by_id = self.tx.networks.find(reference)
         return [*self.named("networks", reference), *filter(None, [by_id])]
+
+    @cached_property
+    def reserved_ports(self) -> ReservedPorts:
+        return reserved_ports(self.view)
 
     @cached_property
     def hosts(self) -> HostOwners:

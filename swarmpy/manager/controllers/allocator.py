@@ -24,6 +24,7 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.queries.selectors import reserved_ports
 from swarmpy.manager.volumes.plain import binding_actions
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, NodeSubnet, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
@@ -115,6 +116,7 @@ class Allocator(Controller):
             tasks_of=partial(view.tasks.by, "service_id"),
             stranded_tasks=_stranded_tasks(view),
             holdings=self._holdings,
+            reserved_ports=reserved_ports(view),
         )
         decision = batch_steps(
             (action,) for action in allocate(state) if not _is_duplicate_event(view, action)

@@ -256,7 +256,7 @@ class SessionHandler:
         await self._ctx.write(decide)
 
     async def _update_closed_ports(self, node_id: str, ports: Sequence[ClosedPort]) -> None:
-        """Store the published ports that a node failed to open, and record events for new ones."""
+        """Store the ports that a node failed to open, and record events for new ones."""
 
         def decide(tx: Transaction) -> None:
             with tx.nodes.edit(node_id) as node:

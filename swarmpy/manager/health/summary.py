@@ -234,5 +234,5 @@ def _node_problems(node: Node) -> Iterator[Problem]:
     ):
         if problems:
             cause = "; ".join(item.description.removeprefix(f"{name}: ") for item in problems)
-            remedy = problems[0].remedy or "stop the program that uses the port on that host"
+            remedy = problems[0].remedy or "free the port on that host, or publish another port"
             yield Problem(SEVERITY_WARNING, reason, cause, remedy)

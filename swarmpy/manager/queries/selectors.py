@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from swarmpy.core.cluster.dashboard import dashboard_route
+from swarmpy.core.cluster.dashboard import dashboard_route, port_of
 from swarmpy.core.model.labels import first_label
 from swarmpy.core.network.balancer import has_labels
+from swarmpy.core.network.reserved_ports import ReservedPorts
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.pb.objects_pb2 import Cluster, LoadBalancer, Route, Task
 from swarmpy.pb.specs_pb2 import ClusterSpec
@@ -43,3 +44,10 @@ def selected_tasks(view: View, row: LoadBalancer) -> list[Task]:
 def _stack_of(view: View, task: Task) -> str:
     service = view.services.find(task.service_id)
     return "" if service is None else service.stack_id
+
+
+def reserved_ports(view: View) -> ReservedPorts:
+    """Return the ports that only a cluster administrator may publish."""
+    settings = cluster_settings(view)
+    dashboard_port = port_of(settings.dashboard) if settings.dashboard.enabled else 0
+    return ReservedPorts(view.nodes, settings.reserved_ports, dashboard_port)

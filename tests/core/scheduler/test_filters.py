@@ -286,6 +286,16 @@ def test_a_host_port_in_use_names_its_owner() -> None:
     assert remedy.startswith("move proxy off host-a")
 
 
+def test_a_host_port_avoids_the_nodes_whose_daemon_listens_on_it() -> None:
+    waiting, manager = task("t", host_ports=[6443]), node("a")
+    assert run_filter("host-ports", waiting, manager)[1]
+    manager.manager.kubernetes_address = "a:6443"
+    _, passed, message, remedy = run_filter("host-ports", waiting, manager)
+    assert not passed
+    assert message.endswith("6443/tcp is reserved for the Kubernetes API")
+    assert remedy == "publish another port"
+
+
 def test_only_applicable_filters_run() -> None:
     need = TaskRequirements.of(task("t")).with_topology(TopologyIndex([], {}), [])
     applicable = [one.name for one in FILTERS if one.applies(need)]

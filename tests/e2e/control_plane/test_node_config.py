@@ -2,8 +2,10 @@
 
 import json
 import socket
+import ssl
 import subprocess
 import urllib.request
+from contextlib import suppress
 
 import pytest
 
@@ -41,6 +43,50 @@ def test_the_only_manager_changes_its_ports_and_its_worker_follows(swarm):
     nodes = swarm.json(1, "node", "ls")
     assert nodes[0]["manager"]["raft_address"] == f"{swarm.address(1)}:3377"
     assert [node["status"]["state"] for node in nodes] == ["ready", "ready"]
+
+
+def test_a_listener_gets_its_port_from_other_programs_and_keeps_it_from_services(swarm):
+    address, state_dir = swarm.address(1), ("--state-dir", str(swarm.dir(1)))
+
+    def problems():
+        return swarm.swarmpy(1, "status", *state_dir, code=None).stdout
+
+    def serves_the_api():
+        context = ssl.create_default_context(cadata=swarm.swarmpy(1, "swarm", "ca").stdout)
+        context.check_hostname, context.verify_flags = False, ssl.VERIFY_DEFAULT
+        with suppress(OSError), socket.create_connection((address, 6443), timeout=10) as plain:
+            context.wrap_socket(plain).close()
+            return True
+        return False
+
+    with socket.create_server((address, 6443)), socket.create_server((address, 7947)):
+        swarm.swarmpy(1, "init", *swarm.flags(1))
+        until(lambda: "6443/tcp for the Kubernetes API: in use" in problems(), 30, "a problem")
+        until(lambda: "7947/tcp for gossip: cannot listen" in problems(), 30, "a second one")
+        create = (
+            "service",
+            "create",
+            "-d",
+            "--name",
+            "idle",
+            "-p",
+            "6443:80",
+            "none",
+            "sleep",
+            "99",
+        )
+        assert "6443/tcp is reserved for the Kubernetes API" in swarm.swarmpy(1, *create).stderr
+        until(lambda: "published port 6443/tcp: reserved" in problems(), 30, "it stays closed")
+    until(lambda: "in use" not in problems(), 60, "the listeners are retried")
+    assert serves_the_api()
+    swarm.swarmpy(1, "restart", *state_dir)
+    until(serves_the_api, 30, "the next daemon has the port")
+    update = ("cluster", "update", "--reserved-port", "5432", "--reserved-port", "9100-9110/tcp")
+    assert '["5432", "9100-9110/tcp"]' in swarm.swarmpy(1, *update).stdout
+    update = ("cluster", "update", "--reserved-port-rm", "5432")
+    assert '["9100-9110/tcp"]' in swarm.swarmpy(1, *update).stdout
+    assert "has no entry" in swarm.swarmpy(1, *update, code=2).stderr
+    swarm.swarmpy(1, "service", "rm", "idle")
 
 
 def test_the_log_is_rotated_and_followed(swarm):

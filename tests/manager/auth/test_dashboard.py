@@ -105,5 +105,5 @@ async def test_an_account_cannot_take_the_port_or_the_host(swarm):
     route = {"name": "a_front", "matches": [{"hosts": ["Swarm.example"]}]}
     route["backends"] = [{"service": "a_front", "port": 80}]
     for objects in ({"load_balancers": [balancer]}, {"routes": [route]}):
-        with pytest.raises(PermissionDenied, match="in use by the dashboard"):
+        with pytest.raises(PermissionDenied, match=r"(reserved for|in use by) the dashboard"):
             await swarm.ed.apply_objects(stack(**objects))

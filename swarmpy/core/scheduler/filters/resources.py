@@ -89,7 +89,7 @@ class MaxReplicas(Filter):
 
 
 class HostPorts(Filter):
-    """The task's host ports are free on the node."""
+    """The task's host ports are free on the node, and are not those of the node's daemon."""
 
     name = "host-ports"
 
@@ -97,7 +97,9 @@ class HostPorts(Filter):
         return bool(requirements.ports)
 
     def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
-        return not any(port in info.host_ports for port in requirements.ports)
+        if any(port in info.host_ports for port in requirements.ports):
+            return False
+        return info.listeners.keys().isdisjoint(requirements.ports)
 
     def describe(self, requirements: TaskRequirements) -> str:
         return (
@@ -110,9 +112,16 @@ class HostPorts(Filter):
             for port in sorted(requirements.ports)
             if port in info.host_ports
         ]
+        found += [
+            f"{port_name(*port)} is reserved for {info.listeners[port]}"
+            for port in sorted(requirements.ports)
+            if port in info.listeners
+        ]
         return f"needs {self.describe(requirements)}; {'; '.join(found) or 'it is free'}"
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        if not info.listeners.keys().isdisjoint(requirements.ports):
+            return "publish another port"
         owners = {info.host_ports[port] for port in requirements.ports if port in info.host_ports}
         return f"move {' and '.join(sorted(owners))} off {info.name}, or publish in mesh mode"
 

@@ -1,0 +1,86 @@
+"""Only a cluster administrator may publish port 22, the nodes' own ports and reserved ones."""
+
+import pytest
+
+from swarmpy.core.cluster.capabilities import CAPABILITIES
+from swarmpy.errors import InvalidInput, PermissionDenied
+from swarmpy.pb.specs_pb2 import ClusterSpec
+from swarmpy.pb.types_pb2 import PROTOCOL_UDP, PUBLISH_MODE_HOST, PortConfig
+from swarmpy.rpc.call_warnings import handled_by
+from swarmpy.testing import builders
+from tests.manager.kubernetes.swarm import new, upgraded, write
+from tests.manager.tenants import stack
+
+
+@pytest.fixture
+async def swarm():
+    async with upgraded() as swarm:
+        async with swarm.store.update() as tx:
+            with tx.nodes.edit("m2") as node:
+                node.manager.kubernetes_address, node.manager.docker_address = "m2:6443", "m2:2374"
+            with tx.nodes.edit("w1") as node:
+                node.status.gossip_address = "[fd00::1]:17947"
+                node.description.listeners.add(port=17950, purpose="transfers")
+        yield swarm
+
+
+def publishing(published, image="demo:1", **options):
+    ports = [PortConfig(target=80, published=published, **options)]
+    return stack(
+        services=[builders.service_spec("a_x", task=builders.task_spec(image), ports=ports)]
+    )
+
+
+async def test_an_account_cannot_publish_a_port_of_the_nodes(swarm):
+    for request, message in (
+        (publishing(22), "22/tcp is reserved for SSH"),
+        (publishing(22, mode=PUBLISH_MODE_HOST), "SSH"),
+        (publishing(53, protocol=PROTOCOL_UDP), "the DNS server"),
+        (publishing(6443), "the Kubernetes API"),
+        (publishing(2374), "the Docker API"),
+        (publishing(2377), "Raft"),
+        (publishing(17947, protocol=PROTOCOL_UDP), "gossip"),
+        (publishing(17950), "transfers"),
+        (publishing(7950), "transfers"),  # the default, on the nodes that report no listeners
+        (publishing(7948, protocol=PROTOCOL_UDP), "overlay networks"),
+        (stack(load_balancers=[{"name": "a_l", "ports": [{"port": 1, "published": 22}]}]), "SSH"),
+    ):
+        with pytest.raises(PermissionDenied, match=message):
+            await swarm.ed.apply_objects(request)
+    spec = {"type": "LoadBalancer", "selector": {"a": "b"}, "ports": [{"port": 6443}]}
+    with pytest.raises(PermissionDenied, match="the Kubernetes API"):
+        await write(swarm.ed, new("v1", "Service", "lb", spec=spec))
+    for request in (publishing(22, protocol=PROTOCOL_UDP), publishing(443), publishing(5432)):
+        assert (await swarm.ed.apply_objects(request)).changes
+
+
+async def test_an_administrator_is_warned_once_and_the_port_stays_with_the_service(swarm):
+    warnings = []
+    with handled_by(warnings.append):
+        await swarm.admin.apply_objects(publishing(22))
+        await swarm.admin.apply_objects(publishing(22, "demo:2"))
+    [warning] = warnings
+    assert warning.startswith("a_x: port 22/tcp is reserved for SSH")
+    await swarm.ed.apply_objects(publishing(22, "demo:3"))
+    await swarm.ed.scale("a_x", 2)
+    with pytest.raises(PermissionDenied, match="SSH"):
+        await swarm.ed.apply_objects(publishing(22, mode=PUBLISH_MODE_HOST))
+
+
+async def test_a_cluster_setting_reserves_further_ports(swarm):
+    async with swarm.store.update() as tx:
+        for node_id in ("m1", "m2"):
+            with tx.nodes.edit(node_id) as node:
+                node.description.capabilities.extend(CAPABILITIES)
+    for invalid in ("0", "65536", "9-8", "80/icmp", "ssh"):
+        with pytest.raises(InvalidInput, match="reserved_ports"):
+            await swarm.admin.update_cluster(ClusterSpec(reserved_ports=[invalid]))
+    await swarm.admin.update_cluster(ClusterSpec(reserved_ports=["5432", "9100-9110/tcp"]))
+    for request in (publishing(5432, protocol=PROTOCOL_UDP), publishing(9100), publishing(9110)):
+        with pytest.raises(PermissionDenied, match="by a cluster setting"):
+            await swarm.ed.apply_objects(request)
+    for request in (publishing(9111), publishing(9100, protocol=PROTOCOL_UDP)):
+        await swarm.ed.apply_objects(request)
+    cluster = await swarm.admin.update_cluster(ClusterSpec(reserved_ports=[""]))
+    assert not cluster.spec.reserved_ports
+    await swarm.ed.apply_objects(publishing(5432))
