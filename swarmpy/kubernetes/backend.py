@@ -8,14 +8,16 @@ from functools import lru_cache
 from swarmpy.core.model.kubernetes_object import Object, object_of
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes import controllers, migration
+from swarmpy.kubernetes.controllers import native_limits
 from swarmpy.kubernetes.encode.kinds import KINDS
 from swarmpy.kubernetes.machinery.errors import InvalidObject
 from swarmpy.kubernetes.machinery.immutable import check_update
 from swarmpy.kubernetes.machinery.schema import Resource, custom_resources
 from swarmpy.kubernetes.machinery.validation import validate
 from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet
-from swarmpy.pb.objects_pb2 import KubernetesObject, Service
+from swarmpy.pb.objects_pb2 import KubernetesObject, ResourceDefaults, Service
 from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
@@ -75,6 +77,12 @@ class Backend:
         return controllers.admit(
             obj, old, objects, self.resource_of(group, obj["kind"], objects)[0]
         )
+
+    def resource_defaults(self, view: View, namespace: str) -> ResourceDefaults:
+        return native_limits.resource_defaults(view, namespace)
+
+    def check_limits(self, tx: Transaction, namespace: str) -> None:
+        native_limits.check_limits(tx, namespace)
 
     def derive(self, row: KubernetesObject, objects: ObjectSet) -> Derivation:
         return controllers.derive(row, objects)

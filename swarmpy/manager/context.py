@@ -172,7 +172,7 @@ class ManagerContext:
     async def dry_run(self, decide: Callable[[Transaction], T]) -> T:
         """Return or raise what `write` would, without committing anything."""
         tx = Transaction(await self.read())
-        result = admit(tx, decide)
+        result = admit(tx, decide, self.kubernetes)
         self.store.check(tx)
         warn_of_ignored_fields(tx, self.store.view.nodes)
         check_write_size(tx.view, tx, len(tx.entry("dry run", self.now_ms)))
@@ -194,7 +194,7 @@ class ManagerContext:
 
         def decide_as_leader(tx: Transaction) -> T:
             self.require_leader()
-            result = admit(tx, decide)
+            result = admit(tx, decide, self.kubernetes)
             warn_of_ignored_fields(tx, self.store.view.nodes)
             if self.kubernetes is not None:
                 reflect_native_changes(self.kubernetes, tx)

@@ -81,6 +81,7 @@ class LeaderState:
         async with TaskGroup() as group:
             for controller_class in self._controllers:
                 controller = controller_class(ctx.store, ctx.clock, ctx.ids)
+                controller.kubernetes = ctx.kubernetes
                 group.create_task(controller.run(), name=controller_class.__name__)
             group.create_task(self.sessions.run(), name="sessions")
             group.create_task(self.sessions.renew_tokens(), name="task tokens")

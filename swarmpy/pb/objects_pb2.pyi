@@ -1062,6 +1062,7 @@ class Service(_message.Message):
     PROVEN_REVISION_FIELD_NUMBER: _builtins.int
     PREVIOUS_IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     POD_SECURITY_FIELD_NUMBER: _builtins.int
+    RESOURCE_DEFAULTS_FIELD_NUMBER: _builtins.int
     VOLUME_ERROR_FIELD_NUMBER: _builtins.int
     PROVEN_VERSION_FIELD_NUMBER: _builtins.int
     RESTORED_VERSION_FIELD_NUMBER: _builtins.int
@@ -1136,6 +1137,10 @@ class Service(_message.Message):
         """the digests that previous_spec ran"""
 
     @_builtins.property
+    def resource_defaults(self) -> Global___ResourceDefaults:
+        """set once, when an account creates the service"""
+
+    @_builtins.property
     def dependencies(self) -> Global___DependencyStatus:
         """only if its spec has depends_on"""
 
@@ -1168,6 +1173,7 @@ class Service(_message.Message):
         proven_revision: _builtins.int = ...,
         previous_image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         pod_security: _builtins.str = ...,
+        resource_defaults: Global___ResourceDefaults | None = ...,
         volume_error: _builtins.str = ...,
         proven_version: _builtins.int = ...,
         restored_version: _builtins.int = ...,
@@ -1175,9 +1181,9 @@ class Service(_message.Message):
         awaited_to_completion: _builtins.bool = ...,
         standalone: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "previous_spec", b"previous_spec", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "one_off", b"one_off", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "restored_version", b"restored_version", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "one_off", b"one_off", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1341,6 +1347,8 @@ class CronJob(_message.Message):
     LAST_SCHEDULED_AT_MS_FIELD_NUMBER: _builtins.int
     POD_SECURITY_FIELD_NUMBER: _builtins.int
     STANDALONE_FIELD_NUMBER: _builtins.int
+    RESOURCE_DEFAULTS_FIELD_NUMBER: _builtins.int
+    SUBJECT_TO_QUOTA_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1356,8 +1364,14 @@ class CronJob(_message.Message):
     """as in Service; its runs inherit it"""
     standalone: _builtins.bool
     """as in Service"""
+    subject_to_quota: _builtins.bool
+    """an account wrote it, so scheduled runs must fit the quotas"""
     @_builtins.property
     def spec(self) -> _specs_pb2.CronJobSpec: ...
+    @_builtins.property
+    def resource_defaults(self) -> Global___ResourceDefaults:
+        """as in Service; its runs inherit it"""
+
     def __init__(
         self,
         *,
@@ -1372,14 +1386,44 @@ class CronJob(_message.Message):
         last_scheduled_at_ms: _builtins.int = ...,
         pod_security: _builtins.str = ...,
         standalone: _builtins.bool = ...,
+        resource_defaults: Global___ResourceDefaults | None = ...,
+        subject_to_quota: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["resource_defaults", b"resource_defaults", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "last_scheduled_at_ms", b"last_scheduled_at_ms", "pod_security", b"pod_security", "removing", b"removing", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "last_scheduled_at_ms", b"last_scheduled_at_ms", "pod_security", b"pod_security", "removing", b"removing", "resource_defaults", b"resource_defaults", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "subject_to_quota", b"subject_to_quota", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CronJob: _TypeAlias = CronJob  # noqa: Y015
+
+@_typing.final
+class ResourceDefaults(_message.Message):
+    """What a namespace's LimitRanges give to each container that does not set a value itself. It is
+    kept apart from the spec, so that deploying the same file again changes nothing.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LIMITS_FIELD_NUMBER: _builtins.int
+    RESERVATIONS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def limits(self) -> _types_pb2.Resources: ...
+    @_builtins.property
+    def reservations(self) -> _types_pb2.Resources: ...
+    def __init__(
+        self,
+        *,
+        limits: _types_pb2.Resources | None = ...,
+        reservations: _types_pb2.Resources | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["limits", b"limits", "reservations", b"reservations"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["limits", b"limits", "reservations", b"reservations"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResourceDefaults: _TypeAlias = ResourceDefaults  # noqa: Y015
 
 @_typing.final
 class TaskStatus(_message.Message):

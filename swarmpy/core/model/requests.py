@@ -5,8 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.core.container.devices import GPU, gpus_of
+from swarmpy.pb.objects_pb2 import CronJob, Service
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import Resources
+
+DEFAULTED = ("nano_cpus", "memory_bytes", "disk_bytes")
+"""The fields of `Resources` that a LimitRange has defaults for."""
 
 
 def reservations_of(spec: TaskSpec) -> Resources:
@@ -52,6 +56,30 @@ def has_gpus(spec: TaskSpec) -> bool:
 def limits_of(spec: TaskSpec, container: ContainerSpec) -> Resources:
     """Return a container's own limits, or else those of its task."""
     return container.limits if container.HasField("limits") else spec.limits
+
+
+def effective_task_spec(row: Service | CronJob) -> TaskSpec:
+    """Return the spec of a workload's new tasks: its own, completed with its resource defaults.
+
+    A default never puts a reservation above its limit. The result must not be modified.
+    """
+    written = row.spec.task if isinstance(row, Service) else row.spec.job.task
+    if not row.HasField("resource_defaults"):
+        return written
+    spec, defaults = TaskSpec(), row.resource_defaults
+    spec.CopyFrom(written)
+    containers = [*spec.containers, *spec.init_containers]
+    for field in DEFAULTED:
+        shared = getattr(written.reservations, field)
+        for container in containers:
+            limits = limits_of(spec, container)
+            reserved = getattr(container.reservations, field) or shared
+            if not getattr(limits, field) and (limit := getattr(defaults.limits, field)):
+                setattr(limits, field, max(limit, reserved))
+            if not reserved and (amount := getattr(defaults.reservations, field)):
+                holder = spec if len(containers) == 1 else container
+                setattr(holder.reservations, field, min(amount, getattr(limits, field) or amount))
+    return spec
 
 
 def _effective_request(concurrent: Iterable[int], sequential: Iterable[int]) -> int:

@@ -22,9 +22,10 @@ crontab(5); cronsim, which does the date arithmetic.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import TypeAlias
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
@@ -155,7 +156,13 @@ FAILED_HISTORY = 1
 """Default numbers of finished runs to keep. Source: Kubernetes."""
 
 
-def reconcile(cron_job: CronJob, runs: Iterable[Service], now_ms: int) -> Decision:
+RunCheck: TypeAlias = Callable[[Service, Sequence[Service]], str]
+"""Given a new run and the runs that it replaces, returns why it may not start, or ""."""
+
+
+def reconcile(
+    cron_job: CronJob, runs: Iterable[Service], now_ms: int, check: RunCheck | None = None
+) -> Decision:
     """Return the actions that are due and when to requeue. `runs` are all of the job's services."""
     all_runs = list(runs)
     remaining = [run for run in all_runs if not run.removing]
@@ -166,7 +173,7 @@ def reconcile(cron_job: CronJob, runs: Iterable[Service], now_ms: int) -> Decisi
         return batch_steps(_prune_history(cron_job, remaining))
     schedule = parse(cron_job.spec.schedule, cron_job.spec.time_zone)
     due_ms = schedule.newest(cron_job.considered_until_ms, now_ms)
-    steps = _run_steps(cron_job, remaining, due_ms, now_ms) if due_ms is not None else ()
+    steps = _run_steps(cron_job, remaining, due_ms, now_ms, check) if due_ms is not None else ()
     return batch_steps(
         (*steps, *_prune_history(cron_job, remaining)), requeue_at_ms=schedule.after(now_ms)
     )
@@ -184,6 +191,9 @@ def new_run(cron_job: CronJob, *, name: str, scheduled_at_ms: int = 0) -> Servic
         cron_job_id=cron_job.id,
         scheduled_at_ms=scheduled_at_ms,
         pod_security=cron_job.pod_security,
+        resource_defaults=(
+            cron_job.resource_defaults if cron_job.HasField("resource_defaults") else None
+        ),
     )
 
 
@@ -195,28 +205,33 @@ def next_ms(cron_job: CronJob, now_ms: int) -> int | None:
 
 
 def _run_steps(
-    cron_job: CronJob, runs: Sequence[Service], due_ms: int, now_ms: int
+    cron_job: CronJob, runs: Sequence[Service], due_ms: int, now_ms: int, check: RunCheck | None
 ) -> Iterator[tuple[Action, ...]]:
     """Yield the steps for the most recent scheduled time."""
     spec, running = cron_job.spec, active_runs(runs)
     late_ms = now_ms - due_ms
     if spec.HasField("starting_deadline_s") and late_ms > spec.starting_deadline_s * 1000:
-        message = (
-            f"skipped the run of {events.format_utc_time(due_ms)}: it missed its starting deadline"
-        )
-        skipped = events.cron_job_event(cron_job, "RunLeftOut", message, warning=True)
-        yield (RecordSchedule(cron_job.id, until_ms=due_ms), skipped)
+        yield _skip(cron_job, due_ms, "it missed its starting deadline")
         return
     if running and spec.concurrency_policy == CONCURRENCY_POLICY_FORBID:
         return
     run = new_run(cron_job, name=str(due_ms // 60_000), scheduled_at_ms=due_ms)
     replaced = running if spec.concurrency_policy == CONCURRENCY_POLICY_REPLACE else []
+    if check is not None and (refusal := check(run, replaced)):
+        yield _skip(cron_job, due_ms, refusal)
+        return
     yield (
         *(RemoveService(old.id) for old in replaced),
         CreateRun(run),
         RecordSchedule(cron_job.id, until_ms=due_ms, started_ms=due_ms),
         events.cron_job_event(cron_job, "RunStarted", f"started {run.spec.name}"),
     )
+
+
+def _skip(cron_job: CronJob, due_ms: int, reason: str) -> tuple[Action, ...]:
+    message = f"skipped the run of {events.format_utc_time(due_ms)}: {reason}"
+    skipped = events.cron_job_event(cron_job, "RunLeftOut", message, warning=True)
+    return RecordSchedule(cron_job.id, until_ms=due_ms), skipped
 
 
 def _prune_history(cron_job: CronJob, runs: Sequence[Service]) -> Iterator[tuple[Action, ...]]:

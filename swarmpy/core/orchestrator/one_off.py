@@ -74,6 +74,8 @@ def one_off_service(
         pod_security=origin.pod_security,
         one_off=OneOff(service_id=origin.id, service_name=name, slot=replica.slot),
     )
+    if origin.HasField("resource_defaults"):
+        service.resource_defaults.CopyFrom(origin.resource_defaults)
     spec = service.spec
     spec.name = f"{name[:NAME_PREFIX_MAX]}-run-{service_id[:SUFFIX_LENGTH]}"
     spec.bare.SetInParent()

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 
 from swarmpy.core.allocator.ports import is_allocated
 from swarmpy.core.container.images import digests_for, runs_pinned_digests
+from swarmpy.core.model.requests import effective_task_spec
 from swarmpy.core.model.service import (
     REPLICATED_JOB,
     is_bare,
@@ -48,7 +49,7 @@ def new_task(
     """
     assert bool(slot) != bool(node_id), "a task needs exactly one of slot and node_id"
     task = Task(
-        spec=service.spec.task,
+        spec=effective_task_spec(service),
         service_id=service.id,
         service_name=service.spec.name,
         slot=slot,
@@ -142,7 +143,7 @@ def is_current(service: Service, task: Task) -> bool:
     already up to date.
     """
     if task.spec_version != service.spec_version and not (
-        task.spec == service.spec.task and runs_pinned_digests(service, task)
+        task.spec == effective_task_spec(service) and runs_pinned_digests(service, task)
     ):
         return False
     if not task.ports and not service.ports:

@@ -41,7 +41,7 @@ def from_native(spec: ServiceSpec, network_ids: Mapping[str, str], stack: str) -
     return decode_service_spec(
         {
             "Name": spec.name,
-            "Labels": {**stack_label, **spec.labels},
+            "Labels": {**spec.labels, **stack_label},
             "TaskTemplate": _task(spec.task, network_ids, stack_label),
             "Mode": mode,
             "UpdateConfig": _update(spec.update, size) if spec.HasField("update") else None,

@@ -42,7 +42,7 @@ class Snapshot:
     def labels_of(self, row: Any) -> dict[str, str]:
         """Return an object's labels. Docker's tools find the objects of a stack by a label."""
         stack = self.stack_of(row)
-        return dict(sorted({**({STACK_LABEL: stack} if stack else {}), **row.spec.labels}.items()))
+        return dict(sorted({**row.spec.labels, **({STACK_LABEL: stack} if stack else {})}.items()))
 
     @cached_property
     def network_ids(self) -> dict[str, str]:

@@ -20,7 +20,7 @@ from google.protobuf.message import Message
 from swarmpy.core.model.service import resize
 from swarmpy.dockerapi.swarm.from_native import from_native, mode_of
 from swarmpy.dockerapi.swarm.schema import Json, decode_service_spec
-from swarmpy.dockerapi.swarm.to_native import to_native
+from swarmpy.dockerapi.swarm.to_native import STACK_LABEL, to_native
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import DockerSpec, ServiceSpec
 
@@ -55,7 +55,17 @@ def from_record(record: DockerSpec) -> Any:
 
 
 def read_spec(spec: ServiceSpec, network_ids: Mapping[str, str], stack: str) -> Json:
-    """Return the Docker spec to show. `network_ids` maps names to IDs."""
+    """Return the Docker spec to show. `network_ids` maps names to IDs.
+
+    A service in a stack is never shown with the label of another one.
+    """
+    shown = _merged_spec(spec, network_ids, stack)
+    if stack and STACK_LABEL in (shown.get("Labels") or {}):
+        shown["Labels"] = {**shown["Labels"], STACK_LABEL: stack}
+    return shown
+
+
+def _merged_spec(spec: ServiceSpec, network_ids: Mapping[str, str], stack: str) -> Json:
     record = from_record(spec.docker)
     if record is None:
         return from_native(spec, network_ids, stack)

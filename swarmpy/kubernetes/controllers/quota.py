@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from swarmpy.core.model.kubernetes_index import label_term, section_at
 from swarmpy.core.model.kubernetes_object import Object, key_of
+from swarmpy.core.model.requests import effective_task_spec, limits_of, reservations_of
 from swarmpy.core.model.service import (
     AUTOSCALABLE_MODES,
     desired_replicas,
@@ -27,11 +28,13 @@ from swarmpy.kubernetes.machinery.admission import (
     check_quota,
     quota_usage,
 )
-from swarmpy.kubernetes.machinery.quantity import format_quantity, parse_quantity
+from swarmpy.kubernetes.machinery.quantity import add_quantities, format_quantity, parse_quantity
+from swarmpy.manager.kubernetes.derived import Part, owners_of
 from swarmpy.manager.kubernetes.interface import ObjectSet
-from swarmpy.pb.objects_pb2 import KubernetesObject, Service, Task
+from swarmpy.pb.objects_pb2 import CronJob, KubernetesObject, Service, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import Resources
+from swarmpy.store.view import View
 
 Pods = tuple[Object, int]
 """A pod, and how many of it there are."""
@@ -88,9 +91,9 @@ def pods_in(namespace: str, objects: ObjectSet, before: KubernetesObject | None)
             if service.removing or (own is not None and service.id == own.id):
                 continue
             counts[service.id] = pod_count(service, _tasks(service, objects))
-            owners = view.kubernetes_objects.by("derived", f"service/{service.spec.name}")
-            template = next((pod_template(content(one)) for one in owners if one.json), {})
-            yield pod_of(service.spec.task, template.get("spec", {})), counts[service.id]
+            if not owners_of(view, Part("service", service.spec.name)):  # nothing caps its maximum
+                counts[service.id] = max(counts[service.id], service.spec.autoscale.max_replicas)
+            yield pod_of_workload(service, objects.view), counts[service.id]
     ranges = [content(one) for one in objects.list("", "LimitRange", namespace)]
     for row in objects.find(label_term(namespace, "")):
         is_earlier = before is None or key_of(row) < key_of(before)
@@ -125,7 +128,11 @@ def pod_count(service: Service, tasks: Sequence[Task]) -> int:
         return int(not tasks or not all(map(is_terminated, tasks)))
     if service.spec.HasField("replicated_job"):
         job = service.spec.replicated_job
-        return 0 if is_job_finished(service) else min(job.parallelism, job.completions)
+        return (
+            0
+            if is_job_finished(service)
+            else min(job.parallelism or job.completions, job.completions)
+        )
     replicas = desired_replicas(service)
     return sum(not is_terminated(task) for task in tasks) if replicas is None else replicas
 
@@ -134,18 +141,28 @@ def pod_of(task: TaskSpec, template: Object) -> Object:
     """Return a Pod with a task's resources, and with the template's fields that scopes select."""
     scoped = ("priorityClassName", "activeDeadlineSeconds", "affinity")
     spec = {key: template[key] for key in scoped if key in template}
-    spec["containers"] = [_container(one) for one in task.containers]
-    spec["initContainers"] = [_container(one) for one in task.init_containers]
-    if task.HasField("reservations") or task.HasField("limits"):
-        spec["resources"] = {
-            "requests": _quantities(task.reservations),
-            "limits": _quantities(task.limits),
-        }
+    spec["containers"] = [_container(task, one) for one in task.containers]
+    spec["initContainers"] = [_container(task, one) for one in task.init_containers]
+    if task.HasField("reservations"):  # they are shown as those of the first container
+        spec["resources"] = {"requests": _quantities(reservations_of(task))}
+        for first in spec["containers"][:1]:
+            own = first["resources"]["requests"]
+            for name, amount in _quantities(task.reservations).items():
+                own[name] = add_quantities(amount, own.get(name, 0))
     return {"apiVersion": "v1", "kind": "Pod", "spec": spec}
 
 
-def _container(container: ContainerSpec) -> Object:
-    requests, limits = _quantities(container.reservations), _quantities(container.limits)
+def pod_of_workload(row: Service | CronJob, view: View) -> Object:
+    """Return the Pod of a native workload, with the template of the object that owns it."""
+    owners = owners_of(
+        view, Part("service" if isinstance(row, Service) else "cron job", row.spec.name)
+    )
+    template = next((pod_template(content(one)) for one in owners if one.json), {})
+    return pod_of(effective_task_spec(row), template.get("spec", {}))
+
+
+def _container(task: TaskSpec, container: ContainerSpec) -> Object:
+    requests, limits = _quantities(container.reservations), _quantities(limits_of(task, container))
     return {"name": container.name, "resources": {"requests": requests, "limits": limits}}
 
 

@@ -29,30 +29,35 @@ def apply_limit_ranges(spec: Object, limit_ranges: Sequence[Object]) -> Object:
     for container in _containers(spec):
         resources = container.setdefault("resources", {})
         sources = [("requests", resources.get("limits"))]  # as pod defaulting does, for templates
-        for item in _limits(limit_ranges, "Container"):
+        for item in limit_items(limit_ranges, "Container"):
             sources += [("limits", item.get("default")), ("requests", item.get("defaultRequest"))]
         for name, defaults in sources:
             if defaults:
                 resources[name] = defaults | resources.get(name, {})
+    check_pod_limits(spec, limit_ranges)
+    return spec
+
+
+def check_pod_limits(spec: Object, limit_ranges: Sequence[Object]) -> None:
+    """Check a pod spec, whose containers all have `resources`, against min, max and ratio."""
     totals = {name: pod_resources(spec, name) for name in ("requests", "limits")}
     errors = [
         error
-        for item in _limits(limit_ranges, "Container")
+        for item in limit_items(limit_ranges, "Container")
         for container in _containers(spec)
         for error in _violations(item, container["resources"])
     ]
     errors += [
-        error for item in _limits(limit_ranges, "Pod") for error in _violations(item, totals)
+        error for item in limit_items(limit_ranges, "Pod") for error in _violations(item, totals)
     ]
     if errors:
         raise PermissionDenied(aggregate(errors))
-    return spec
 
 
 def check_claim_limits(claim: Object, limit_ranges: Sequence[Object]) -> None:
     """Check the size of a PersistentVolumeClaim against min and max."""
     requests = get_path(claim, "spec.resources.requests") or {}
-    items = _limits(limit_ranges, "PersistentVolumeClaim")
+    items = limit_items(limit_ranges, "PersistentVolumeClaim")
     resources = {"requests": requests, "limits": requests}
     if errors := [error for item in items for error in _violations(item, resources)]:
         raise PermissionDenied(aggregate(errors))
@@ -119,11 +124,22 @@ def check_quota(
     """Admit a create or update and return the new usage. `used` includes `old`."""
     if not _in_scope(quota, new):
         return dict(used)
-    name, hard = quota["metadata"]["name"], quota["spec"].get("hard", {})
-    if old is None and new["kind"] == "Pod" and (missing := list(_unspecified(new["spec"], hard))):
-        raise PermissionDenied(f"failed quota: {name}: must specify {'; '.join(missing)}")
+    if old is None and new["kind"] == "Pod":
+        check_specified(quota, new)
     before = object_usage(old, plural) if old and _in_scope(quota, old) else {}
-    after = object_usage(new, plural)
+    return check_increase(quota, used, before, object_usage(new, plural))
+
+
+def check_specified(quota: Object, pod: Object) -> None:
+    """Check that a pod has each request and limit that a quota counts."""
+    hard = quota["spec"].get("hard", {}) if _in_scope(quota, pod) else {}
+    if missing := "; ".join(_unspecified(pod["spec"], hard)):
+        raise PermissionDenied(f"failed quota: {quota['metadata']['name']}: must specify {missing}")
+
+
+def check_increase(quota: Object, used: Usage, before: Usage, after: Usage) -> Usage:
+    """Admit a change from `before`, which is part of `used`, to `after`. Return the new usage."""
+    name, hard = quota["metadata"]["name"], quota["spec"].get("hard", {})
     delta = {k: add_quantities(after.get(k, 0), before.get(k, 0), sign=-1) for k in hard}
     total = _sum([used, delta])
     exceeded = [
@@ -151,7 +167,8 @@ def _containers(spec: Object) -> list[Object]:
     return [*spec.get("containers", ()), *spec.get("initContainers", ())]
 
 
-def _limits(limit_ranges: Sequence[Object], kind: str) -> list[Object]:
+def limit_items(limit_ranges: Sequence[Object], kind: str) -> list[Object]:
+    """Return the entries of LimitRanges for a type such as "Container"."""
     items = (item for one in limit_ranges for item in one["spec"].get("limits", ()))
     return [item for item in items if item["type"] == kind]
 

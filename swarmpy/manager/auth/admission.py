@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer, describe_request, remedy_for
+from swarmpy.core.container.template import STACK_LABEL
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
@@ -22,9 +23,11 @@ from swarmpy.core.network.reserved_ports import port_claims
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.auth.pod_security import enforce_pod_security, task_template
+from swarmpy.manager.auth.quotas import enforce_quotas, exempt_from_quotas
 from swarmpy.manager.auth.rules import requirements
 from swarmpy.manager.auth.scope import Cluster, Requirement, Scope
 from swarmpy.manager.auth.users import member_permissions
+from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.pb.control_pb2 import (
     ApplyObjectsRequest,
     CreateCronJobRequest,
@@ -70,11 +73,16 @@ ACTOR: ContextVar[str] = ContextVar("actor", default="")
 """The user whose call is being served, for revision histories. Empty in controllers."""
 
 
-def admit(tx: Transaction, decide: Callable[[Transaction], T]) -> T:
+def admit(
+    tx: Transaction, decide: Callable[[Transaction], T], kubernetes: KubernetesBackend | None = None
+) -> T:
     """Run `decide`, check what it wrote, and return its result.
 
+    Quotas and limit ranges are Kubernetes objects, so they are checked only with that backend.
+
     Raises:
-        PermissionDenied: the caller lacks a permission, or a Pod Security Standard is violated.
+        PermissionDenied: the caller lacks a permission, or a Pod Security Standard, a quota or a
+            limit range is violated.
         InvalidInput: a namespace has an invalid pod security label.
     """
     call = CALLER.get()
@@ -85,6 +93,8 @@ def admit(tx: Transaction, decide: Callable[[Transaction], T]) -> T:
         enforce_pod_security(cluster, is_administrator=True)
         _warn_of_nested_namespaces(cluster)
         _warn_of_reserved_ports(cluster)
+        _warn_of_stack_labels(cluster)
+        exempt_from_quotas(tx)
         return result
     try:
         result = decide(tx)
@@ -104,6 +114,8 @@ def admit(tx: Transaction, decide: Callable[[Transaction], T]) -> T:
                 _require(rights, name_of(row), requirement, AMBIGUOUS_NAME if is_absent else "")
     rights.require(member_permissions(tx))
     enforce_pod_security(cluster, is_administrator=False)
+    if kubernetes is not None:
+        enforce_quotas(cluster, kubernetes)
     return result
 
 
@@ -236,3 +248,16 @@ def _warn_of_reserved_ports(cluster: Cluster) -> None:
                         "may not open on nodes that use it, and on the others the service gets "
                         "its traffic"
                     )
+
+
+def _warn_of_stack_labels(cluster: Cluster) -> None:
+    """In Docker Swarm, changing the label moves a service to another stack."""
+    for old, row in cluster.tx.services.written():
+        claimed = row.spec.labels.get(STACK_LABEL)
+        if claimed and (old is None or old.spec.labels.get(STACK_LABEL) != claimed):
+            stack = cluster.namespaces.find(row.stack_id)
+            if stack is not None and stack.name != claimed:
+                warn(
+                    f"{row.spec.name}: the label {STACK_LABEL}={claimed} has no effect; the "
+                    f"service stays in stack {stack.name!r}"
+                )

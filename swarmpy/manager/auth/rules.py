@@ -16,6 +16,7 @@ from google.protobuf.message import Message
 
 from swarmpy.core.auth.rbac import USE, USER_PREFIX
 from swarmpy.core.container.images import registry_of
+from swarmpy.core.container.template import STACK_LABEL
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import NO_STACK
@@ -73,6 +74,10 @@ NAMED_KINDS = {
     "DisruptionBudget": "poddisruptionbudgets",
 }
 """Messages whose `name` is unique in the cluster -> their resource."""
+DOCKER_KINDS = (
+    "ServiceSpec", "ContainerSpec", "NetworkSpec", "VolumeSpec", "ConfigSpec", "SecretSpec",
+)  # fmt: skip
+"""Messages whose labels the Docker API or the engine shows."""
 INGRESS_PORTS = frozenset({80, 443})
 NETWORKS_MAX = 64
 EPHEMERAL_VOLUME_PREFIX = "swarmpy-"
@@ -125,6 +130,18 @@ def _backend_name(scope: Scope, spec: ServiceSpec | LoadBalancerSpec) -> Require
     if rows := _services(scope, spec.name):
         for namespace, name in scope.owners(spec.name, rows):
             yield Requirement(f"name {spec.name!r}", "update", "services", namespace, name)
+
+
+def _stack_label(scope: Scope, spec: Any) -> Requirements:
+    """Docker's tools list and remove the objects of a stack by this label."""
+    claimed = spec.labels.get(STACK_LABEL, scope.namespace)
+    if claimed != scope.namespace:
+        reason = f"label {STACK_LABEL}={claimed} names another stack"
+        yield Requirement(reason, remedy=f"remove the label, or set it to {scope.namespace}")
+
+
+for _message in DOCKER_KINDS:
+    rule(_message, "labels")(_stack_label)
 
 
 # --- secrets, configs, volumes and images

@@ -20,6 +20,7 @@ from swarmpy.errors import Conflict, OutcomeUnknown, StorageFull, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -82,6 +83,8 @@ class Controller(ABC):
 
     tables: ClassVar[tuple[str, ...]]
     """The tables that the controller watches."""
+    kubernetes: KubernetesBackend | None = None
+    """Set by the leader before `run`."""
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         self.store = store

@@ -46,6 +46,7 @@ from swarmpy.core.update.rollout import ClusterLookup, is_rollout_idle, roll_out
 from swarmpy.core.volumes.relocation import delays_update
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
+from swarmpy.manager.auth.quotas import ScheduledRuns
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import (
@@ -107,6 +108,10 @@ class CronController(Controller):
 
     tables: ClassVar[tuple[str, ...]] = ("cron_jobs", "services")
 
+    def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
+        super().__init__(store, clock, ids)
+        self._scheduled = ScheduledRuns()
+
     def keys(self, view: View) -> Iterable[str]:
         return [cron_job.id for cron_job in view.cron_jobs]
 
@@ -120,7 +125,10 @@ class CronController(Controller):
         cron_job = view.cron_jobs.find(key)
         if cron_job is None:
             return NO_ACTION
-        return reconcile_cron(cron_job, view.services.by("cron_job_id", key), now_ms)
+        check = None
+        if cron_job.subject_to_quota and self.kubernetes is not None:
+            check = partial(self._scheduled.check, self.kubernetes, view)
+        return reconcile_cron(cron_job, view.services.by("cron_job_id", key), now_ms, check)
 
 
 class JobController(SlotController):

@@ -14,6 +14,7 @@ from swarmpy.manager.kubernetes.interface import Derivation, KubernetesBackend, 
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import DerivedObject, KubernetesObject, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, ServiceSpec
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 KIND_OF_TABLE: Final[Mapping[str, str]] = {
@@ -42,6 +43,11 @@ class Part(NamedTuple):
 
 def owned_parts(row: KubernetesObject) -> list[Part]:
     return [Part(item.kind, item.name) for item in row.derived]
+
+
+def parts_written_by(tx: Transaction) -> set[Part]:
+    """Return the native objects of the Kubernetes objects that a transaction writes."""
+    return {part for _, row in tx.kubernetes_objects.written() for part in owned_parts(row)}
 
 
 def specs_in(request: ApplyObjectsRequest) -> Iterator[tuple[str, Any]]:

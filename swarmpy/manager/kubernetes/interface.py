@@ -14,7 +14,8 @@ from swarmpy.core.model.kubernetes_index import index_terms, kind_term
 from swarmpy.core.model.kubernetes_object import Object, key_of, object_key
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
-from swarmpy.pb.objects_pb2 import ClaimState, KubernetesObject, Service, Volume
+from swarmpy.pb.objects_pb2 import ClaimState, KubernetesObject, ResourceDefaults, Service, Volume
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
@@ -130,6 +131,16 @@ class KubernetesBackend(Protocol):
 
         Raises:
             InvalidInput, PermissionDenied: it is refused.
+        """
+
+    def resource_defaults(self, view: View, namespace: str) -> ResourceDefaults:
+        """Return the defaults of a namespace's LimitRanges for containers."""
+
+    def check_limits(self, tx: Transaction, namespace: str) -> None:
+        """Check the native objects that `tx` writes against the namespace's quotas and LimitRanges.
+
+        Raises:
+            PermissionDenied: it increases the usage, and a limit does not allow that.
         """
 
     def derive(self, row: KubernetesObject, objects: ObjectSet) -> Derivation:

@@ -184,3 +184,17 @@ def test_constraint_keys_are_read_as_in_docker_swarm(written, native, warnings):
     validate_service(result.spec)
     assert result.spec.task.placement.constraints == [native]
     assert len(result.warnings) == warnings
+
+
+def test_a_service_is_shown_in_its_own_stack_whatever_its_label_says():
+    label = "com.docker.stack.namespace"
+    written = {
+        "Name": "a_web",
+        "Labels": {label: "b"},
+        "TaskTemplate": {"ContainerSpec": {"Image": "x"}},
+    }
+    spec = to_native(decode_service_spec(written), {}).spec
+    assert read_spec(spec, {}, "a")["Labels"] == {label: "a"}
+    spec.docker.CopyFrom(to_record(written))
+    assert read_spec(spec, {}, "a")["Labels"] == {label: "a"}
+    assert read_spec(spec, {}, "")["Labels"] == {label: "b"}

@@ -59,10 +59,9 @@ def test_a_listener_gets_its_port_from_other_programs_and_keeps_it_from_services
             return True
         return False
 
-    with socket.create_server((address, 6443)), socket.create_server((address, 7947)):
+    with socket.create_server((address, 6443)):
         swarm.swarmpy(1, "init", *swarm.flags(1))
         until(lambda: "6443/tcp for the Kubernetes API: in use" in problems(), 30, "a problem")
-        until(lambda: "7947/tcp for gossip: cannot listen" in problems(), 30, "a second one")
         create = (
             "service",
             "create",
@@ -77,7 +76,7 @@ def test_a_listener_gets_its_port_from_other_programs_and_keeps_it_from_services
         )
         assert "6443/tcp is reserved for the Kubernetes API" in swarm.swarmpy(1, *create).stderr
         until(lambda: "published port 6443/tcp: reserved" in problems(), 30, "it stays closed")
-    until(lambda: "in use" not in problems(), 60, "the listeners are retried")
+    until(lambda: "in use" not in problems(), 30, "the listener is retried")
     assert serves_the_api()
     swarm.swarmpy(1, "restart", *state_dir)
     until(serves_the_api, 30, "the next daemon has the port")

@@ -50,7 +50,7 @@ async def test_an_account_cannot_publish_a_port_of_the_nodes(swarm):
     spec = {"type": "LoadBalancer", "selector": {"a": "b"}, "ports": [{"port": 6443}]}
     with pytest.raises(PermissionDenied, match="the Kubernetes API"):
         await write(swarm.ed, new("v1", "Service", "lb", spec=spec))
-    for request in (publishing(22, protocol=PROTOCOL_UDP), publishing(443), publishing(5432)):
+    for request in (publishing(22, protocol=PROTOCOL_UDP), publishing(5432)):
         assert (await swarm.ed.apply_objects(request)).changes
 
 
