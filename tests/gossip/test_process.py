@@ -216,7 +216,13 @@ async def test_an_address_in_use_is_reported_and_retried(tmp_path: Path) -> None
         async with spawn_gossip_process() as late:
             late.send(GossipOrder(start=order))
             assert "cannot listen" in (await late.read()).refusal.message
-    async with running(a):
+        errors: asyncio.Queue[str] = asyncio.Queue()
+        a.on_error = errors.put_nowait
+        async with running(a), asyncio.timeout(TIMEOUT_S):
+            assert "cannot listen" in await errors.get()
+    async with running(a), asyncio.timeout(TIMEOUT_S):
+        while await errors.get():
+            pass
         await wait_for_view(a, lambda seen: "a" in seen.members)
 
 

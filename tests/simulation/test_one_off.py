@@ -29,6 +29,7 @@ from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation
 from swarmpy.rpc.grpc_errors import error_of
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
+from tests.manager.kubernetes.swarm import new, put
 
 WORKER = "deploy: {placement: {constraints: ['node.role == worker']}}"
 SHOP = f"services: {{web: {{image: app, labels: {{app: web}}, {WORKER}}}}}"
@@ -310,5 +311,26 @@ def test_an_account_needs_the_rights_to_create_such_a_pod(
             [task] = shop.one_offs()
             assert is_running(task)
             assert task.pod_security == "baseline"
+
+    simulate(scenario)
+
+
+def test_it_gets_the_default_limits_and_must_fit_the_quota(simulate):
+    async def scenario(shop):
+        await shop.deploy(SHOP)
+        await shop.apply(binding("edit", "shop"))
+        limits = [{"type": "Container", "default": {"memory": "64Mi"}}]
+        writes = [
+            put(new("v1", "LimitRange", "r", "shop", spec={"limits": limits})),
+            put(new("v1", "ResourceQuota", "q", "shop", spec={"hard": {"pods": "2"}})),
+        ]
+        request = api.WriteKubernetesObjectsRequest(writes=writes)
+        await shop.swarm.client().WriteKubernetesObjects(request, timeout=15)
+        first = await shop.run(user="u")
+        assert first.error is None
+        second = await shop.run(user="u")
+        assert "exceeded quota" in second.error.message
+        assert [task.spec.limits.memory_bytes for task in shop.one_offs()] == [64 << 20]
+        assert [task.spec.limits.memory_bytes for task in shop.replicas()] == [0]
 
     simulate(scenario)

@@ -10,6 +10,7 @@ import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from fractions import Fraction
+from functools import partial
 from typing import Any, Final
 
 from swarmpy.core.model.kubernetes_object import Object, key_of
@@ -23,7 +24,13 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.errors import PermissionDenied
-from swarmpy.kubernetes.controllers.quota import Pods, pod_count, pod_of_workload, pod_usage
+from swarmpy.kubernetes.controllers.quota import (
+    Pods,
+    pod_count,
+    pod_of_workload,
+    pod_usage,
+    services_in,
+)
 from swarmpy.kubernetes.controllers.stored import content
 from swarmpy.kubernetes.machinery.admission import (
     Usage,
@@ -190,8 +197,10 @@ class _Change:
         return found
 
     def _rows(self, table: str, *, is_after: bool) -> list[Any]:
-        stored = self._view.table(table)
-        rows = [row for stack_id in self._stack_ids for row in stored.by("stack_id", stack_id)]
+        in_stack = partial(self._view.table(table).by, "stack_id")
+        if table == "services":
+            in_stack = partial(services_in, self._view)
+        rows = [row for stack_id in self._stack_ids for row in in_stack(stack_id)]
         if is_after:
             writer = self._tx.table(table)
             current = [

@@ -87,7 +87,7 @@ def pods_in(namespace: str, objects: ObjectSet, before: KubernetesObject | None)
     own = None if before is None else native_service(before, objects)
     counts: dict[str, int] = {}
     for stack in view.stacks.by("name", namespace):
-        for service in view.services.by("stack_id", stack.id):
+        for service in services_in(view, stack.id):
             if service.removing or (own is not None and service.id == own.id):
                 continue
             counts[service.id] = pod_count(service, _tasks(service, objects))
@@ -107,6 +107,12 @@ def pods_in(namespace: str, objects: ObjectSet, before: KubernetesObject | None)
                 except PermissionDenied:
                     continue  # It gets no pods.
                 yield {"apiVersion": "v1", "kind": "Pod", "spec": pod_spec}, needed
+
+
+def services_in(view: View, stack_id: str) -> list[Service]:
+    """Return a stack's services, including those of one-off tasks, which its index leaves out."""
+    one_offs = (row for row in view.services.by("one_off", "yes") if row.stack_id == stack_id)
+    return [*view.services.by("stack_id", stack_id), *one_offs]
 
 
 def pod_usage(quota: Object, pods: Iterable[Pods]) -> Usage:

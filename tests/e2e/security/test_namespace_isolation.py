@@ -6,8 +6,11 @@ import subprocess
 import pytest
 
 from tests.e2e.cluster import until
+from tests.e2e.dockerapi.docker_cli import IMAGE
+from tests.e2e.dockerapi.test_engine_routes import context_cli
 from tests.e2e.kubernetes.test_kubernetes_api import KUBECTL
 from tests.e2e.local_swarm import ENGINE, local_swarm
+from tests.e2e.local_swarm import docker as engine
 from tests.manager.tenants import SETUP
 
 pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
@@ -66,6 +69,33 @@ def test_a_host_is_refused_until_it_is_shared(swarm, ed):
     assert "[]" in swarm.must("cluster", "update", "--unshare-host", "b.test")
     assert swarm.run("cluster", "update", "--unshare-host", "b.test").returncode == 2
     assert ed("create", "-f", "-", stdin=ingress.replace("{name: web, n", "{name: w2, n"))[0] == 1
+
+
+LIMITS = """
+{apiVersion: v1, kind: ResourceQuota, metadata: {name: q}, spec: {hard: {limits.memory: 100Mi}}}
+---
+apiVersion: v1
+kind: LimitRange
+metadata: {name: r}
+spec: {limits: [{type: Container, default: {memory: 64Mi}}]}
+"""
+
+
+def test_ports_limits_and_the_stack_label_bind_the_docker_api(swarm, tmp_path):
+    swarm.must("kubectl", "apply", "-n", "a", "-f", "-", stdin=LIMITS)
+    docker, label = context_cli(swarm, tmp_path, "--account", "a:ed"), "com.docker.stack.namespace"
+    create = ("service", "create", "-d", "--no-resolve-image", "--name=a_x", f"--label={label}=a")
+    for port in (22, 2374, 2377, 2378, 6443, 7947, 7950):
+        assert f"port {port}/tcp is reserved" in docker.run(*create, f"-p={port}:80", IMAGE).stderr
+    docker(*create, IMAGE)
+    until(lambda: swarm.tasks("a_x"), 60, "it runs")
+    container = swarm.tasks("a_x")[0]["status"]["container_id"]
+    assert engine("inspect", "--format", "{{.HostConfig.Memory}}", container) == [str(64 << 20)]
+    assert "exceeded quota" in docker.run("service", "scale", "-d", "a_x=2").stderr
+    relabel = ("service", "update", "-d", "--label-add", f"{label}=b", "a_x")
+    assert "names another stack" in docker.run(*relabel).stderr
+    docker("service", "rm", "a_x")
+    swarm.must("kubectl", "delete", "-n", "a", "-f", "-", stdin=LIMITS)
 
 
 def test_pod_security_warns_refuses_and_checks_the_user_of_an_image(swarm, ed):
