@@ -9,6 +9,7 @@ import contextlib
 import errno
 import socket
 from collections.abc import Iterator
+from dataclasses import replace
 from ipaddress import IPv4Address
 from typing import Any, Final
 
@@ -77,7 +78,12 @@ class IpvsKernel:
         before, self._applied = self._applied, None
         if before is None:
             _open_firewall()
-        self._apply(rules)
+        if before is not None and before.held - rules.held:
+            # The waiting clients repeat their SYNs, which must not pass before the service exists.
+            self._apply(replace(rules, held=before.held | rules.held))
+            self._write_chains(rules)
+        else:
+            self._apply(rules)
         self._changed = self._changed.union(changed_entries(before or Rules(), rules))
         self._applied = rules
 
@@ -116,10 +122,13 @@ class IpvsKernel:
         self._routes.close()
         self._netfilter.close()
 
-    def _apply(self, rules: Rules) -> bool:
-        """Apply the rules, and return whether anything had to be added."""
+    def _write_chains(self, rules: Rules) -> None:
         user_chain = firewall.USER_CHAIN if firewall.has_user_chain() else ""
         firewall.restore(chains(rules, user_chain, self._published_address))
+
+    def _apply(self, rules: Rules) -> bool:
+        """Apply the rules, and return whether anything had to be added."""
+        self._write_chains(rules)
         for table, chain in ENTRIES:
             firewall.add(table, chain, "-j", CHAIN, first=True)
         routed, virtual = self._routes.installed(), {vip.address for vip in rules.virtual}
