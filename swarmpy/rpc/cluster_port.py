@@ -29,7 +29,6 @@ from swarmpy.task_group import TaskGroup
 log = structlog.get_logger()
 
 JOIN_PROTOCOL: Final = "swarmpy-join/1"
-SIGN_IN_PROTOCOL: Final = "swarmpy-sign-in/1"
 HANDSHAKE_TIMEOUT_S: Final = 5.0
 ACCEPT_PAUSE_S: Final = 0.1
 CONNECTIONS_MAX: Final = 512

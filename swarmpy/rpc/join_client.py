@@ -119,16 +119,14 @@ async def _exchange(address: str, ca_digests: list[str], request: JoinRequest) -
         raise _interrupted(address, "the manager closed the connection") from error
 
 
-async def dial_join(
-    address: str, protocol: str = JOIN_PROTOCOL
-) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes]:
+async def dial_join(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes]:
     """Connect without verifying the server. Also return its DER certificate for `verify_manager`.
 
     Raises:
-        Unavailable: the connection failed, or the server does not support the protocol.
+        Unavailable: the connection failed, or the server does not support the join protocol.
     """
-    context = join_context(protocol)
-    transport = await open_tls(address, context, protocol, None, safe_mss=True)
+    context = join_context(JOIN_PROTOCOL)
+    transport = await open_tls(address, context, JOIN_PROTOCOL, None, safe_mss=True)
     tls: ssl.SSLObject = transport.get_extra_info("ssl_object")
     leaf_der = tls.getpeercert(binary_form=True)
     assert leaf_der, "a TLS server always presents a certificate"

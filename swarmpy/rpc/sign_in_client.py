@@ -1,26 +1,30 @@
-"""The client side of a sign-in on a manager's cluster port, which needs no client certificate."""
+"""The client side of a sign-in on a manager's cluster port, which needs no client certificate.
+
+It uses asyncio's own TLS, because unlike a joining node, the client may run on any system.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import Collection, Sequence
 from typing import Final
 
 from cryptography import x509
 
-from swarmpy.core.auth.sso import FRAME_MAX_BYTES
+from swarmpy.core.auth.sso import FRAME_MAX_BYTES, SIGN_IN_PROTOCOL
 from swarmpy.errors import PermissionDenied, Unavailable, error_classes
 from swarmpy.pb.join_pb2 import JoinOffer
 from swarmpy.pb.sign_in_pb2 import SignInRequest, SignInResponse
-from swarmpy.rpc.cluster_port import SIGN_IN_PROTOCOL
-from swarmpy.rpc.dial import close_connection
+from swarmpy.rpc.address import split_address
 from swarmpy.rpc.frames import read_frame, write_frame
-from swarmpy.rpc.join_client import dial_join
 from swarmpy.security.certificates import digest_of
 from swarmpy.security.tls import verify_manager
 from swarmpy.security.trust import is_issued_by
 
+CONNECT_TIMEOUT_S: Final = 5.0
 TIMEOUT_S: Final = 40.0
+CHECK_ADDRESS: Final = "check that this is a manager's cluster port, and that you can reach it"
 
 
 async def send_step(
@@ -46,21 +50,38 @@ async def send_step(
 async def _exchange(
     address: str, ca_digests: Collection[str], request: SignInRequest, now_s: float
 ) -> SignInResponse:
+    reader, writer = await _connect(address)
     try:
+        tls: ssl.SSLObject = writer.get_extra_info("ssl_object")
+        leaf_der = tls.getpeercert(binary_form=True)
+        if tls.selected_alpn_protocol() != SIGN_IN_PROTOCOL or not leaf_der:
+            raise Unavailable(f"the server at {address} offers no sign-in", remedy=CHECK_ADDRESS)
         async with asyncio.timeout(TIMEOUT_S):
-            reader, writer, leaf_der = await dial_join(address, SIGN_IN_PROTOCOL)
-            try:
-                _verify(address, await read_frame(reader, JoinOffer), ca_digests, leaf_der, now_s)
-                await write_frame(writer, request)
-                response = await read_frame(reader, SignInResponse, FRAME_MAX_BYTES)
-            finally:
-                await close_connection(writer)
+            _verify(address, await read_frame(reader, JoinOffer), ca_digests, leaf_der, now_s)
+            await write_frame(writer, request)
+            response = await read_frame(reader, SignInResponse, FRAME_MAX_BYTES)
     except (OSError, asyncio.IncompleteReadError) as error:
         raise Unavailable(f"the manager {address} did not respond", remedy="try again") from error
+    finally:
+        writer.transport.abort()
     if response.error:
         error_class = error_classes().get(response.error_class, PermissionDenied)
         raise error_class(response.error, remedy=response.remedy)
     return response
+
+
+async def _connect(address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """The server is not verified yet, because the client knows only the digest of its CA."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_alpn_protocols([SIGN_IN_PROTOCOL])
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            return await asyncio.open_connection(*split_address(address), ssl=context)
+    except (OSError, UnicodeError) as error:  # the latter for a malformed host name
+        reason = str(error) or "no response"
+        raise Unavailable(f"cannot connect to {address}: {reason}", remedy=CHECK_ADDRESS) from error
 
 
 def _verify(

@@ -31,6 +31,8 @@ FRAME_MAX_BYTES: Final = 256 << 10
 """For a SignInResponse with the most and the longest groups."""
 ATTEMPT_TTL_S: Final = 600
 
+SIGN_IN_PROTOCOL: Final = "swarmpy-sign-in/1"
+"""Its ALPN name on the cluster port."""
 DASHBOARD_CALLBACK: Final = "/auth/callback"
 LOGIN_CALLBACK: Final = "/callback"
 LOGIN_PORT: Final = 8250

@@ -12,6 +12,7 @@ import grpc
 import structlog
 
 from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.core.auth.sso import SIGN_IN_PROTOCOL
 from swarmpy.core.cluster.capabilities import require_known
 from swarmpy.core.cluster.keyring import KEY_BYTES
 from swarmpy.daemon.bootstrap_state import BootstrapState
@@ -48,7 +49,7 @@ from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.offline import OfflineStorage
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.address import join_address
-from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, SIGN_IN_PROTOCOL, ClusterPort
+from swarmpy.rpc.cluster_port import JOIN_PROTOCOL, ClusterPort
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.grpc_transport import GrpcTransport, serve_local
 from swarmpy.rpc.streams import on_streams

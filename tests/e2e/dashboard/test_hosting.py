@@ -347,12 +347,24 @@ def test_a_person_signs_in_to_the_cli_and_the_dashboard(swarm, admin, browsers, 
     environment = {name: str(tmp_path / name) for name in CLIENT_FILES}
     *_, digest = swarm.json(1, "sso", "show")["login_command"].split()
     follower = swarm.address(2)
-    assert PERSON in log_in_with(provider, environment, follower, "--ca-digest", digest)
+    managers = f"{follower},{swarm.address(1)}"
+    assert PERSON in log_in_with(provider, environment, managers, "--ca-digest", digest)
     assert PERSON in log_in_with(provider, environment, "--no-browser")
     assert all((tmp_path / name).exists() for name in CLIENT_FILES)
     [identity] = (tmp_path / "XDG_CONFIG_HOME").rglob("*.pem")
-    refused = swarm.swarmpy(1, "login", follower, "--ca-digest", "0" * 64, code=1)
+    as_person = ("--context", f"sso-{follower}")
+    deployment = ("kubectl", "create", "deployment", "by-group", "--image=process", "--replicas=0")
+    swarm.swarmpy(1, *as_person, *deployment, "-n", "shop", environment=environment)
+    listed = swarm.swarmpy(1, *as_person, "service", "ls", environment=environment)
+    assert "shop_by-group" in listed.stdout
+    with_a_worker = f"{swarm.address(3)},{follower}"
+    refused = swarm.swarmpy(1, "login", with_a_worker, "--ca-digest", "0" * 64, code=1)
     assert "belongs to another swarm" in refused.stderr
+    client_tls = ssl.create_default_context(cafile=identity)
+    client_tls.load_cert_chain(identity)
+    kubernetes = HttpsClient(client_tls, follower, 6443)
+    assert kubernetes.status("/api/v1/namespaces/shop/pods") == 200
+    assert kubernetes.status("/api/v1/namespaces/team/pods") == 403
 
     browser = browsers[1]
     assert json.loads(browser.request("/auth/methods", {})[1]) == {"provider": "127.0.0.1"}
