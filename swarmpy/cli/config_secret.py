@@ -30,6 +30,16 @@ from swarmpy.pb.objects_pb2 import Config, Secret
 
 T = TypeVar("T", Config, Secret)
 
+StackOption = Annotated[
+    str,
+    typer.Option(
+        "--stack",
+        metavar="STACK",
+        help="Stack that it belongs to, so that the stack's members can use it. "
+        "Its name is then STACK_NAME.",
+        show_default=False,
+    ),
+]
 _KEY_COLUMNS: Columns[tuple[str, int]] = {
     "KEY": lambda entry: entry[0] or "(one file)",
     "SIZE": lambda entry: f"{entry[1]} B",
@@ -39,7 +49,7 @@ _KEY_COLUMNS: Columns[tuple[str, int]] = {
 class WriteMethod(Protocol):
     """A client method that creates or updates a config or secret."""
 
-    def __call__(
+    def __call__(  # noqa: PLR0913  as the client's methods
         self,
         client: SyncClient,
         name: str,
@@ -49,6 +59,7 @@ class WriteMethod(Protocol):
         entries: Mapping[str, bytes],
         template: bool,
         labels: Mapping[str, str],
+        stack: str,
     ) -> Config | Secret: ...
 
 
@@ -140,6 +151,7 @@ def _write_command(
         template: TemplateOption = False,
         template_driver: DriverOption = "",
         label: LabelOption = None,
+        stack: StackOption = "",
     ) -> None:
         if template_driver not in {"", "golang"}:
             raise typer.BadParameter(
@@ -155,6 +167,7 @@ def _write_command(
                 entries=content.entries,
                 template=template or template_driver == "golang",
                 labels=labels(label or []),
+                stack=stack,
             )
         render.echo(format_result(name, result))
 

@@ -139,7 +139,9 @@ class Connection:
             async with self._connected() as link:
                 with convert_grpc_errors():
                     listed = await link.stub.ListNodes(
-                        ListNodesRequest(), timeout=DISCOVER_S, metadata=self._metadata
+                        ListNodesRequest(if_allowed=True),
+                        timeout=DISCOVER_S,
+                        metadata=self._metadata,
                     )
             found = self.manager_addresses(listed.nodes)
             self._addresses = tuple(dict.fromkeys([*self._addresses, *found]))

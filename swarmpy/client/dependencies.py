@@ -29,7 +29,7 @@ from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec
 class DependencyCalls(Calls):
     """Objects are referenced by ID, unique ID prefix or name. Removing a used one raises InUse."""
 
-    async def create_config(
+    async def create_config(  # one parameter per option of `config create`
         self,
         name: str,
         data: bytes = b"",
@@ -37,16 +37,19 @@ class DependencyCalls(Calls):
         entries: Mapping[str, bytes] | None = None,
         template: bool = False,
         labels: Mapping[str, str] | None = None,
+        stack: str = "",
     ) -> Config:
         """Create a config from one file's `data`, or from keyed `entries`. Raises AlreadyExists.
 
         A template is expanded for each task: see docs/guides/configs-and-secrets.md.
+        With `stack`, it is named STACK_NAME and belongs to that stack, whose deployments keep it.
         """
+        name = _in_stack(name, stack)
         spec = ConfigSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
         return await self._connection.write(
-            lambda c: c.CreateConfig, CreateConfigRequest(spec=spec)
+            lambda c: c.CreateConfig, CreateConfigRequest(spec=spec, in_stack=bool(stack))
         )
 
     async def create_configs(self, specs: Iterable[ConfigSpec]) -> list[str]:
@@ -59,7 +62,7 @@ class DependencyCalls(Calls):
         request = BatchCreateConfigsRequest(specs=specs)
         return (await self._connection.write(lambda c: c.BatchCreateConfigs, request)).ids[:]
 
-    async def update_config(
+    async def update_config(  # as `create_config`
         self,
         name: str,
         data: bytes = b"",
@@ -67,17 +70,19 @@ class DependencyCalls(Calls):
         entries: Mapping[str, bytes] | None = None,
         template: bool = False,
         labels: Mapping[str, str] | None = None,
+        stack: str = "",
     ) -> Config:
         """Create the next version of a config, replacing all of its content.
 
         Services that track the latest version get a rolling update, or their files change in place.
-        Unchanged content creates no version.
+        Unchanged content creates no version. With `stack`, its name is STACK_NAME.
 
         Raises:
             NotFound: no config has this name.
             InUse: the config belongs to a stack.
             InvalidInput: a service refers to a key that the new version lacks.
         """
+        name = _in_stack(name, stack)
         spec = ConfigSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
@@ -98,7 +103,7 @@ class DependencyCalls(Calls):
         """Remove a config with all its versions. Raises InUse."""
         await self._connection.write(lambda c: c.RemoveConfig, RemoveConfigRequest(config=ref))
 
-    async def create_secret(
+    async def create_secret(  # one parameter per option of `secret create`
         self,
         name: str,
         data: bytes = b"",
@@ -106,20 +111,23 @@ class DependencyCalls(Calls):
         entries: Mapping[str, bytes] | None = None,
         template: bool = False,
         labels: Mapping[str, str] | None = None,
+        stack: str = "",
     ) -> Secret:
         """Create a secret from one file's `data`, or from keyed `entries`.
 
         The API never returns the data. A template is expanded for each task: see
         docs/guides/configs-and-secrets.md.
+        With `stack`, it is named STACK_NAME and belongs to that stack, whose deployments keep it.
 
         Raises:
             AlreadyExists: the name is taken.
         """
+        name = _in_stack(name, stack)
         spec = SecretSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
         return await self._connection.write(
-            lambda c: c.CreateSecret, CreateSecretRequest(spec=spec)
+            lambda c: c.CreateSecret, CreateSecretRequest(spec=spec, in_stack=bool(stack))
         )
 
     async def create_secrets(self, specs: Iterable[SecretSpec]) -> list[str]:
@@ -127,7 +135,7 @@ class DependencyCalls(Calls):
         request = BatchCreateSecretsRequest(specs=specs)
         return (await self._connection.write(lambda c: c.BatchCreateSecrets, request)).ids[:]
 
-    async def update_secret(
+    async def update_secret(  # as `create_secret`
         self,
         name: str,
         data: bytes = b"",
@@ -135,17 +143,19 @@ class DependencyCalls(Calls):
         entries: Mapping[str, bytes] | None = None,
         template: bool = False,
         labels: Mapping[str, str] | None = None,
+        stack: str = "",
     ) -> Secret:
         """Create the next version of a secret, replacing all of its content.
 
         Services that track the latest version get a rolling update, or their files change in place.
-        Unchanged content creates no version.
+        Unchanged content creates no version. With `stack`, its name is STACK_NAME.
 
         Raises:
             NotFound: no secret has this name.
-            InUse: the secret belongs to a stack.
+            InUse: a stack's manifest declares the secret.
             InvalidInput: a service refers to a key that the new version lacks.
         """
+        name = _in_stack(name, stack)
         spec = SecretSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
@@ -180,3 +190,7 @@ class DependencyCalls(Calls):
     async def remove_network(self, ref: str) -> None:
         """Remove a network. Raises InUse."""
         await self._connection.write(lambda c: c.RemoveNetwork, RemoveNetworkRequest(network=ref))
+
+
+def _in_stack(name: str, stack: str) -> str:
+    return f"{stack}_{name.removeprefix(f'{stack}_')}" if stack else name

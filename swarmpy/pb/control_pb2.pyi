@@ -328,12 +328,17 @@ Global___RevokeTokenResponse: _TypeAlias = RevokeTokenResponse  # noqa: Y015
 class ListNodesRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    IF_ALLOWED_FIELD_NUMBER: _builtins.int
+    if_allowed: _builtins.bool
+    """return nothing instead of a denial, which would be audited"""
     def __init__(
         self,
+        *,
+        if_allowed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["if_allowed", b"if_allowed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1482,16 +1487,22 @@ class CreateConfigRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SPEC_FIELD_NUMBER: _builtins.int
+    IN_STACK_FIELD_NUMBER: _builtins.int
+    in_stack: _builtins.bool
+    """Create it as a standalone object of the stack that its name starts with. Only a cluster
+    administrator has the choice: for other callers, this always applies.
+    """
     @_builtins.property
     def spec(self) -> _specs_pb2.ConfigSpec: ...
     def __init__(
         self,
         *,
         spec: _specs_pb2.ConfigSpec | None = ...,
+        in_stack: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["in_stack", b"in_stack", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1661,16 +1672,20 @@ class CreateSecretRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SPEC_FIELD_NUMBER: _builtins.int
+    IN_STACK_FIELD_NUMBER: _builtins.int
+    in_stack: _builtins.bool
+    """as in CreateConfigRequest"""
     @_builtins.property
     def spec(self) -> _specs_pb2.SecretSpec: ...
     def __init__(
         self,
         *,
         spec: _specs_pb2.SecretSpec | None = ...,
+        in_stack: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["in_stack", b"in_stack", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

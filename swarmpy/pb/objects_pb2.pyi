@@ -1105,9 +1105,7 @@ class Service(_message.Message):
     awaited_to_completion: _builtins.bool
     """another service waits until it has completed"""
     standalone: _builtins.bool
-    """An account created it in its namespace with a Create call. No manifest declares it, so
-    deployments keep it.
-    """
+    """It was created in its stack with a Create call instead of a manifest, so deployments keep it."""
     @_builtins.property
     def spec(self) -> _specs_pb2.ServiceSpec: ...
     @_builtins.property

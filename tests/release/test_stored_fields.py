@@ -21,6 +21,7 @@ SAFE_TO_IGNORE = {
     "Service.resource_defaults": "0.2 applies no LimitRange to native services, as it always did",
     "CronJob.resource_defaults": "0.2 applies no LimitRange to native cron jobs, as it always did",
     "CronJob.subject_to_quota": "0.2 starts every scheduled run, as it always did",
+    "ListNodesRequest.if_allowed": "0.2 denies the call, which the client ignores",
     "Volume.claim": "0.2 reclaims as it always did, and keeps a volume that is already released",
     "VolumeSpec.per_node": "0.2 binds no plain volume",
     "Service.volume_error": "set only for bound plain volumes",

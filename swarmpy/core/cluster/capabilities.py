@@ -107,11 +107,12 @@ SERVICE_DRY_RUN: Final = _register("service-dry-run", "check a service without w
 STANDALONE_OBJECTS: Final = _register(
     "standalone-objects",
     "create an object in a namespace without a manifest",
-    fields=tuple(
-        f"{kind}.standalone"
-        for kind in ("Config", "CronJob", "Network", "Secret", "Service", "Volume")
+    fields=(
+        "Config.standalone", "CronJob.standalone", "Network.standalone", "Secret.standalone",
+        "Service.standalone", "Volume.standalone", "CreateConfigRequest.in_stack",
+        "CreateSecretRequest.in_stack",
     ),
-)
+)  # fmt: skip
 SINGLE_SIGN_ON: Final = _register(
     "single-sign-on", "set up single sign-on", fields=("Cluster.sso", "Account.sso")
 )

@@ -70,6 +70,7 @@ def plan_files(
         ids[name], actions[name] = new_id(), "created" if newest is None else "updated"
         number = next_number(name, newest, names.__contains__)
         create.append(new_version(file_type, ids[name], spec, number, stack_id))
+        create[-1].standalone = newest is not None and newest.standalone
     desired_ids = set(ids.values())
     obsolete = [
         file

@@ -74,12 +74,12 @@ class VersionedFiles(Generic[R]):
         self._table: Callable[[View], Table[R]] = table
         self._editor: Callable[[Transaction], TableWriter[R]] = tx
 
-    async def create(self, spec: Spec) -> R:
+    async def create(self, spec: Spec, *, in_stack: bool) -> R:
         """Store the first version. Raises AlreadyExists."""
-        [row_id] = await self.create_all([spec])
+        [row_id] = await self.create_all([spec], in_stack=in_stack)
         return self._table(self._ctx.store.view).get(row_id)
 
-    async def create_all(self, specs: Sequence[Any]) -> list[str]:
+    async def create_all(self, specs: Sequence[Any], *, in_stack: bool = False) -> list[str]:
         """Atomically store the first version of each spec and return the ids. Raises
         AlreadyExists.
         """
@@ -89,7 +89,7 @@ class VersionedFiles(Generic[R]):
             table, editor = self._table(tx.view), self._editor(tx)
             reject_taken_names(table, [spec.name for spec in specs])
             rows = [self._row_type(id=key, spec=spec) for key, spec in zip(ids, specs, strict=True)]
-            assign_namespace(tx.view, rows)
+            assign_namespace(tx.view, rows, always=in_stack)
             for row in rows:
                 if row.stack_id:  # in a stack, the first version has a number too
                     row.number = next_number(row.spec.name, None, partial(_is_taken, table))
@@ -173,7 +173,7 @@ class Configs:
 
     async def create_config(self, request: CreateConfigRequest) -> Config:
         validate_config(request.spec)
-        return await self._files.create(request.spec)
+        return await self._files.create(request.spec, in_stack=request.in_stack)
 
     async def batch_create_configs(self, request: BatchCreateConfigsRequest) -> BatchCreateResponse:
         specs = request.specs[:]
@@ -206,7 +206,7 @@ class Secrets:
 
     async def create_secret(self, request: CreateSecretRequest) -> Secret:
         validate_config(request.spec)
-        return without_data(await self._files.create(request.spec))
+        return without_data(await self._files.create(request.spec, in_stack=request.in_stack))
 
     async def batch_create_secrets(self, request: BatchCreateSecretsRequest) -> BatchCreateResponse:
         specs = request.specs[:]

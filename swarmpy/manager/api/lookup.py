@@ -41,16 +41,24 @@ def reject_stale(what: str, stored_version: int, read_version: int) -> None:
         )
 
 
-def assign_namespace(view: View, rows: Iterable[Any]) -> None:
+def assign_namespace(view: View, rows: Iterable[Any], *, always: bool = False) -> None:
     """Put an account's new objects into the namespaces that their names start with.
 
-    Those of a cluster administrator belong to no stack. Raises InUse if a stack is being removed.
+    Without `always`, those of a cluster administrator belong to no stack.
+
+    Raises:
+        NotFound: no stack has the prefix.
+        InUse: the stack is being removed.
     """
-    if caller_may(view, EVERYTHING):
+    if not always and caller_may(view, EVERYTHING):
         return
     for row in rows:
         stack = Namespaces(view).owner(row.spec.name)
-        assert stack is not None, "the call was authorized in this view"
+        if stack is None:
+            raise NotFound(
+                f"the name {row.spec.name!r} does not start with that of a stack",
+                remedy="see swarmpy stack ls",
+            )
         if stack.removing:
             raise InUse(f"stack {stack.name!r} is being removed")
         row.stack_id = stack.id

@@ -42,7 +42,7 @@ from swarmpy.pb.control_pb2 import (
     RemoveVolumeResponse,
     VolumeSummary,
 )
-from swarmpy.pb.objects_pb2 import Node, Task, Volume
+from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_READY,
@@ -241,7 +241,10 @@ def remove_declared_volumes(tx: Transaction, stack_id: str) -> None:
         InUse: a standalone service or cron job mounts one of the others.
     """
     view = tx.view
-    workloads = (*view.services.by("stack_id", stack_id), *view.cron_jobs.by("stack_id", stack_id))
+    workloads: list[Service | CronJob] = [
+        *view.services.by("stack_id", stack_id),
+        *view.cron_jobs.by("stack_id", stack_id),
+    ]
     remaining = {row.spec.name for row in workloads if row.standalone and not row.removing}
     for row in view.volumes.by("stack_id", stack_id):
         if row.standalone or row.removing:

@@ -63,7 +63,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
-from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
+from swarmpy.pb.specs_pb2 import LoadBalancerSpec, NetworkSpec, StackSpec, TaskSpec
 from swarmpy.rpc.call_metadata import Impersonation
 from swarmpy.store.view import View
 
@@ -234,16 +234,13 @@ def _for_apply(view: View, request: ApplyObjectsRequest) -> Iterator[AccessQuest
 
 def _is_implied(network: NetworkSpec, request: ApplyObjectsRequest) -> bool:
     """Return whether a network is a predefined one that an object of the request joins."""
-    return network == SHARED_NETWORKS.get(network.name) and any(
-        attachment.network == network.name
-        for stack in request.stacks
-        for spec in (
-            *(service.task for service in stack.services),
-            *(cron_job.job.task for cron_job in stack.cron_jobs),
-            *stack.load_balancers,
-        )
-        for attachment in spec.networks
-    )
+    specs: list[TaskSpec | LoadBalancerSpec] = []
+    for stack in request.stacks:
+        specs += (service.task for service in stack.services)
+        specs += (cron_job.job.task for cron_job in stack.cron_jobs)
+        specs += stack.load_balancers
+    joined = {attachment.network for spec in specs for attachment in spec.networks}
+    return network.name in joined and network == SHARED_NETWORKS.get(network.name)
 
 
 def _for_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
@@ -347,8 +344,7 @@ def _to_create(table: str) -> PermissionRule:
             stack = Namespaces(view).owner(spec.name)
             if stack is None:
                 raise PermissionDenied(
-                    f"the name {spec.name!r} is outside any namespace: "
-                    "only a cluster administrator may use it",
+                    f"you may not use the name {spec.name!r}: it is outside any namespace",
                     remedy=f"start the name with your namespace: NAMESPACE_{spec.name}",
                 )
             is_service = table == "services"
@@ -491,6 +487,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
         ),
         lambda _view, _request: (),
     ),
+    "ListNodes": lambda _view, request: () if request.if_allowed else [EVERYTHING],
     "CreateService": _to_create("services"),
     "CreateCronJob": _to_create("cron_jobs"),
     "CreateNetwork": _to_create("networks"),

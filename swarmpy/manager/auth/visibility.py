@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any, TypeAlias
 
-from swarmpy.core.auth.rbac import READ, USE, Authorizer
+from swarmpy.core.auth.rbac import EVERYTHING, READ, USE, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, object_permission
 from swarmpy.core.model.kubernetes_object import TEMPLATE_ANNOTATION, is_secret
 from swarmpy.core.model.labels import labels_of
@@ -16,6 +16,7 @@ from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     GetCronJobResponse,
     GetStackResponse,
+    ListNodesResponse,
     ListServicesResponse,
     ListStackRevisionsResponse,
     MeasureTasksResponse,
@@ -194,6 +195,11 @@ def _listing(table: str, inner: str = "") -> ResponseFilter:
     )
 
 
+def _nodes(user: Visibility, response: ListNodesResponse) -> None:
+    if not user.rights.allows(EVERYTHING):
+        response.Clear()
+
+
 def _services(user: Visibility, response: ListServicesResponse) -> None:
     _listing("services")(user, response)
     ids = {row.id for row in response.services}
@@ -236,6 +242,7 @@ def _images(user: Visibility, response: ListPushedImagesResponse) -> None:
 
 
 RESPONSE_FILTERS: Mapping[str, ResponseFilter] = {
+    "ListNodes": _nodes,
     "ListStacks": _listing("stacks", "stack"),
     "GetStack": _stack,
     "ListStackRevisions": _stack_revisions,

@@ -40,6 +40,7 @@ class Attachments:
         self, peer: Peer, request: AttachNetworkRequest
     ) -> AttachNetworkResponse:
         """Create an attachment on the calling node. Idempotent for one name."""
+        require_node(self._ctx.store.view, peer)
         if not request.name.startswith(NAME_PREFIX) or not request.owner:
             raise InvalidInput(f"an attachment needs an owner and the name prefix {NAME_PREFIX}")
         service_id = self._ctx.ids.new_id()

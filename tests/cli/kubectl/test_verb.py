@@ -9,6 +9,7 @@ from typer.core import TyperGroup
 
 from swarmpy.cli.kubectl import VERB_GROUPS, VERBS, KubectlGroup
 from swarmpy.cli.lazy import load_command
+from swarmpy.errors import PermissionDenied
 from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 from tests.client.specs import web
@@ -92,3 +93,12 @@ def test_the_name_of_a_service_works_or_gets_a_hint(run_with_web: Run) -> None:
     assert (logs.exit_code, logs.output) == (0, run_with_web("service", "logs", "web").output)
     assert "use: -n default deployment/web" in run_with_web("attach", "web").stderr
     assert 'pods "other" not found' in run_with_web("logs", "other").stderr
+
+
+def test_followed_logs_that_are_denied_end_with_a_message(
+    run_with_web: Run, control: FakeControl
+) -> None:
+    control.failures["Logs"] = [PermissionDenied("dev may not get pods/log")]
+    result = run_with_web("logs", "-f", "deploy/web")
+    assert result.exit_code == PermissionDenied.exit_code
+    assert result.stderr.endswith("error: dev may not get pods/log\n")

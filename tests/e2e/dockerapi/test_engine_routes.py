@@ -146,6 +146,32 @@ def test_a_remote_account_has_only_the_rights_of_its_roles(swarm, container, tmp
     assert "revoked" in docker.run("service", "ls").stderr
 
 
+@pytest.mark.long
+def test_a_member_manages_its_stack_until_its_role_binding_is_removed(swarm, tmp_path):
+    swarm.must("kubectl", "create", "namespace", "team")
+    swarm.must("kubectl", "create", "serviceaccount", "dev", "-n", "team")
+    binding = ("--clusterrole=edit", "--serviceaccount=team:dev")
+    swarm.must("kubectl", "create", "rolebinding", "dev", "-n", "team", *binding)
+    docker = context_cli(swarm, tmp_path, "--account", "team:dev")
+    text = f"services: {{web: {{image: '{IMAGE}'}}}}"
+    deploy = ("stack", "deploy", "--detach=false", "--resolve-image=never", "-c", "-")
+    docker(*deploy, "team", stdin=text)
+    assert "may not" in docker.run(*deploy, "other", stdin=text).stderr
+    docker("service", "scale", "team_web=2")
+    assert docker("stack", "ls", "--format", "{{.Name}}").split() == ["team"]
+    assert set(docker("stack", "ps", "team", "--format", "{{.Node}}").split()) <= {"n1", "n2"}
+    docker("stack", "rm", "--detach=false", "team")
+    docker(*deploy, "team", stdin=text)
+    with docker.start("service", "logs", "--follow", "team_web") as logs:
+        try:
+            assert "serving on port 80" in logs.stdout.readline()
+            swarm.must("kubectl", "delete", "rolebinding", "dev", "-n", "team")
+            assert logs.wait(60) == 1
+        finally:
+            logs.terminate()
+    swarm.must("stack", "rm", "team")
+
+
 def test_a_remote_client_without_a_certificate_is_refused(swarm):
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

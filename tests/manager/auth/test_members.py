@@ -8,11 +8,11 @@ import yaml
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL
 from swarmpy.core.model.claims import BOUND_LABEL, RECLAIM_LABEL
 from swarmpy.core.model.file_versions import family_of
-from swarmpy.errors import InUse, PermissionDenied
+from swarmpy.errors import InUse, NotFound, PermissionDenied
 from swarmpy.manager.auth.rules import NETWORKS_MAX
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import ObjectName
+from swarmpy.pb.control_pb2 import ListNodesRequest, ObjectName
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Event, RegistryCredential, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec, VolumeSpec
@@ -20,6 +20,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.testing import builders
 from tests.manager.one_manager import put
 from tests.manager.tenants import manifest, namespace, stack, tenants
+from tests.manager.two_managers import control
 
 BIND = {"type": "none", "o": "bind", "device": "/"}
 
@@ -148,6 +149,13 @@ async def test_a_member_sees_no_labels_resources_or_versions_of_nodes(swarm):
     assert not nodes["m1"].HasField("manager")
 
 
+async def test_a_members_client_looks_for_managers_without_a_denial(swarm):
+    account_id = swarm.store.view.accounts.resolve("a_ed").id
+    async with swarm.managers.channel("m2", f"account:{account_id}") as channel:
+        listed = await control(channel).ListNodes(ListNodesRequest(if_allowed=True))
+    assert not listed.ByteSize()
+
+
 async def test_a_member_removes_the_stack_and_the_namespace_stays(swarm):
     ed, view = swarm.ed, swarm.store.view
     await swarm.admin.apply_objects(namespace("a", {ENFORCE_LABEL: "baseline"}))
@@ -190,6 +198,16 @@ async def test_what_a_member_creates_is_in_its_namespace_and_outlives_deployment
     await ed.deploy(whole())
     with pytest.raises(InUse, match="belongs to a stack"):
         await ed.update_secret("a_key", b"two")
+
+
+async def test_an_administrator_creates_a_secret_for_the_members_of_a_stack(swarm):
+    await swarm.admin.create_secret("token", b"one", stack="a")
+    await swarm.ed.deploy(compose(web={"secrets": ["it"]}, secrets=external("a_token")))
+    await swarm.admin.apply_objects(stack(secrets=[{"name": "a_token", "data": b"two"}]))
+    rotated = await swarm.admin.update_secret("token", b"three", stack="a")
+    assert (family_of(rotated), rotated.number, rotated.standalone) == ("a_token", 3, True)
+    with pytest.raises(NotFound, match="does not start with that of a stack"):
+        await swarm.admin.create_config("x", b"one", stack="missing")
 
 
 async def test_a_member_declares_the_volume_that_its_service_has_mounted_undeclared(swarm):

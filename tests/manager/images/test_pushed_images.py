@@ -320,11 +320,11 @@ async def test_an_account_reaches_only_the_images_of_its_namespace(swarm):
     for call in (
         swarm.push(TWO, namespace="b", client=swarm.ed),
         swarm.ed.pushed_images("b"),
-        swarm.ed.pushed_images(),
         swarm.ed.remove_pushed_image("app:1", namespace="b"),
     ):
         with pytest.raises(PermissionDenied, match="images"):
             await call
+    assert not (await swarm.ed.pushed_images()).images
     for name in ("app:1", f"app@{ONE.content_id}"):
         await swarm.deploy("a", name)
         assert not (await swarm.assign("w3")).pushed_images
