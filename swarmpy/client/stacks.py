@@ -123,8 +123,9 @@ class StackCalls(Calls):
     async def remove_stack(self, name: str, *, volumes: bool = False) -> RemoveStackResponse:
         """Remove a stack and all its objects. Volume data is deleted only with `volumes`.
 
-        If the caller may not delete the namespace, that stays, with its members, policies and
-        standalone objects. Use `wait_gone` to wait until the stack can be deployed again.
+        A namespace that has users, or that the caller may not delete, stays with its members,
+        policies and standalone objects. Use `wait_gone` to wait until the stack can be deployed
+        again.
         """
         request = RemoveStackRequest(stack=name, volumes=volumes)
         return await self._connection.write(lambda c: c.RemoveStack, request)

@@ -2679,7 +2679,9 @@ class RemoveStackResponse(_message.Message):
 
     NAMESPACE_KEPT_FIELD_NUMBER: _builtins.int
     namespace_kept: _builtins.bool
-    """The caller may not delete the namespace, so only what a Compose file can declare was removed."""
+    """The namespace has users, or the caller may not delete it, so only what a Compose file can
+    declare was removed.
+    """
     def __init__(
         self,
         *,

@@ -424,13 +424,16 @@ class Stacks:
     async def remove_stack(self, request: RemoveStackRequest) -> RemoveStackResponse:
         """Mark a stack for removal. It is deleted once its tasks have stopped. Idempotent.
 
-        For a caller that may not delete its namespace, the stack is emptied instead.
+        It is emptied instead if the caller may not delete its namespace, or if that has users, who
+        would all need new invitations.
         """
 
         def decide(tx: Transaction) -> RemoveStackResponse:
             found, changes = tx.view.stacks.resolve(request.stack), StackChanges(self._ctx, tx)
             question = AccessQuestion(verb="delete", resource="namespaces", name=found.name)
-            is_kept = not caller_may(tx.view, question)
+            accounts = tx.view.accounts.by("stack_id", found.id)
+            has_users = not found.removing and any(row.HasField("user") for row in accounts)
+            is_kept = has_users or not caller_may(tx.view, question)
             (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
             return RemoveStackResponse(namespace_kept=is_kept)
 

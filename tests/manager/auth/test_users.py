@@ -24,10 +24,12 @@ from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_DENIED, AuditQuery
 from swarmpy.pb.control_pb2 import ObjectName
 from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.grpc_transport import GrpcTransport
 from swarmpy.rpc.peer import peer_of_certificate
 from swarmpy.security.certificates import Authority, new_key_and_csr, read_certificate
 from swarmpy.security.invitations import Invitation
+from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context
 from tests.manager.team import manager_identity, team
 from tests.manager.tenants import manifest, namespace, stack
@@ -151,6 +153,18 @@ async def test_a_removed_user_leaves_nothing_to_a_new_one_of_its_name(swarm):
         await swarm.accept(pending)
     with pytest.raises(NotFound):
         await swarm.admin.remove_user("ed", "a")  # a service account
+
+
+async def test_members_outlast_their_stack_but_not_their_namespace(swarm):
+    added = await swarm.admin.add_user("alice", "c", role="edit")
+    assert (added.created_namespace, level(swarm, "c")) == (True, "baseline")
+    for _ in range(2):
+        await swarm.admin.deploy(StackSpec(name="c", services=[builders.service_spec("c_web")]))
+    assert (await swarm.admin.remove_stack("c")).namespace_kept
+    assert swarm.store.view.services.resolve("c_web").removing
+    assert (await listed(swarm.admin), level(swarm, "c")) == ([("c", "alice", "edit")], "baseline")
+    await swarm.admin.delete_objects([ObjectName(kind="stack", name="c")])
+    assert swarm.store.view.stacks.resolve("c").removing
 
 
 async def test_only_an_admin_manages_members_and_only_in_its_namespace(swarm):
