@@ -1,20 +1,27 @@
-"""Measures the resource usage of local tasks."""
+"""Measures the resource usage of local tasks, and of the whole host."""
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
+
+import psutil
 
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport, UsageRequest
+from swarmpy.pb.metric_history_pb2 import HostUsage
 from swarmpy.task_group import TaskGroup
 
 MAX_CONCURRENT_SAMPLES = 16
 """The engine takes up to a second per sample."""
+CPU_WINDOW_S = 1.0
 
 
 async def measure_usage(runtime: Runtime, clock: Clock, request: UsageRequest) -> UsageReport:
     """Return the tasks' usage, omitting those that are not running or cannot be measured."""
+    if request.host:
+        return UsageReport(request_id=request.id, host=await _measure_host(runtime, clock))
     if request.quick:
         return await _measure_quickly(runtime, clock, request)
     semaphore = asyncio.Semaphore(MAX_CONCURRENT_SAMPLES)
@@ -55,3 +62,29 @@ async def _measure_quickly(runtime: Runtime, clock: Clock, request: UsageRequest
             at_ms=at_ms,
         )
     return report
+
+
+async def _measure_host(runtime: Runtime, clock: Clock) -> HostUsage | None:
+    """Return None if the engine is on another host, whose usage this node cannot read."""
+    usage = HostUsage(cpu_cores=psutil.cpu_count() or 1)
+    with suppress(SwarmPyError, OSError):
+        if (disk := await runtime.disk()) is None:
+            return None
+        usage.disk_bytes = disk.total_bytes
+        usage.disk_used_bytes = disk.total_bytes - disk.free_bytes
+    busy_before_s, total_before_s = _cpu_seconds()
+    await clock.sleep(CPU_WINDOW_S)
+    busy_s, total_s = _cpu_seconds()
+    if total_s > total_before_s:
+        share = (busy_s - busy_before_s) / (total_s - total_before_s)
+        usage.cpu_used_cores = min(max(share, 0), 1) * usage.cpu_cores
+    memory = psutil.virtual_memory()
+    usage.memory_bytes, usage.memory_used_bytes = memory.total, memory.total - memory.available
+    return usage
+
+
+def _cpu_seconds() -> tuple[float, float]:
+    """Return the busy and the total time of all cores. Time that a hypervisor took is busy."""
+    times = psutil.cpu_times()
+    busy_s = times.user + times.nice + times.system + times.irq + times.softirq + times.steal
+    return busy_s, busy_s + times.idle + times.iowait

@@ -49,10 +49,12 @@ class ClusterCalls(Calls):
         node: str = "",
         nodes: bool = False,
         latest_only: bool = False,
+        hosts: bool = False,
     ) -> MetricHistory:
         """Return the last hour of samples of one service, task or node, or of all nodes.
 
         The leader takes a sample every 30 s and keeps it in memory, so a new leader has none.
+        With `hosts`, the result also has the current usage of the nodes' whole hosts.
 
         Raises:
             InvalidInput: not exactly one subject is given.
@@ -62,7 +64,7 @@ class ClusterCalls(Calls):
         given: dict[str, Any] = {name: value for name, value in subjects.items() if value}
         if len(given) != 1:
             raise InvalidInput("give exactly one of service, task, node and nodes")
-        request = GetMetricHistoryRequest(latest_only=latest_only, **given)
+        request = GetMetricHistoryRequest(latest_only=latest_only, hosts=hosts, **given)
         return await self._connection.read(lambda c: c.GetMetricHistory, request)
 
     async def create_dashboard_link(self, *, token: str = "") -> DashboardLink:

@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from swarmpy.pb import http_pb2 as _http_pb2
+from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
 from swarmpy.pb import transfer_pb2 as _transfer_pb2
@@ -2043,9 +2044,12 @@ class UsageRequest(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     TASK_IDS_FIELD_NUMBER: _builtins.int
     QUICK_FIELD_NUMBER: _builtins.int
+    HOST_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     quick: _builtins.bool
     """only CPU and memory, which are much cheaper to read"""
+    host: _builtins.bool
+    """measure the host instead of tasks"""
     @_builtins.property
     def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -2054,10 +2058,11 @@ class UsageRequest(_message.Message):
         id: _builtins.str = ...,
         task_ids: _abc.Iterable[_builtins.str] | None = ...,
         quick: _builtins.bool = ...,
+        host: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "quick", b"quick", "task_ids", b"task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "id", b"id", "quick", b"quick", "task_ids", b"task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2106,20 +2111,24 @@ class UsageReport(_message.Message):
 
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     USAGES_FIELD_NUMBER: _builtins.int
+    HOST_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     @_builtins.property
     def usages(self) -> _containers.RepeatedCompositeFieldContainer[Global___TaskUsage]:
         """omits tasks that cannot be measured"""
 
+    @_builtins.property
+    def host(self) -> _metric_history_pb2.HostUsage: ...
     def __init__(
         self,
         *,
         request_id: _builtins.str = ...,
         usages: _abc.Iterable[Global___TaskUsage] | None = ...,
+        host: _metric_history_pb2.HostUsage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["host", b"host"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "usages", b"usages"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host", b"host", "request_id", b"request_id", "usages", b"usages"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

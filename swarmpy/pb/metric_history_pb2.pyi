@@ -27,6 +27,7 @@ class GetMetricHistoryRequest(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     LATEST_ONLY_FIELD_NUMBER: _builtins.int
+    HOSTS_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     task: _builtins.str
     node: _builtins.str
@@ -34,6 +35,8 @@ class GetMetricHistoryRequest(_message.Message):
     """every node"""
     latest_only: _builtins.bool
     """only the newest sample"""
+    hosts: _builtins.bool
+    """with `node` or `nodes`: also measure their hosts, which takes a second"""
     def __init__(
         self,
         *,
@@ -42,10 +45,11 @@ class GetMetricHistoryRequest(_message.Message):
         node: _builtins.str = ...,
         nodes: _builtins.bool = ...,
         latest_only: _builtins.bool = ...,
+        hosts: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "nodes", b"nodes", "service", b"service", "subject", b"subject", "task", b"task"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["latest_only", b"latest_only", "node", b"node", "nodes", b"nodes", "service", b"service", "subject", b"subject", "task", b"task"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hosts", b"hosts", "latest_only", b"latest_only", "node", b"node", "nodes", b"nodes", "service", b"service", "subject", b"subject", "task", b"task"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_subject: _TypeAlias = _typing.Literal["service", "task", "node", "nodes"]  # noqa: Y015
     _WhichOneofArgType_subject: _TypeAlias = _typing.Literal["subject", b"subject"]  # noqa: Y015
@@ -57,8 +61,30 @@ Global___GetMetricHistoryRequest: _TypeAlias = GetMetricHistoryRequest  # noqa: 
 class MetricHistory(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class HostsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___HostUsage: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___HostUsage | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     AT_MS_FIELD_NUMBER: _builtins.int
     SERIES_FIELD_NUMBER: _builtins.int
+    HOSTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def at_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """the times of the samples, oldest first"""
@@ -67,19 +93,64 @@ class MetricHistory(_message.Message):
     def series(self) -> _containers.RepeatedCompositeFieldContainer[Global___MetricSeries]:
         """omits subjects without a sample"""
 
+    @_builtins.property
+    def hosts(self) -> _containers.MessageMap[_builtins.str, Global___HostUsage]:
+        """By node id. Omits nodes that do not respond, are too old, or use an engine on another host."""
+
     def __init__(
         self,
         *,
         at_ms: _abc.Iterable[_builtins.int] | None = ...,
         series: _abc.Iterable[Global___MetricSeries] | None = ...,
+        hosts: _abc.Mapping[_builtins.str, Global___HostUsage] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "series", b"series"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "hosts", b"hosts", "series", b"series"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___MetricHistory: _TypeAlias = MetricHistory  # noqa: Y015
+
+@_typing.final
+class HostUsage(_message.Message):
+    """The current usage of a node's whole host, including processes that are not tasks."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CPU_CORES_FIELD_NUMBER: _builtins.int
+    CPU_USED_CORES_FIELD_NUMBER: _builtins.int
+    MEMORY_BYTES_FIELD_NUMBER: _builtins.int
+    MEMORY_USED_BYTES_FIELD_NUMBER: _builtins.int
+    DISK_BYTES_FIELD_NUMBER: _builtins.int
+    DISK_USED_BYTES_FIELD_NUMBER: _builtins.int
+    cpu_cores: _builtins.int
+    cpu_used_cores: _builtins.float
+    """the average over one second"""
+    memory_bytes: _builtins.int
+    memory_used_bytes: _builtins.int
+    """without the caches that the kernel can free"""
+    disk_bytes: _builtins.int
+    """The file system of images and containers. Both are 0 while the engine does not respond."""
+    disk_used_bytes: _builtins.int
+    """includes the blocks that are reserved for root"""
+    def __init__(
+        self,
+        *,
+        cpu_cores: _builtins.int = ...,
+        cpu_used_cores: _builtins.float = ...,
+        memory_bytes: _builtins.int = ...,
+        memory_used_bytes: _builtins.int = ...,
+        disk_bytes: _builtins.int = ...,
+        disk_used_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cpu_cores", b"cpu_cores", "cpu_used_cores", b"cpu_used_cores", "disk_bytes", b"disk_bytes", "disk_used_bytes", b"disk_used_bytes", "memory_bytes", b"memory_bytes", "memory_used_bytes", b"memory_used_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HostUsage: _TypeAlias = HostUsage  # noqa: Y015
 
 @_typing.final
 class MetricSeries(_message.Message):

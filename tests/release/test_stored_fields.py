@@ -30,6 +30,7 @@ SAFE_TO_IGNORE = {
     "Service.dependencies": "it names a version, and 0.2 updates as it always did",
     "Service.awaited_to_completion": "the next leader that knows it corrects it",
     "Task.preferred_node_ids": "0.2 schedules as it always did",
+    "GetMetricHistoryRequest.hosts": "0.2 returns no hosts, and the dashboard shows task usage",
     "RolloutStatus.image_pull": "0.2 updates without pulling first, as it always did",
     "Task.image_node_ids": "0.2 schedules as it always did",
     "Task.resumes_on_node": "it acts only with bound plain volumes",

@@ -44,5 +44,13 @@ class Metrics:
             subjects = [MetricSeries(node_id=node.id) for node in view.nodes]
         else:
             raise InvalidInput("missing subject: expected a service, a task, a node or all nodes")
-        history = self._leader_state().metrics.history
-        return history.read(subjects, self._ctx.now_ms, latest_only=request.latest_only)
+        state = self._leader_state()
+        history = state.metrics.history.read(
+            subjects, self._ctx.now_ms, latest_only=request.latest_only
+        )
+        if request.hosts and (request.node or request.nodes):
+            async with state.enter():
+                hosts = await state.stats.hosts()
+            for node_id in hosts.keys() & {subject.node_id for subject in subjects}:
+                history.hosts[node_id].CopyFrom(hosts[node_id])
+        return history

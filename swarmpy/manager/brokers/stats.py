@@ -1,7 +1,9 @@
-"""Collects the resource usage of running tasks from their nodes, on demand."""
+"""Collects the resource usage of running tasks and of hosts from their nodes, on demand."""
 
 from __future__ import annotations
 
+import asyncio
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -10,16 +12,24 @@ from swarmpy.manager.brokers.fan_out import FanOut
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage, TaskUsage, UsageReport, UsageRequest
+from swarmpy.pb.metric_history_pb2 import HostUsage
 from swarmpy.pb.objects_pb2 import Task
 
 TIMEOUT_S = 10.0
 """An engine needs a second per sample and takes only a few samples at a time."""
+HOST_TIMEOUT_S = 4.0
+HOST_MAX_AGE_S = 4.0
+"""Callers share a measurement for this long, so that their number adds no load on the nodes."""
 NANO = 1e9
 
 
 class StatsCollector:
     def __init__(self, ctx: ManagerContext, sessions: SessionRegistry) -> None:
         self._fan_out: FanOut[UsageReport] = FanOut(ctx, sessions, TIMEOUT_S)
+        self._ctx = ctx
+        self._hosts: Mapping[str, HostUsage] = {}
+        self._hosts_expire_at_s = -math.inf
+        self._hosts_lock = asyncio.Lock()
 
     def on_report(self, node_id: str, report: UsageReport) -> None:
         """Accept a node's usage report."""
@@ -45,6 +55,21 @@ class StatsCollector:
             for usage in report.usages
             if usage.task_id in requested[node_id]
         }
+
+    async def hosts(self) -> Mapping[str, HostUsage]:
+        """Return the current usage of each host by node id. Those without a report are omitted."""
+        async with self._hosts_lock:
+            if self._ctx.clock.monotonic() >= self._hosts_expire_at_s:
+                reports = await self._fan_out.gather(
+                    [node.id for node in self._ctx.store.view.nodes],
+                    lambda round_id, _: ManagerMessage(usage=UsageRequest(id=round_id, host=True)),
+                    HOST_TIMEOUT_S,
+                )
+                self._hosts = {
+                    key: one.host for key, one in reports.items() if one.HasField("host")
+                }
+                self._hosts_expire_at_s = self._ctx.clock.monotonic() + HOST_MAX_AGE_S
+            return self._hosts
 
 
 def usage_rates(

@@ -1,12 +1,15 @@
-"""MeasureTasks returns the resource usage of tasks over one second."""
+"""MeasureTasks and GetMetricHistory return the current resource usage of tasks and hosts."""
 
 from __future__ import annotations
 
 import asyncio
 
+from swarmpy.manager.api.health import Metrics
 from swarmpy.manager.api.tasks import SAMPLE_INTERVAL_S, Usage
+from swarmpy.manager.brokers.stats import HOST_MAX_AGE_S
 from swarmpy.pb.control_pb2 import MeasureTasksRequest
 from swarmpy.pb.dispatcher_pb2 import TaskUsage, UsageReport
+from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, HostUsage
 from tests.manager.controllers.test_autoscaler import with_web
 from tests.manager.fake_agent import FakeAgent, Swarm
 from tests.manager.stopped_clock import settle
@@ -42,3 +45,20 @@ async def test_tasks_that_are_not_running_are_not_sampled(swarm: Swarm) -> None:
     await settle()
     await swarm.clock.advance(SAMPLE_INTERVAL_S)
     assert not (await measurement).uses
+
+
+async def test_hosts_are_measured_on_demand_and_once_for_several_callers(swarm: Swarm) -> None:
+    new, old = await swarm.connect("w1"), await swarm.connect("w2")
+    metrics = Metrics(swarm.ctx, lambda: swarm.leader_state)
+    request = GetMetricHistoryRequest(nodes=True, hosts=True)
+    for used_bytes in (5, 7):
+        callers = [asyncio.create_task(metrics.get_metric_history(request)) for _ in range(3)]
+        await settle()
+        host = HostUsage(memory_used_bytes=used_bytes)
+        assert new.last("usage").host
+        new.send(usage=UsageReport(request_id=new.last("usage").id, host=host))
+        old.send(usage=UsageReport(request_id=old.last("usage").id))
+        assert [dict((await caller).hosts) for caller in callers] == [{"w1": host}] * 3
+        request_for_old = GetMetricHistoryRequest(node="w2", hosts=True)
+        assert not (await metrics.get_metric_history(request_for_old)).hosts
+        await swarm.clock.advance(HOST_MAX_AGE_S)
