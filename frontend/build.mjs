@@ -19,9 +19,12 @@ await build({
 });
 for (const name of ["index.html", "icon.svg"]) copyFileSync(`src/${name}`, `${outdir}/${name}`);
 
-const { dependencies } = JSON.parse(readFileSync("package.json", "utf8"));
-const notices = Object.entries(dependencies).map(
-  ([name, version]) =>
-    `${name} ${version}\n\n${readFileSync(`node_modules/${name}/LICENSE`, "utf8").trim()}\n`,
-);
+// The lock file also has the libraries' own dependencies, which are bundled too.
+const { packages } = JSON.parse(readFileSync("package-lock.json", "utf8"));
+const notices = Object.entries(packages)
+  .filter(([path, { dev }]) => path && !dev)
+  .map(([path, { version }]) => {
+    const license = readFileSync(`${path}/LICENSE`, "utf8").trim();
+    return `${path.replace("node_modules/", "")} ${version}\n\n${license}\n`;
+  });
 writeFileSync(`${outdir}/LICENSES.txt`, notices.join(`\n${"-".repeat(80)}\n\n`));

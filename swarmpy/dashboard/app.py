@@ -30,6 +30,7 @@ from swarmpy.dashboard.pages import ACTIONS, VIEWS
 from swarmpy.dashboard.terminal import serve_terminal
 from swarmpy.dashboard.views import Params, Stream, View, error_model
 from swarmpy.interfaces.clock import Clock
+from swarmpy.rpc import call_warnings
 
 STATIC = Path(__file__).with_name("static")
 BODY_MAX_BYTES = 2 << 20
@@ -74,7 +75,11 @@ def create_app(
             action = ACTIONS.get(request.path_params["name"])
             if action is None:
                 raise errors.NotFound("unknown action", remedy="reload the page")
-            return JSONResponse(await action(session.client, await read_params(request)))
+            params = await read_params(request)
+            warnings: list[str] = []
+            with call_warnings.handled_by(warnings.append):
+                result = await action(session.client, params)
+            return JSONResponse({**result, "call_warnings": list(dict.fromkeys(warnings))})
         except errors.SwarmPyError as error:
             return error_response(error)
 

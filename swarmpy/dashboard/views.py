@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, TypeAlias, TypeVar
+from dataclasses import asdict, dataclass
+from typing import Any, Literal, TypeAlias, TypeVar
 
 from swarmpy.client.client import Client
 from swarmpy.dashboard.auth import Session
@@ -112,7 +112,24 @@ class Stream:
 
 
 Action: TypeAlias = Callable[[Client, Params], Awaitable[Json]]
-"""Handles a POST. The `message` of its result is shown to the user."""
+"""Handles a POST. The `message` of its result is shown to the user, and so are its `commands`,
+which are pairs of a description and a command to copy.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Field:
+    """An input of an action's dialog. Its value becomes the parameter `name`."""
+
+    name: str
+    label: str
+    kind: Literal["text", "password", "number", "select", "checkbox", "content", "repeat"] = "text"
+    """`content` is typed or uploaded, and sent in Base64. `repeat` accepts only the subject."""
+    initial: str | int = ""
+    options: Sequence[tuple[str, str]] = ()
+    """The values of a `select`, each with its label."""
+    hint: str = ""
+    required: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,8 +143,11 @@ class Offer:
     confirm: str = ""
     """The consequence, which the user must confirm first."""
     danger: bool = False
-    number: tuple[str, str, int] | None = None
-    """A number to ask for: its parameter name, label and initial value."""
+    fields: Sequence[Field] = ()
+    submit: str = ""
+    """The label of the dialog's button, if it is not `label`."""
+    next_page: Sequence[str] = ()
+    """The path to open afterwards, if the action removes the page's object."""
 
 
 async def permitted(ctx: ViewContext, subject: str, offers: Iterable[Offer]) -> list[Json]:
@@ -140,7 +160,9 @@ async def permitted(ctx: ViewContext, subject: str, offers: Iterable[Offer]) -> 
             "params": offer.params,
             "confirm": offer.confirm,
             "danger": offer.danger,
-            "number": offer.number,
+            "fields": [asdict(field) for field in offer.fields],
+            "submit": offer.submit or offer.label,
+            "next_page": offer.next_page,
         }
         for offer in offers
         if await ctx.may_act(offer.permission)
@@ -159,23 +181,26 @@ async def map_in_steps(
     return results
 
 
+async def searched(
+    ctx: ViewContext, items: Sequence[T], text_of: Callable[[T], str]
+) -> Sequence[T]:
+    """Return the items whose `text_of` contains every word of the parameter `search`."""
+    if not (words := ctx.params.text("search", "").lower().split()):
+        return items
+    texts = await map_in_steps(lambda item: text_of(item).lower(), items)
+    return [
+        item for item, text in zip(items, texts, strict=True) if all(word in text for word in words)
+    ]
+
+
 async def paged(
     ctx: ViewContext,
     items: Sequence[T],
     row_of: Callable[[T], Json],
     text_of: Callable[[T], str],
 ) -> Json:
-    """Return the page of sorted `items` that the parameters `search` and `offset` select.
-
-    An item matches if its `text_of` contains every word of the search.
-    """
-    if words := ctx.params.text("search", "").lower().split():
-        texts = await map_in_steps(lambda item: text_of(item).lower(), items)
-        items = [
-            item
-            for item, text in zip(items, texts, strict=True)
-            if all(word in text for word in words)
-        ]
+    """Return the page of sorted `items` that the parameters `search` and `offset` select."""
+    items = await searched(ctx, items, text_of)
     last_page = max(0, len(items) - 1) // PAGE_SIZE * PAGE_SIZE
     offset = min(ctx.params.number("offset", 0), last_page)
     rows = [row_of(item) for item in items[offset : offset + PAGE_SIZE]]

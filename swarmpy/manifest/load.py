@@ -16,7 +16,7 @@ from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.file import check_spec, read_stack
 from swarmpy.manifest.compose.project import read_project
 from swarmpy.manifest.compose.sources import Scope, Sources
-from swarmpy.manifest.dotenv import layered
+from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.problems import Problems, printable
 from swarmpy.manifest.reader import Reader, is_null_node
@@ -29,7 +29,8 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]{0,62}")
 NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
 PROFILES_VARIABLE = "COMPOSE_PROFILES"
 TEXT_NAME = "compose.yaml"
-"""The file name in the messages of `load_stack_text`."""
+VARIABLES_NAME = "variables"
+"""The file names in the messages of `load_stack_text`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,20 +86,31 @@ def load_stack_text(
     *,
     name: str,
     deployed: Mapping[str, Collection[str]],
+    variables: str = "",
     elsewhere: DeployedLabels = tuple,
 ) -> LoadedStack:
     """Return the stack that a text from a remote user describes. Raises as `load_stack`.
 
     No file or environment variable of this host is read, and nothing is built. Keys that need
-    that are errors, as are variables without a default. `deployed` maps "configs" and "secrets" to
-    the names that the stack already has: these may name a `file`, and then keep their content.
+    that are errors. `variables` is the text of a `.env` file; a variable that is not in it needs a
+    default. `deployed` maps "configs" and "secrets" to the names that the stack already has: these
+    may name a `file` or an unset variable, and then keep their content.
     """
     _check_name(name)
     problems = Problems(is_strict=True)
     sources = Sources(problems, text)
-    tree = read_project([Path(TEXT_NAME)], Scope(Path(), {NAME_VARIABLE: name}), sources)
+    fixed: dict[str, str] = {NAME_VARIABLE: name}
+    values: dict[str, str] = {}
+    load_dotenv(variables, VARIABLES_NAME, values, fixed, problems=problems, budget=sources.budget)
+    tree = read_project([Path(TEXT_NAME)], Scope(Path(), layered(fixed, values)), sources)
     context = Context(
-        name, sources.scopes, sources.budget, frozenset(), problems, elsewhere, deployed=deployed
+        name,
+        sources.scopes,
+        sources.budget,
+        _profiles(values),
+        problems,
+        elsewhere,
+        deployed=deployed,
     )
     return _read(tree, sources, context)
 
@@ -127,11 +139,13 @@ def _load(
     variables = layered({NAME_VARIABLE: stack}, variables)
     tree = read_project(paths, Scope(directory, variables), sources)
     _check_name(stack)
-    active = profiles or filter(
-        None, map(str.strip, variables.get(PROFILES_VARIABLE, "").split(","))
-    )
-    context = Context(stack, sources.scopes, sources.budget, frozenset(active), problems, elsewhere)
+    active = frozenset(profiles) or _profiles(variables)
+    context = Context(stack, sources.scopes, sources.budget, active, problems, elsewhere)
     return _read(tree, sources, context)
+
+
+def _profiles(variables: Mapping[str, str]) -> frozenset[str]:
+    return frozenset(filter(None, map(str.strip, variables.get(PROFILES_VARIABLE, "").split(","))))
 
 
 def _read(tree: Value, sources: Sources, context: Context) -> LoadedStack:

@@ -12,10 +12,18 @@ from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages import editor
 from swarmpy.dashboard.permissions import Permissions
 from swarmpy.dashboard.views import Params, ViewContext
-from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, StateConflict, WrongState
+from swarmpy.errors import (
+    AlreadyExists,
+    InvalidInput,
+    NotFound,
+    PermissionDenied,
+    StateConflict,
+    WrongState,
+)
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.specs_pb2 import StackSpec
+from tests.dashboard.tab import open_tab
 from tests.manager.tenants import tenants
 
 SHOP = """\
@@ -51,8 +59,8 @@ async def source_of(client, name: str = "shop") -> dict:
     return found
 
 
-async def plan(client, text: str) -> dict:
-    return await editor.plan(client, Params({"name": "shop", "text": text}))
+async def plan(client, text: str, **params) -> dict:
+    return await editor.plan(client, Params({"name": "shop", "text": text, **params}))
 
 
 async def deploy(client, text: str, planned: dict) -> None:
@@ -87,6 +95,36 @@ async def test_a_file_that_depended_on_variables_is_exported_without_changes(tmp
         assert "costs $$5" in found["text"]
         assert "canary" not in found["text"]
         assert (await plan(swarm.admin, found["text"]))["changes"] == []
+
+
+async def test_variables_are_substituted_and_set_a_secret_but_are_not_stored(
+    tmp_path, monkeypatch
+) -> None:
+    monkeypatch.setenv("TAG", "from-the-server")
+    async with tenants() as swarm:
+        await deploy_file(swarm.admin, tmp_path, TAG="7")
+        assert (await source_of(swarm.admin))["original"] == SHOP
+        for variables, tag, word in (("TAG", "1", "canary"), ("TAG=8\nWORD='a $b'", "8", "a $b")):
+            planned = await plan(swarm.admin, SHOP, variables=variables)
+            assert word not in json.dumps(planned)
+            await deploy(swarm.admin, SHOP, {**planned, "variables": variables})
+            [container] = swarm.service("shop_web").spec.task.containers
+            assert container.image == f"web:{tag}"
+            assert swarm.store.view.secrets.get(container.secrets[0].id).spec.data == word.encode()
+        assert (await swarm.admin.stack("shop")).stack.source == SHOP
+        [error] = (await plan(swarm.admin, SHOP, variables="A=1\nnot valid"))["errors"]
+        assert (error["line"], error["message"][:12]) == (0, "variables:2:")
+
+
+async def test_a_new_stack_cannot_replace_one_but_can_fill_an_empty_namespace() -> None:
+    text = "services: {web: {image: web}}"
+    async with tenants() as swarm, open_tab(swarm.admin) as tab:
+        for name in ("a", "other"):
+            assert (await tab.open("new_stack", name=name))["taken"] == ""
+            assert (await plan(swarm.admin, text, name=name, new=True))["changes"]
+        assert (await tab.open("new_stack", name="b"))["taken"] == "b"
+        with pytest.raises(AlreadyExists, match="'b' already exists"):
+            await plan(swarm.admin, text, name="b", new=True)
 
 
 async def test_what_cannot_be_edited_is_refused() -> None:

@@ -46,6 +46,7 @@ async def test_an_account_sees_and_is_offered_only_what_it_may() -> None:
                 "Scale",
                 "Restart",
                 "Pause updates",
+                "Remove",
             ]
             assert not (await tab.open("stack", id="a"))["can_deploy"]
             assert (await tab.open("service", id="b_web"))["kind"] == "NotFound"

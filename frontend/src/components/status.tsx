@@ -54,33 +54,49 @@ export function Replicas(props: { ready: number; wanted: number; status: Status 
 export const RESOURCE_KINDS = [
   { index: 0, label: "CPU", format: cores, unit: " cores" },
   { index: 1, label: "Memory", format: bytes, unit: "" },
+  { index: 2, label: "Disk", format: bytes, unit: "" },
 ] as const;
 
+/** Values in the order of RESOURCE_KINDS. Without `total`, `used` counts only the node's tasks. */
+export interface Usage {
+  used: number[];
+  total?: number[];
+}
 interface MeterProps {
   kind: (typeof RESOURCE_KINDS)[number];
-  capacity: Resources;
-  reserved: Resources;
-  used?: Resources;
+  capacity: number[];
+  reserved: number[];
+  usage?: Usage;
 }
 
+const NEARLY_FULL = 0.9;
+
 /** The reserved share of a node as a light bar, and the used share as a dark one inside it. */
-export function Meter({ kind, capacity, reserved, used }: MeterProps) {
+export function Meter({ kind, usage, ...node }: MeterProps) {
   const { index, label, format, unit } = kind;
+  const total = usage?.total?.[index] || node.capacity[index];
+  if (!total) return null;
+  const used = usage?.used[index];
+  const reserved = node.reserved[index];
+  const figures = [
+    used !== undefined && `${format(used)} used${usage?.total ? "" : " by tasks"}`,
+    reserved !== undefined && `${reserved ? format(reserved) : 0} reserved`,
+  ];
   return (
     <div class="meter">
       <div>
         <span>
-          <strong>{label}</strong> {format(capacity[index])}
+          <strong>{label}</strong> {format(total)}
           {unit}
         </span>
-        <span>
-          {used && `${format(used[index])} used · `}
-          {reserved[index] ? format(reserved[index]) : 0} reserved
-        </span>
+        <span>{figures.filter(Boolean).join(" · ")}</span>
       </div>
       <span class="bar">
-        <span class="reserved" style={{ width: percent(reserved[index], capacity[index]) }} />
-        <span class="used" style={{ width: percent(used?.[index] ?? 0, capacity[index]) }} />
+        <span class="reserved" style={{ width: percent(reserved ?? 0, total) }} />
+        <span
+          class={(used ?? 0) >= NEARLY_FULL * total ? "used full" : "used"}
+          style={{ width: percent(used ?? 0, total) }}
+        />
       </span>
     </div>
   );

@@ -1,8 +1,8 @@
-// The logs of a service or task. The browser keeps the newest LINES_MAX lines.
+// The logs of a stack, service or task. The browser keeps the newest LINES_MAX lines.
 import { ArrowDownToLine } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import { ErrorNotice, Icon, Loaded, SearchBox } from "../components/basics";
+import { Card, Empty, ErrorNotice, Icon, Loaded, SearchBox } from "../components/basics";
 import { count, plural } from "../format";
 import { type ApiError, type Params, useStream, useView } from "../live";
 import { useQuery } from "../router";
@@ -11,6 +11,8 @@ import { ContainerSelect, type TaskChoices } from "./choices";
 import { useFillWindow } from "./fill";
 
 const LINES_MAX = 5000;
+/** An estimate that sizes the backlog of a stack. The true number would restart the stream. */
+const TASKS_PER_SERVICE = 5;
 
 interface Batch {
   lines: [at_ms: number, task_id: string, container: string, stderr: boolean, text: string][];
@@ -34,6 +36,50 @@ interface Log {
   error?: ApiError;
 }
 const EMPTY: Log = { lines: [], warnings: [], skipped: 0 };
+
+interface StackSources {
+  services: { id: string; name: string }[];
+  limit: number;
+  tasks: Record<string, string>;
+}
+
+export function StackLogs({ id }: { id: string }) {
+  const view = useView<StackSources>("stack_log_sources", { id });
+  const [service, setService] = useQuery("service");
+  // The names of deleted tasks are kept, because their lines are.
+  const names = useRef(new Map<string, string>()).current;
+  if (!view.data) return <Loaded view={view}>{() => null}</Loaded>;
+  const { services, limit, tasks } = view.data;
+  for (const [task, name] of Object.entries(tasks)) names.set(task, name);
+  if (!services.length)
+    return (
+      <Card flush>
+        <Empty>The stack has no services.</Empty>
+      </Card>
+    );
+  const chosen = services.find((item) => item.name === service);
+  const ids = (chosen ? [chosen] : services.slice(0, limit)).map((item) => item.id);
+  return (
+    <LogCard
+      params={{ target: ids.join(" "), tasks: TASKS_PER_SERVICE * ids.length }}
+      containers={[]}
+      names={names}
+    >
+      <select
+        aria-label="Service"
+        value={chosen?.name ?? ""}
+        onChange={(event) => setService(event.currentTarget.value)}
+      >
+        <option value="">
+          {services.length > limit ? `The first ${limit} services` : "All services"}
+        </option>
+        {services.map((item) => (
+          <option key={item.id}>{item.name}</option>
+        ))}
+      </select>
+    </LogCard>
+  );
+}
 
 export function ServiceLogs({ id, containers }: { id: string; containers: string[] }) {
   const view = useView<TaskChoices>("task_choices", { service: id });

@@ -1,6 +1,6 @@
 import { Badge, Page, Time, type Tone } from "../components/basics";
 import { type Column, PagedTable, Toggle } from "../components/Table";
-import { words } from "../format";
+import { count, words } from "../format";
 import { href, useQuery } from "../router";
 
 export interface SwarmEvent {
@@ -9,12 +9,30 @@ export interface SwarmEvent {
   tone: Tone;
   reason: string;
   name: string;
+  /** Of the newest event, if `count` events are grouped. */
   message: string;
+  count: number;
+  first_at_ms: number;
   link: string[] | null;
 }
 
 export function EventSubject({ event }: { event: SwarmEvent }) {
   return event.link ? <a href={href(event.link)}>{event.name}</a> : <span>{event.name}</span>;
+}
+
+/** Links to the single events of a group. */
+export function Repeats({ event }: { event: SwarmEvent }) {
+  if (event.count < 2) return null;
+  const link = href(["events"], { search: `${event.name} ${event.reason}`, ungrouped: "1" });
+  return (
+    <a
+      class="repeats"
+      href={link}
+      title={`First on ${new Date(event.first_at_ms).toLocaleString()}`}
+    >
+      {count(event.count)} times
+    </a>
+  );
 }
 
 const COLUMNS: Column<SwarmEvent>[] = [
@@ -31,7 +49,7 @@ const COLUMNS: Column<SwarmEvent>[] = [
         <div class="phone-only">
           <EventSubject event={event} />
         </div>
-        {event.message}
+        {event.message} <Repeats event={event} />
       </div>
     ),
   },
@@ -41,13 +59,19 @@ const COLUMNS: Column<SwarmEvent>[] = [
 /** `object` is an ID, or the name of a service, which includes the events of its tasks. */
 export function EventTable({ object = "" }: { object?: string }) {
   const [warnings] = useQuery("warnings");
+  const [ungrouped] = useQuery("ungrouped");
   return (
     <PagedTable
       label="Events"
       view="events"
-      params={{ object, warnings: Boolean(warnings) }}
+      params={{ object, warnings: Boolean(warnings), ungrouped: Boolean(ungrouped) }}
       columns={COLUMNS}
-      filters={<Toggle name="warnings" label="Warnings only" />}
+      filters={
+        <>
+          <Toggle name="warnings" label="Warnings only" />
+          <Toggle name="ungrouped" label="List repeats" />
+        </>
+      }
     />
   );
 }

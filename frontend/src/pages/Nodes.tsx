@@ -1,4 +1,4 @@
-import { Actions, type Offer } from "../components/Actions";
+import { Actions, NewObject, type Offer } from "../components/Actions";
 import { Card, Facts, Loaded, Notice, ObjectPage, Page, Time } from "../components/basics";
 import {
   Codes,
@@ -8,6 +8,7 @@ import {
   type Status,
   StatusBadge,
   StatusWithReason,
+  type Usage,
 } from "../components/status";
 import { type Column, PagedTable } from "../components/Table";
 import { Tabs } from "../components/Tabs";
@@ -48,12 +49,14 @@ const NAMED_TASKS_MAX = 8;
 
 /** The last sample of a node that is down is outdated. */
 function useUsage() {
-  const samples = useView<Record<string, Resources>>("node_usage").data;
+  const samples = useView<Record<string, Usage>>("node_usage").data;
   return (node: NodeRow) => (node.status[0] === "down" ? undefined : samples?.[node.id]);
 }
 
-function Meters({ node, used }: { node: NodeRow; used?: Resources }) {
-  return RESOURCE_KINDS.map((kind) => <Meter key={kind.label} kind={kind} {...node} used={used} />);
+function Meters({ node, usage }: { node: NodeRow; usage?: Usage }) {
+  return RESOURCE_KINDS.map((kind) => (
+    <Meter key={kind.label} kind={kind} {...node} usage={usage} />
+  ));
 }
 
 export function NodeMap() {
@@ -82,7 +85,7 @@ export function NodeMap() {
                   <StatusBadge status={node.status} />
                 </div>
                 <NodeTasks node={node} />
-                <Meters node={node} used={usage(node)} />
+                <Meters node={node} usage={usage(node)} />
               </li>
             ))}
           </ul>
@@ -124,13 +127,13 @@ export function Nodes() {
     { title: "Tasks", cell: (node) => count(node.task_count) },
     ...RESOURCE_KINDS.map((kind) => ({
       title: kind.label,
-      cell: (node: NodeRow) => <Meter kind={kind} {...node} used={usage(node)} />,
+      cell: (node: NodeRow) => <Meter kind={kind} {...node} usage={usage(node)} />,
       optional: true,
     })),
     { title: "Version", cell: (node) => node.version, optional: true },
   ];
   return (
-    <Page title="Nodes">
+    <Page title="Nodes" actions={<NewObject view="new_node" />}>
       <PagedTable label="Nodes" view="nodes" columns={columns} />
     </Page>
   );
@@ -171,8 +174,8 @@ export function NodePage({ id }: PageProps) {
                   ["Taints", node.taints.length > 0 ? <Codes items={node.taints} /> : null],
                 ]}
               />
-              <div class="grid">
-                <Meters node={node} used={usage(node)} />
+              <div class="grid meters">
+                <Meters node={node} usage={usage(node)} />
               </div>
             </div>
           </Card>

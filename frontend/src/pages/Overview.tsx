@@ -15,7 +15,8 @@ import { Bar } from "../components/status";
 import { capitalize, count, plural, userName, words } from "../format";
 import { type Live, useIsStale, useView } from "../live";
 import { href } from "../router";
-import { EventSubject, type SwarmEvent } from "./Events";
+import { EventSubject, Repeats, type SwarmEvent } from "./Events";
+import { NextSteps } from "./NextSteps";
 import { NodeMap } from "./Nodes";
 import type { Access, Health, Problem } from "./types";
 
@@ -37,10 +38,11 @@ const FIXED_IN_CLI = ["certificate", "cluster", "dashboard"];
 export function Overview() {
   const health = useView<Health>("health");
   const access = useView<Access>("access").data;
-  const activity = useView<{ deploys: Deploy[]; events: SwarmEvent[] }>("activity");
+  const activity = useView<{ deploys: Deploy[]; events: SwarmEvent[]; empty: boolean }>("activity");
   return (
     <Page title="Overview">
       <HealthSummary health={health} />
+      {activity.data?.empty && access && <NextSteps access={access} />}
       {health.data && <Totals totals={health.data.totals} />}
       {access?.nodes && <NodeMap />}
       <div class="grid">
@@ -206,7 +208,8 @@ function RecentEvents({ events }: { events: SwarmEvent[] }) {
       {events.map((event) => (
         <li key={event.id}>
           <div>
-            <EventSubject event={event} /> <em class={event.tone}>{words(event.reason)}</em>
+            <EventSubject event={event} /> <em class={event.tone}>{words(event.reason)}</em>{" "}
+            <Repeats event={event} />
             <div class="reason" title={event.message}>
               {event.message}
             </div>

@@ -18,6 +18,7 @@ import { Tabs } from "../components/Tabs";
 import { capitalize, count, words } from "../format";
 import { useView } from "../live";
 import { href } from "../router";
+import { Configuration } from "./Configuration";
 import { EventTable } from "./Events";
 import { LastOutput, Placement, TaskTable } from "./Tasks";
 import { type ServiceRef, serviceTabs } from "./tabs";
@@ -258,6 +259,11 @@ export function ServicePage({ id }: PageProps) {
             tabs={[
               { id: "tasks", label: "Tasks", render: () => <TaskTable service={service.id} /> },
               ...serviceTabs(service),
+              {
+                id: "configuration",
+                label: "Configuration",
+                render: () => <Configuration id={service.id} />,
+              },
               service.can.get && {
                 id: "history",
                 label: "History",

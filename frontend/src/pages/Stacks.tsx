@@ -1,14 +1,16 @@
 import { Pencil, Plus } from "lucide";
+import { Actions, type Offer } from "../components/Actions";
 import { Card, Facts, Icon, ObjectPage, Page, Time } from "../components/basics";
 import { History } from "../components/History";
 import { Replicas, type Status, StatusBadge } from "../components/status";
 import { type Column, PagedTable } from "../components/Table";
 import { Tabs } from "../components/Tabs";
+import { EditStack, NewStack } from "../editor/StackEditor";
 import { count } from "../format";
 import { useView } from "../live";
+import { StackLogs } from "../observe/Logs";
 import { href, useRoute } from "../router";
 import { ServiceTable } from "./Services";
-import { EditStack, NewStack } from "./StackEditor";
 import type { Access, PageProps } from "./types";
 
 interface StackRow {
@@ -23,6 +25,10 @@ interface StackRow {
 interface StackDetail extends StackRow {
   objects: Record<keyof typeof OBJECT_LABELS, string[]>;
   can_deploy: boolean;
+  /** It is only a namespace so far, and the user may deploy its first file. */
+  can_create: boolean;
+  can_read_logs: boolean;
+  offers: Offer[];
   has_history: boolean;
 }
 
@@ -93,12 +99,21 @@ function Stack({ id }: { id: string }) {
           crumbs={[parent]}
           badge={<StatusBadge status={stack.status} />}
           actions={
-            stack.can_deploy && (
-              <a class="button primary" href={href(["stacks", stack.name, "edit"])}>
-                <Icon of={Pencil} />
-                Edit
-              </a>
-            )
+            <div class="actions">
+              {stack.can_create && (
+                <a class="button primary" href={href(["stacks"], { new: "1", name: stack.name })}>
+                  <Icon of={Plus} />
+                  Deploy a file
+                </a>
+              )}
+              {stack.can_deploy && (
+                <a class="button primary" href={href(["stacks", stack.name, "edit"])}>
+                  <Icon of={Pencil} />
+                  Edit
+                </a>
+              )}
+              <Actions offers={stack.offers} />
+            </div>
           }
         >
           <Card>
@@ -121,6 +136,11 @@ function Stack({ id }: { id: string }) {
                 id: "services",
                 label: "Services",
                 render: () => <ServiceTable stack={stack.id} />,
+              },
+              stack.can_read_logs && {
+                id: "logs",
+                label: "Logs",
+                render: () => <StackLogs id={stack.id} />,
               },
               stack.has_history && {
                 id: "history",

@@ -4,6 +4,7 @@ import {
   Box,
   Boxes,
   CalendarClock,
+  Container,
   FileText,
   HardDrive,
   type IconNode,
@@ -22,6 +23,7 @@ import { CronJob, CronJobs } from "../resources/CronJobs";
 import { Config, Configs, Secrets } from "../resources/Files";
 import { KindObject, Kinds } from "../resources/Kinds";
 import { Networks, Routes, Volumes } from "../resources/Lists";
+import { Registries } from "../resources/Registries";
 import { Events } from "./Events";
 import { NodePage, Nodes } from "./Nodes";
 import { Overview } from "./Overview";
@@ -107,6 +109,14 @@ export const PAGES: PageEntry[] = [
     group: "Configuration",
     needs: "secrets",
     list: Secrets,
+  },
+  {
+    path: "registries",
+    label: "Registries",
+    icon: Container,
+    group: "Configuration",
+    needs: "admin",
+    list: Registries,
   },
   {
     path: "audit",

@@ -1,12 +1,14 @@
-// Configs and secrets. The server never has a secret's value, so no page can show one.
+// Configs and secrets. The server never reads a secret's value, so no page can show one.
 import { useState } from "preact/hooks";
-import { Card, Empty, Facts, Loaded, Page, SearchBox, Time } from "../components/basics";
+import { Actions, NewObject, type Offer, useActionCount } from "../components/Actions";
+import { Card, Empty, Facts, Loaded, Notice, Page, SearchBox, Time } from "../components/basics";
 import { Pager, Table } from "../components/Table";
 import { bytes, count } from "../format";
 import { useView } from "../live";
 import type { PageProps } from "../pages/types";
 import { href, useQuery } from "../router";
 import {
+  actionsColumn,
   CREATED,
   labelList,
   NONE,
@@ -21,6 +23,9 @@ import {
 interface File extends Resource, Used {
   family: string;
   version: number;
+  /** The stored name of the newest version. Only that has offers. */
+  newest: string;
+  offers: Offer[];
   keys: string[];
   bytes: number;
   labels: Record<string, string>;
@@ -34,13 +39,17 @@ interface Files {
 const PAGE_SIZE = 50;
 
 export const Configs = () => (
-  <Page title="Configs">
+  <Page title="Configs" actions={<NewObject view="new_config" />}>
     <FileTable view="configs" label="Configs" />
   </Page>
 );
 
 export const Secrets = () => (
-  <Page title="Secrets" subtitle="The dashboard never reads the values of secrets">
+  <Page
+    title="Secrets"
+    subtitle="The dashboard never reads the values of secrets"
+    actions={<NewObject view="new_secret" />}
+  >
     <FileTable view="secrets" label="Secrets" />
   </Page>
 );
@@ -97,6 +106,7 @@ function FileTable({ view, label }: { view: string; label: string }) {
               { title: "Size", cell: (row) => bytes(row.bytes), optional: true },
               USED_BY,
               CREATED,
+              ...actionsColumn(rows),
             ]}
           />
         )}
@@ -106,13 +116,25 @@ function FileTable({ view, label }: { view: string; label: string }) {
 }
 
 export function Config({ id }: PageProps) {
-  const view = useView<Files>("configs", { name: id });
+  // After an edit the page moves on to the new version. The old one may be deleted at once.
+  const [opened] = useState(useActionCount());
+  const view = useView<Files>("configs", { name: id, newest: useActionCount() > opened });
+  const shown = view.data?.rows[0];
   return (
-    <Page title={view.data?.rows[0]?.family ?? id} crumbs={[["Configs", "#/configs"]]}>
+    <Page
+      title={shown?.family ?? id}
+      crumbs={[["Configs", "#/configs"]]}
+      actions={<Actions offers={shown?.offers ?? []} />}
+    >
       <Loaded view={view}>
         {({ rows: [config] }) =>
           config ? (
             <>
+              {config.newest !== config.name && (
+                <Notice tone="info" title="This is an earlier version">
+                  <a href={href(["configs", config.newest])}>Open the newest version</a>
+                </Notice>
+              )}
               <Card>
                 <Facts
                   items={[

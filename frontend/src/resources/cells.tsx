@@ -1,4 +1,5 @@
 // Table cells that several lists share.
+import { Actions, type Offer } from "../components/Actions";
 import { Time } from "../components/basics";
 import type { Column } from "../components/Table";
 import { href } from "../router";
@@ -48,6 +49,12 @@ export const CREATED: Column<Resource> = {
   cell: (row) => <Time ms={row.created_at_ms} />,
   optional: true,
 };
+
+/** Returns no column if no row has an action. */
+export const actionsColumn = (rows: { offers: Offer[] }[]): Column<{ offers: Offer[] }>[] =>
+  rows.some((row) => row.offers.length)
+    ? [{ title: "Actions", cell: (row) => <Actions offers={row.offers} /> }]
+    : [];
 
 export const labelList = (labels: Record<string, string>) =>
   Object.entries(labels).map(([key, value]) => (

@@ -6,12 +6,15 @@ from collections.abc import Mapping
 
 from swarmpy.dashboard.pages import (
     audit,
+    containers,
     cron_jobs,
     editor,
+    files,
     graphs,
     logs,
     nodes,
     overview,
+    registries,
     resources,
     services,
     stacks,
@@ -31,6 +34,9 @@ VIEWS: Mapping[str, View | Stream] = {
     **graphs.VIEWS,
     **logs.VIEWS,
     **resources.VIEWS,
+    **containers.VIEWS,
+    **files.VIEWS,
+    **registries.VIEWS,
 }
 ACTIONS: Mapping[str, Action] = {
     **stacks.ACTIONS,
@@ -38,4 +44,6 @@ ACTIONS: Mapping[str, Action] = {
     **services.ACTIONS,
     **nodes.ACTIONS,
     **cron_jobs.ACTIONS,
+    **files.ACTIONS,
+    **registries.ACTIONS,
 }

@@ -14,8 +14,9 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.dashboard.pages.services import change_models
-from swarmpy.dashboard.views import Json, Params, Stream, ViewContext
-from swarmpy.errors import InvalidInput, InvalidManifest, NotFound, WrongState
+from swarmpy.dashboard.pages.stacks import deployable_namespaces, unused_stacks
+from swarmpy.dashboard.views import Json, Params, Stream, View, ViewContext
+from swarmpy.errors import AlreadyExists, InvalidInput, InvalidManifest, NotFound, WrongState
 from swarmpy.manifest.export.stack import dump_compose, export_stack_document
 from swarmpy.manifest.load import TEXT_NAME, LoadedStack, load_stack_text
 from swarmpy.pb.objects_pb2 import StackRevision
@@ -27,10 +28,10 @@ INDEX_MAX = 2**64 - 1
 _LOCATED = re.compile(rf"{re.escape(TEXT_NAME)}:(\d+)(?::(\d+))?:? (.*)")
 
 
-async def _load(client: Client, name: str, text: str) -> LoadedStack:
+async def _load(client: Client, name: str, text: str, variables: str = "") -> LoadedStack:
     """Raises InvalidManifest, InvalidInput or PermissionDenied."""
     await client.check_access(EVERYTHING, enforce=True)  # before any work is spent on the text
-    if len(text.encode()) > TEXT_MAX_BYTES:
+    if len((text + variables).encode()) > TEXT_MAX_BYTES:
         raise InvalidInput(
             f"the file is larger than {TEXT_MAX_BYTES >> 20} MiB",
             remedy="deploy it with swarmpy stack deploy",
@@ -50,7 +51,7 @@ async def _load(client: Client, name: str, text: str) -> LoadedStack:
         ]
 
     return await asyncio.to_thread(
-        load_stack_text, text, name=name, deployed=deployed, elsewhere=labels
+        load_stack_text, text, name=name, variables=variables, deployed=deployed, elsewhere=labels
     )
 
 
@@ -71,7 +72,27 @@ async def source(ctx: ViewContext) -> AsyncGenerator[Json, None]:
     if is_complete:
         yield {"text": text, "exported": False, "missing": []}
     else:
-        yield await _export(client, revisions[-1])
+        yield {**await _export(client, revisions[-1]), "original": text}
+
+
+async def new_stack(ctx: ViewContext) -> Json:
+    """Return the names that a new stack can get, and whether the parameter `name` is taken."""
+    taken = {row.name for row in ctx.state.stacks.values()} - {*unused_stacks(ctx.state)}
+    name = ctx.params.text("name", "")
+    return {
+        "any_name": await ctx.may_act(EVERYTHING),
+        "namespaces": await deployable_namespaces(ctx),
+        "taken": name if name in taken else "",
+    }
+
+
+async def _reject_taken_name(client: Client, name: str) -> None:
+    """A plan for a new stack must not replace a stack. A namespace without workloads is free."""
+    for row in await client.stacks():
+        if row.stack.name == name and (row.stack.source or (await client.stack(name)).services):
+            raise AlreadyExists(
+                f"a stack named {name!r} already exists", remedy="choose another name, or edit it"
+            )
 
 
 def _matches(spec: StackSpec, revision: StackRevision) -> bool:
@@ -125,8 +146,11 @@ def _located(lines: list[str]) -> list[Json]:
 
 async def plan(client: Client, params: Params) -> Json:
     """Return the errors of a text, or what deploying it would change. Nothing is written."""
+    name = params.reference("name")
+    if params.flag("new"):
+        await _reject_taken_name(client, name)
     try:
-        loaded = await _load(client, params.reference("name"), params.text("text"))
+        loaded = await _load(client, name, params.text("text"), params.text("variables", ""))
     except InvalidManifest as error:
         return {"errors": _located(error.message.splitlines())}
     images = await client.resolve_stack_images(loaded.spec, only_changed=True)
@@ -168,7 +192,7 @@ async def deploy(client: Client, params: Params) -> Json:
     if not re.fullmatch("[1-9][0-9]{0,19}", index) or int(index) > INDEX_MAX:
         raise InvalidInput("invalid parameter 'index': expected the index of a plan")
     digests, reason = params.mapping("digests"), params.text("reason", "")
-    loaded = await _load(client, name, params.text("text"))
+    loaded = await _load(client, name, params.text("text"), params.text("variables", ""))
     await client.deploy(
         loaded.spec,
         reason=reason or "deployed from the dashboard",
@@ -179,5 +203,8 @@ async def deploy(client: Client, params: Params) -> Json:
     return {"message": f"Deploying {name}"}
 
 
-VIEWS = {"stack_source": Stream(source)}
+VIEWS: dict[str, View | Stream] = {
+    "stack_source": Stream(source),
+    "new_stack": View(new_stack, ("stacks", "services", "cron_jobs")),
+}
 ACTIONS = {"plan_stack": plan, "deploy_stack": deploy}

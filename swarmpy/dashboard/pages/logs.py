@@ -1,19 +1,25 @@
-"""The log stream of a service or task, and the tasks that logs and terminals can choose from."""
+"""The log stream of a stack, service or task, and the tasks that the user can choose from."""
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import aclosing, suppress
+from functools import partial
+from itertools import islice
 
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.task import is_running, is_terminated
 from swarmpy.dashboard.following import newest
+from swarmpy.dashboard.status import name_of_task
 from swarmpy.dashboard.views import Json, Stream, View, ViewContext
-from swarmpy.errors import NotFound
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, Unavailable
+from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
+from swarmpy.task_group import TaskGroup
 
 TAIL_LINES = 1000
 """For each task. A service with many tasks gets fewer from each."""
@@ -22,11 +28,19 @@ BATCH_MAX_LINES = 2000
 BATCH_PAUSE_S = 0.2
 LINE_MAX_BYTES = 8192
 CHOICES_MAX = 200
+TASK_NAMES_MAX = 2000
+SERVICES_MAX = 30
+"""Of a stack. Each has its own stream from the managers."""
 
 
 async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
-    """Yield batches of lines. Of a flood, each batch has only the newest ones."""
+    """Yield batches of lines. Of a flood, each batch has only the newest ones.
+
+    The `target` is a service or a task, or several services separated by spaces.
+    """
     target = ctx.params.text("target")
+    if len(target.split()) > SERVICES_MAX:
+        raise InvalidInput(f"at most {SERVICES_MAX} logs can be followed together")
     tail = max(
         TAIL_MIN_LINES, min(TAIL_LINES, 5 * TAIL_LINES // (ctx.params.number("tasks", 1) or 1))
     )
@@ -44,13 +58,15 @@ async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
     async def read() -> AsyncGenerator[None, None]:
         nonlocal received
         container = ctx.params.text("container", "")
-        responses = ctx.client.logs(
-            target,
+        open_log = partial(
+            ctx.client.logs,
             follow=runs is None,
             tail=tail if runs is None else -1,
             since_ms=min(run.start for run in runs.values()) if runs else 0,
             container=container,
         )
+        targets = target.split()
+        responses = _merged(open_log, targets) if len(targets) > 1 else open_log(target)
         async with aclosing(responses):
             async for response in responses:
                 found = [
@@ -75,6 +91,40 @@ async def logs(ctx: ViewContext) -> AsyncGenerator[Json, None]:
             received = 0
             yield batch
             await ctx.clock.sleep(BATCH_PAUSE_S)
+
+
+async def _merged(
+    open_log: Callable[[str], AsyncGenerator[LogsResponse, None]], targets: Sequence[str]
+) -> AsyncGenerator[LogsResponse, None]:
+    """Yield the responses of several logs. One that fails becomes a warning, unless no manager
+    responds.
+    """
+    queue: asyncio.Queue[LogsResponse | Unavailable | None] = asyncio.Queue(len(targets))
+
+    async def read(target: str) -> None:
+        try:
+            async with aclosing(open_log(target)) as responses:
+                async for response in responses:
+                    await queue.put(response)
+        except Unavailable as error:
+            await queue.put(error)
+        except SwarmPyError as error:
+            await queue.put(LogsResponse(warnings=[error.message]))
+        await queue.put(None)
+
+    item, remaining = None, len(targets)
+    async with TaskGroup() as group:
+        readers = [group.create_task(read(target)) for target in targets]
+        with suppress(GeneratorExit):  # the task group would wrap it in an exception group
+            while remaining and not isinstance(item := await queue.get(), Unavailable):
+                if item is None:
+                    remaining -= 1
+                else:
+                    yield item
+        for reader in readers:
+            reader.cancel()
+    if isinstance(item, Unavailable):
+        raise item
 
 
 def _previous_runs(task: Task) -> dict[str, range]:
@@ -132,8 +182,37 @@ async def task_choices(ctx: ViewContext) -> Json:
     }
 
 
+async def stack_log_sources(ctx: ViewContext) -> Json:
+    """Return a stack's services, and the names of their tasks by ID.
+
+    Each run of a cron job is a service that would restart the stream, so those are left out.
+    """
+    state = ctx.state
+    stack = state.stack(ctx.params.text("id"))
+    services = sorted(
+        (
+            row
+            for row in state.services.values()
+            if row.stack_id == stack.id and not row.cron_job_id
+        ),
+        key=lambda row: row.spec.name,
+    )
+    tasks = (task for row in services for task in state.tasks_of(row))
+    return {
+        "services": [
+            {"id": row.id, "name": row.spec.name.removeprefix(f"{stack.name}_")} for row in services
+        ],
+        "limit": SERVICES_MAX,
+        "tasks": {
+            task.id: name_of_task(state, task).removeprefix(f"{stack.name}_")
+            for task in islice(tasks, TASK_NAMES_MAX)
+        },
+    }
+
+
 VIEWS: dict[str, View | Stream] = {
     "logs": Stream(logs),
+    "stack_log_sources": View(stack_log_sources, ("services", "tasks"), throttle_s=1.0),
     "previous_run": View(previous_run, ("tasks",), throttle_s=1.0),
     "task_choices": View(task_choices, ("tasks", "services", "nodes"), throttle_s=1.0),
 }

@@ -13,6 +13,7 @@ from swarmpy.core.model.events import node_name
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.status import load_of, name_of_task, node_status
 from swarmpy.dashboard.views import (
+    Field,
     Json,
     Offer,
     Params,
@@ -22,13 +23,15 @@ from swarmpy.dashboard.views import (
     paged,
     permitted,
 )
-from swarmpy.errors import PermissionDenied
+from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
     AVAILABILITY_DRAIN,
     AVAILABILITY_PAUSE,
+    NODE_ROLE_MANAGER,
+    NODE_ROLE_WORKER,
     Availability,
     TaintEffect,
 )
@@ -38,6 +41,8 @@ LIST_NODES = AccessQuestion(verb="list", resource="nodes")
 MAP_NODES_MAX = 12
 MAP_TASKS_MAX = 60
 """Per node."""
+ROLES = {"worker": NODE_ROLE_WORKER, "manager": NODE_ROLE_MANAGER}
+JOIN_TOKEN_TTL_S = 3600.0
 
 
 def _role(node: Node) -> str:
@@ -131,13 +136,64 @@ async def node(ctx: ViewContext) -> Json:
 
 
 async def usage(ctx: ViewContext) -> Json:
-    """Return node ID -> the cores and bytes that its tasks used at the latest sample."""
-    history = await ctx.client.metric_history(nodes=True, latest_only=True)
-    latest = {
-        item.node_id: [*item.cpu_cores[-1:], *item.memory_bytes[-1:]] for item in history.series
-    }
+    """Return the usage by node ID: the `used` and `total` cores, memory and disk of its host.
+
+    A node that does not measure its host has only `used`, the cores and memory of its tasks.
+    """
+    history = await ctx.client.metric_history(nodes=True, latest_only=True, hosts=True)
+    found: Json = {}
+    for item in history.series:
+        pair = [*item.cpu_cores[-1:], *item.memory_bytes[-1:]]
+        if len(pair) == 2 and math.isfinite(sum(pair)):
+            found[item.node_id] = {"used": pair}
+    for node_id, host in history.hosts.items():
+        found[node_id] = {
+            "used": [round(host.cpu_used_cores, 2), host.memory_used_bytes, host.disk_used_bytes],
+            "total": [host.cpu_cores, host.memory_bytes, host.disk_bytes],
+        }
+    return found
+
+
+async def new_node(ctx: ViewContext) -> Json:
+    role = Field(
+        "role",
+        "Role",
+        "select",
+        "worker",
+        options=[("worker", "Worker"), ("manager", "Manager")],
+        hint="A swarm needs three managers to survive the loss of one.",
+    )
+    offer = Offer(
+        "add_node",
+        "Add node",
+        {},
+        EVERYTHING,
+        confirm="This creates a join token that admits one node within an hour.",
+        fields=[role],
+        submit="Show the command",
+    )
+    return {"offers": await permitted(ctx, "", [offer])}
+
+
+async def add(client: Client, params: Params) -> Json:
+    role = params.text("role")
+    if role not in ROLES:
+        raise InvalidInput("invalid parameter 'role': expected worker or manager")
+    created = await client.create_token(ROLES[role], ttl_s=JOIN_TOKEN_TTL_S, uses=1)
+    address = next(iter(created.join_addresses), "HOST:2377")
     return {
-        key: pair for key, pair in latest.items() if len(pair) == 2 and math.isfinite(sum(pair))
+        "message": f"Add a {role}",
+        "commands": [
+            [
+                "Run this as root on a host that has SwarmPy. It works once, within an hour, and "
+                "is not shown again.",
+                f"swarmpy join {address} --token {created.secret}",
+            ],
+            [
+                "Or run this on your own machine. It installs SwarmPy and Docker over SSH.",
+                f"swarmpy machine add root@HOST --role {role}",
+            ],
+        ],
     }
 
 
@@ -165,7 +221,8 @@ async def activate(client: Client, params: Params) -> Json:
 VIEWS = {
     "node_map": View(node_map, TABLES),
     "node_usage": View(usage, refresh_s=10),
+    "new_node": View(new_node),
     "nodes": View(nodes, TABLES),
     "node": View(node, (*TABLES, "volumes")),
 }
-ACTIONS = {"drain_node": drain, "activate_node": activate}
+ACTIONS = {"drain_node": drain, "activate_node": activate, "add_node": add}

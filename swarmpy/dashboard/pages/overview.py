@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any
 
@@ -9,7 +10,8 @@ from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.events import event_matches
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.nodes import LIST_NODES
-from swarmpy.dashboard.views import Json, View, ViewContext, paged
+from swarmpy.dashboard.pages.stacks import deployable_namespaces
+from swarmpy.dashboard.views import Json, View, ViewContext, paged, searched
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, HealthProblem
 from swarmpy.pb.objects_pb2 import EVENT_LEVEL_WARNING, Event, Revision
@@ -21,7 +23,7 @@ RECENT = 7
 async def access(ctx: ViewContext) -> Json:
     return {
         "admin": await ctx.permissions.is_admin(),
-        "deploy": await ctx.may_act(EVERYTHING),
+        "deploy": await ctx.may_act(EVERYTHING) or bool(await deployable_namespaces(ctx)),
         "nodes": await ctx.permissions.allows(LIST_NODES),
         "secrets": await _may_list_secrets(ctx),
     }
@@ -89,15 +91,37 @@ async def activity(ctx: ViewContext) -> Json:
             for (at_ms, stack), revisions in deploys.items()
         ],
         "events": [
-            _event(state, row) for row in _newest_first(state.tables["events"].values())[:RECENT]
+            _event(state, group)
+            for group in _grouped(_newest_first(state.tables["events"].values()))[:RECENT]
         ],
+        "empty": not (state.services or state.tables["cron_jobs"]),
     }
 
 
-def _event(state: SwarmState, event: Event) -> Json:
-    """An event outlives its object, so it links to the service of a task that is gone."""
-    link = None
-    if event.object_id in state.tasks:
+def _grouped(events: Iterable[Event]) -> list[list[Event]]:
+    """Group the events that have the same reason and object. A service's tasks count as one object.
+
+    Messages are not compared, because those of a repeated failure have counts and delays.
+    """
+    groups: dict[object, list[Event]] = {}
+    for event in events:
+        subject = event.service_name or (
+            event.object_id if event.kind == "node" else event.object_name
+        )
+        groups.setdefault((event.kind, subject, event.reason, event.level), []).append(event)
+    return list(groups.values())
+
+
+def _event(state: SwarmState, group: Sequence[Event]) -> Json:
+    """Describe a group by its first, newest event.
+
+    An event outlives its object, so it links to the service of a task that is gone.
+    """
+    event, link = group[0], None
+    name = state.hostname(event.object_id) if event.object_id in state.nodes else event.object_name
+    if event.service_name and any(other.object_name != name for other in group):
+        name, link = event.service_name, ["services", event.service_name]
+    elif event.object_id in state.tasks:
         link = ["tasks", event.object_id]
     elif event.object_id in state.nodes:
         link = ["nodes", event.object_id]
@@ -110,32 +134,36 @@ def _event(state: SwarmState, event: Event) -> Json:
         "at_ms": event.created_at_ms,
         "tone": "warn" if event.level == EVENT_LEVEL_WARNING else "neutral",
         "reason": event.reason,
-        "name": state.hostname(event.object_id)
-        if event.object_id in state.nodes
-        else event.object_name,
+        "name": name,
+        "count": len(group),
+        "first_at_ms": group[-1].created_at_ms,
         "message": event.message,
         "link": link,
     }
 
 
 async def events(ctx: ViewContext) -> Json:
-    """List the events of the `object` (an ID, or a service's name), or all, newest first."""
+    """List the events of the `object` (an ID, or a service's name), or all, newest first.
+
+    Repeated events are grouped, unless `ungrouped` is set.
+    """
     reference, only_warnings = ctx.params.text("object", ""), ctx.params.flag("warnings")
     found = _newest_first(
         row
         for row in ctx.state.tables["events"].values()
         if event_matches(row, reference) and (row.level == EVENT_LEVEL_WARNING or not only_warnings)
     )
-    return await paged(
-        ctx,
-        found,
-        partial(_event, ctx.state),
-        lambda row: f"{row.object_name} {row.reason} {row.message}",
-    )
+    matching = await searched(ctx, found, _event_text)
+    groups = [[row] for row in matching] if ctx.params.flag("ungrouped") else _grouped(matching)
+    return await paged(ctx, groups, partial(_event, ctx.state), lambda group: _event_text(group[0]))
+
+
+def _event_text(event: Event) -> str:
+    return f"{event.service_name} {event.object_name} {event.reason} {event.message}"
 
 
 VIEWS = {
-    "access": View(access, ("stacks",)),
+    "access": View(access, ("stacks", "services", "cron_jobs"), throttle_s=1),
     "health": View(
         health, ("nodes", "services", "tasks", "routes"), 5, throttle_s=1, reads_state=False
     ),

@@ -1,34 +1,20 @@
-"""Volumes, networks, routes with their certificates, configs and secrets."""
+"""Volumes, networks, and routes with their certificates."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Callable, Iterable
-from contextlib import aclosing
-from functools import partial
+from collections.abc import Callable, Iterable
 from typing import Any
 
-from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.enums import enum_value_name
-from swarmpy.core.model.file_versions import (
-    REFERENCES,
-    contents,
-    family_of,
-    refers_to,
-    sizes,
-    version_number,
-)
 from swarmpy.core.model.volumes import mounted_volumes
-from swarmpy.dashboard.following import rendered
-from swarmpy.dashboard.views import Json, Stream, View, ViewContext, paged
+from swarmpy.dashboard.views import Json, View, ViewContext, paged
 from swarmpy.pb.control_pb2 import RouteSummary
 from swarmpy.pb.http_pb2 import PATH_MATCH_REGEX, HttpMatch
-from swarmpy.pb.objects_pb2 import Config, Network, Route, Secret, Service, Volume
+from swarmpy.pb.objects_pb2 import Network, Route, Service, Volume
 from swarmpy.pb.specs_pb2 import VolumeScope
 
 USERS_MAX = 20
-FILES_MAX = 5000
-CONTENT_MAX_BYTES = 256 << 10
 ROUTES_REFRESH_S = 5.0
 EXPIRY_WARNING_MS = 14 * 86_400_000
 
@@ -53,7 +39,7 @@ def _common(ctx: ViewContext, row: Volume | Network | Route) -> Json:
     }
 
 
-def _used_by(names: list[str]) -> Json:
+def used_by(names: list[str]) -> Json:
     return {"used_by": names[:USERS_MAX], "users": len(names)}
 
 
@@ -69,7 +55,7 @@ async def volumes(ctx: ViewContext) -> Json:
         owner = state.services.get(volume.service_id)
         return {
             **_common(ctx, volume),
-            **_used_by([owner.spec.name] if owner else users[volume.spec.name]),
+            **used_by([owner.spec.name] if owner else users[volume.spec.name]),
             "scope": enum_value_name(VolumeScope.DESCRIPTOR, volume.spec.scope),
             "driver": volume.spec.driver or "local",
             "nodes": sorted(map(state.hostname, volume.node_ids)),
@@ -99,7 +85,7 @@ async def networks(ctx: ViewContext) -> Json:
         }
         return {
             **_common(ctx, network),
-            **_used_by(users[spec.name]),
+            **used_by(users[spec.name]),
             "driver": driver,
             "subnets": [subnet for subnet in (network.subnet, network.ipv6_subnet) if subnet],
             "options": [name for name, is_set in options.items() if is_set],
@@ -160,65 +146,8 @@ def _matches(route: Route) -> list[str]:
     ]
 
 
-async def files(kind: str, ctx: ViewContext) -> AsyncGenerator[Json, None]:
-    """Yield all configs or secrets. A watch has no secret values, and is audited once."""
-    table, shown = f"{kind}s", ctx.params.text("name", "")
-
-    async def caches() -> AsyncGenerator[ObjectCache, None]:
-        cache = ObjectCache()
-        async with aclosing(ctx.client.watch([table, "services", "stacks"])) as batches:
-            async for changes in batches:
-                cache.take(changes)
-                yield cache
-
-    async def render(cache: ObjectCache) -> Json:
-        rows = [row for row in cache.tables[table].values() if shown in {"", row.spec.name}]
-        rows.sort(key=lambda row: (family_of(row), -version_number(row)))
-        references: defaultdict[str, list[tuple[str, Any]]] = defaultdict(list)
-        for service in cache.services.values():
-            for item in REFERENCES[kind](service.spec.task):
-                references[item.id or item.name].append((service.spec.name, item))
-        models = []
-        for row in rows[:FILES_MAX]:
-            keys = {row.id, row.spec.name, family_of(row)}
-            users = {name for key in keys for name, item in references[key] if refers_to(item, row)}
-            models.append(_file(cache, row, with_content=bool(shown)) | _used_by(sorted(users)))
-        return {"rows": models, "total": len(rows)}
-
-    async with aclosing(rendered(ctx, caches, render)) as models:
-        async for model in models:
-            yield model
-
-
-def _file(cache: ObjectCache, row: Config | Secret, *, with_content: bool) -> Json:
-    stack = cache.tables["stacks"].get(row.stack_id)
-    entry_sizes = dict(row.sizes) or sizes(row.spec)
-    model: Json = {
-        "id": row.id,
-        "name": row.spec.name,
-        "family": family_of(row),
-        "version": version_number(row),
-        "stack": stack.name if stack else "",
-        "created_at_ms": row.created_at_ms,
-        "keys": sorted(filter(None, entry_sizes)),
-        "bytes": sum(entry_sizes.values()),
-        "labels": dict(row.spec.labels),
-    }
-    if with_content and isinstance(row, Config):
-        model["entries"] = [_entry(key, data) for key, data in contents(row.spec).items()]
-    return model
-
-
-def _entry(key: str, data: bytes) -> Json:
-    head = data[:CONTENT_MAX_BYTES]
-    text = None if b"\0" in head else head.decode(errors="replace")
-    return {"key": key, "bytes": len(data), "text": text, "truncated": len(data) > len(head)}
-
-
-VIEWS: dict[str, View | Stream] = {
+VIEWS = {
     "volumes": View(volumes, ("volumes", "services", "nodes", "stacks")),
     "networks": View(networks, ("networks", "services", "stacks")),
     "routes": View(routes, ("routes", "services", "stacks"), ROUTES_REFRESH_S, throttle_s=1.0),
-    "configs": Stream(partial(files, "config")),
-    "secrets": Stream(partial(files, "secret")),
 }

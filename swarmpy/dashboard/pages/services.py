@@ -39,6 +39,7 @@ from swarmpy.dashboard.status import (
     task_status,
 )
 from swarmpy.dashboard.views import (
+    Field,
     Json,
     Offer,
     Params,
@@ -235,11 +236,13 @@ def _slot_status(state: SwarmState, service: Service, tasks: list[Task]) -> Stat
     return Status("replacing", "info") if status.tone == "ok" else status
 
 
-def _permission(state: SwarmState, service: Service, part: str = "") -> AccessQuestion:
+def _permission(
+    state: SwarmState, service: Service, part: str = "", verb: str = "patch"
+) -> AccessQuestion:
     stack = state.stack_name(service)
     name = service.spec.name.removeprefix(f"{stack}_")
     resource = resource_of(service) + part
-    return AccessQuestion(verb="patch", resource=resource, namespace=stack, name=name)
+    return AccessQuestion(verb=verb, resource=resource, namespace=stack, name=name)
 
 
 def _offers(state: SwarmState, service: Service) -> Iterator[Offer]:
@@ -254,11 +257,14 @@ def _offers(state: SwarmState, service: Service) -> Iterator[Offer]:
             permission=_permission(state, service, "/scale"),
             confirm="Tasks are started or stopped to match the new number."
             + (" The autoscaler may change it again." if is_autoscaled else ""),
-            number=(
-                "replicas",
-                "Completions" if is_job(service) else "Replicas",
-                replicas_of(state, service).size,
-            ),
+            fields=[
+                Field(
+                    "replicas",
+                    "Completions" if is_job(service) else "Replicas",
+                    "number",
+                    replicas_of(state, service).size,
+                )
+            ],
         )
     effect = "The job runs again." if is_job(service) else "A rolling update replaces every task."
     yield offer("restart_service", "Restart", confirm=effect, danger=True)
@@ -273,6 +279,16 @@ def _offers(state: SwarmState, service: Service) -> Iterator[Offer]:
         images = ", ".join(images_of(service.previous_spec.task))
         effect = f"The service returns to its previous version, with the image {images}."
         yield offer("roll_back_service", "Roll back", confirm=effect, danger=True)
+    stack = state.stack_name(service)
+    yield offer(
+        "remove_service",
+        "Remove",
+        permission=_permission(state, service, verb="delete"),
+        confirm="Its tasks stop, and its logs and history are deleted. Named volumes are kept."
+        + (" Deploying a file that has the service creates it again." if stack else ""),
+        danger=True,
+        next_page=["stacks", stack] if stack else ["services"],
+    )
 
 
 def change_models(changes: Iterable[FieldChange]) -> list[list[str]]:
@@ -348,6 +364,11 @@ async def promote(client: Client, params: Params) -> Json:
     return {"message": f"Promoted the canary of {updated.spec.name}"}
 
 
+async def remove(client: Client, params: Params) -> Json:
+    await client.remove_service(params.reference("id"))
+    return {"message": "Removing the service"}
+
+
 VIEWS = {
     "services": View(services, TABLES, STATUS_REFRESH_S),
     "service": View(service, TABLES, STATUS_REFRESH_S),
@@ -360,4 +381,5 @@ ACTIONS = {
     "pause_service": pause,
     "resume_service": resume,
     "promote_service": promote,
+    "remove_service": remove,
 }

@@ -7,10 +7,12 @@ from collections import defaultdict
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.service import is_job
+from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
 from swarmpy.dashboard.status import Status, replicas_of, worst_of
-from swarmpy.dashboard.views import Json, Offer, Params, View, ViewContext, paged, permitted
+from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, paged, permitted
 from swarmpy.errors import InvalidInput
+from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
@@ -37,6 +39,27 @@ OBJECT_TABLES = {
 }
 """Page -> table, for the stack's objects other than services."""
 NAMES_MAX = 30
+
+
+def deploy_permission(_name: str) -> AccessQuestion:
+    """Return the permission with which a user is offered to deploy a file as this stack."""
+    return EVERYTHING
+
+
+def unused_stacks(state: SwarmState) -> list[str]:
+    """Return the names of the stacks that are only a namespace, without workloads or a file."""
+    workloads = (*state.services.values(), *state.tables["cron_jobs"].values())
+    used = {row.stack_id for row in workloads}
+    return sorted(
+        row.name
+        for row in state.stacks.values()
+        if not (row.removing or row.source or row.id in used)
+    )
+
+
+async def deployable_namespaces(ctx: ViewContext) -> list[str]:
+    """Return the unused stacks to which the user may deploy a first file."""
+    return [name for name in unused_stacks(ctx.state) if await ctx.may_act(deploy_permission(name))]
 
 
 def _row(ctx: ViewContext, stack: Stack, services: list[tuple[Service, Status]]) -> Json:
@@ -74,12 +97,35 @@ async def stack(ctx: ViewContext) -> Json:
         for page, table in OBJECT_TABLES.items()
     }
     is_compose = bool(found.source) or not all(row.spec.task.HasField("pod") for row, _ in services)
+    may_deploy = not found.removing and await ctx.may_act(deploy_permission(found.name))
+    is_unused = found.name in unused_stacks(ctx.state)
+    read_logs = AccessQuestion(verb="get", resource="pods/log", namespace=found.name)
     return {
         **_row(ctx, found, services),
         "objects": objects,
-        "can_deploy": is_compose and await ctx.may_act(EVERYTHING),
+        "can_deploy": may_deploy and is_compose and not is_unused,
+        "can_create": may_deploy and is_unused,
+        "can_read_logs": await ctx.permissions.allows(read_logs),
+        "offers": await permitted(ctx, found.name, [] if found.removing else [_removal(found)]),
         "has_history": is_compose and await ctx.permissions.is_admin(),
     }
+
+
+def _removal(stack: Stack) -> Offer:
+    return Offer(
+        "remove_stack",
+        "Remove",
+        {"name": stack.name},
+        EVERYTHING,
+        confirm="Its services stop. Its configs, secrets, routes, history, accounts and role "
+        "bindings are deleted. This cannot be undone.",
+        danger=True,
+        fields=[
+            Field("volumes", "Also delete the data in its volumes", "checkbox"),
+            Field("repeated", "Type the stack's name to confirm", "repeat"),
+        ],
+        next_page=["stacks"],
+    )
 
 
 def _changes(ctx: ViewContext, before: StackRevision, after: StackRevision) -> list[list[str]]:
@@ -142,9 +188,15 @@ async def roll_back(client: Client, params: Params) -> Json:
     return {"message": f"Rolling back {name} to revision {revision}"}
 
 
+async def remove(client: Client, params: Params) -> Json:
+    name = params.reference("name")
+    await client.remove_stack(name, volumes=params.flag("volumes"))
+    return {"message": f"Removing {name}"}
+
+
 VIEWS = {
     "stacks": View(stacks, TABLES, STATUS_REFRESH_S),
     "stack": View(stack, (*TABLES, *OBJECT_TABLES.values()), STATUS_REFRESH_S),
     "stack_history": View(history, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1),
 }
-ACTIONS = {"roll_back_stack": roll_back}
+ACTIONS = {"roll_back_stack": roll_back, "remove_stack": remove}

@@ -77,13 +77,15 @@ def read_declared(
 
 
 def _keeps_content(section: Reader, kind: str, stored: str, context: Context) -> bool:
-    """In a single text, a deployed object with `file` or `environment` keeps its content."""
+    """In a single text, a deployed object with `file` or an unset variable keeps its content."""
     sources = [key for key in SOURCES if section.has(key)]
     if sources not in (["file"], ["environment"]) or stored not in (context.deployed or {}).get(
         kind, ()
     ):
         return False
-    section.text(sources[0])
+    text = section.text(sources[0])
+    if sources == ["environment"] and text in context.variables(section.position_of(sources[0])):
+        return False
     context.kept.append((kind.removesuffix("s"), stored))
     what = "is not read here; the deployed content is kept"
     section.problems.warn(section.position_of(sources[0]), section.path_of(sources[0]), what)
@@ -123,12 +125,17 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
     text, place = section.text(key), section.position_of(key)
     if key == "content":
         data = text.encode()
-    elif context.is_text_only:
-        what = "files and variables of the server cannot be used here"
-        section.error(key, what, remedy="use content or external, or swarmpy stack deploy")
-        return None
     elif key == "environment" and text in context.variables(place):
         data = context.variables(place)[text].encode(errors="surrogateescape")
+    elif context.is_text_only:
+        what = "files and variables of the server cannot be used here"
+        remedy = (
+            f"set {text} under Variables"
+            if key == "environment"
+            else "use environment with a variable"
+        )
+        section.error(key, what, remedy=f"{remedy}, or use external or swarmpy stack deploy")
+        return None
     else:
         try:
             if key == "environment":

@@ -18,6 +18,9 @@ def test_a_lost_quorum_is_explained_and_the_page_recovers(browser: Browser, swar
     swarm.until_ready(1, managers=3, nodes=3)
     with swarmpy_ui(swarm.host(1)) as url, open_tab(browser, url) as page:
         expect(page.get_by_text("of 3 reachable")).to_be_visible()
+        expect(page.get_by_role("link", name="New stack")).to_be_visible()
+        expect(page.get_by_role("button", name="Add node")).to_be_visible()
+        check_page(page, "overview-empty")
         swarm.kill(3)
         expect(page.locator(".problems")).to_contain_text("Quorum at risk")
         swarm.kill(2)

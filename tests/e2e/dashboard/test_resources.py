@@ -32,6 +32,8 @@ services:
   worker:
     image: swarmpy/hello:1
     stop_grace_period: 0s
+    environment: {MODE: fast, API_KEY: abc123}
+    labels: {tier: back}
     secrets: [token]
     configs: [page]
     volumes: ["data:/data"]
@@ -293,6 +295,82 @@ def test_lists_of_cron_jobs_volumes_networks_routes_configs_and_secrets(page) ->
     page.get_by_role("link", name="shop_page").click()
     expect(page.locator("pre")).to_contain_text(MARKUP)
     check_page(page, "config")
+
+
+def test_a_stack_has_logs_and_a_service_its_configuration(page, client) -> None:
+    for service in ("web", "worker"):
+        run_in(client, task_of(client, f"shop_{service}"), f"echo from {service} >/proc/1/fd/1")
+    go(page, "stacks/shop?tab=logs")
+    log = page.get_by_role("log")
+    for service in ("web", "worker"):
+        line = log.locator(".line", has_text=f"from {service}")
+        expect(line.locator(".source")).to_have_text(re.compile(rf"^{service}\.\d"))
+    page.get_by_label("Search logs").fill("from")
+    check_page(page, "stack-logs")
+    page.get_by_label("Service", exact=True).select_option("worker")
+    expect(log.locator(".text")).to_have_text(["from worker"])
+
+    go(page, "services/shop_worker?tab=configuration")
+    expect(page.locator("pre.command")).to_contain_text(MARKUP)
+    for row in ("MODE fast", "API_KEY Hidden", "/data volume shop_data", "tier back"):
+        expect(page.get_by_role("row", name=row)).to_be_visible()
+    check_page(page, "service-configuration")
+    page.get_by_label("Show hidden values").check()
+    expect(page.get_by_role("row", name="API_KEY abc123")).to_be_visible()
+
+
+def submit(page: Page, label: str) -> None:
+    page.get_by_role("dialog").get_by_role("button", name=label, exact=True).click()
+    expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def test_a_config_is_uploaded_and_edited(page, client) -> None:
+    go(page, "configs")
+    page.get_by_role("button", name="New config").click()
+    page.get_by_label("Name", exact=True).fill("motd")
+    file = {"name": "motd.txt", "mimeType": "text/plain", "buffer": "grüß\n".encode()}
+    page.get_by_label("File for Content").set_input_files(file)
+    check_page(page, "config-new")
+    submit(page, "Create")
+    page.get_by_role("link", name="motd").click()
+    page.get_by_role("button", name="Edit").click()
+    content = page.get_by_role("textbox", name="New content")
+    expect(content).to_have_value("grüß\n")
+    content.fill("tschüß\n")
+    submit(page, "Save")
+    expect(page.locator("pre")).to_have_text("tschüß")
+    assert client.config("motd").spec.data == "tschüß\n".encode()
+
+
+@pytest.mark.long
+def test_a_secret_is_rotated_a_registry_added_and_a_join_command_shown(page, client) -> None:
+    client.create_secret("api", b"old")
+    go(page, "secrets?search=api")
+    page.get_by_role("button", name="Rotate").click()
+    page.get_by_role("textbox", name="New content").fill(SECRET)
+    check_page(page, "secret-rotate")
+    submit(page, "Rotate")
+    expect(page.get_by_role("row", name="api 2")).to_contain_text(f"{len(SECRET)} B")
+
+    go(page, "registries")
+    page.get_by_role("button", name="Add login").click()
+    for label, text in (("Registry", "127.0.0.1:1"), ("User name", "ann"), ("Password", SECRET)):
+        page.get_by_role("dialog").get_by_label(label).fill(text)
+    check_page(page, "registry-login")
+    submit(page, "Log in")
+    expect(page.get_by_text("was not verified")).to_be_visible()
+    expect(page.get_by_role("row", name="127.0.0.1:1 ann")).to_be_visible()
+    check_page(page, "registries")
+    page.get_by_role("button", name="Remove").click()
+    submit(page, "Remove")
+    expect(page.get_by_text("No logins.")).to_be_visible()
+
+    go(page, "nodes")
+    page.get_by_role("button", name="Add node").click()
+    page.get_by_role("button", name="Show the command").click()
+    expect(page.locator(".command").first).to_contain_text(re.compile(r"swarmpy join \S+ --token"))
+    check_page(page, "node-add")
+    submit(page, "Done")
 
 
 def test_a_view_account_is_offered_nothing_and_refused_everything(browser, client) -> None:

@@ -14,6 +14,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from swarmpy import SyncClient
+from swarmpy.errors import NotFound
 from tests.e2e.cluster import until
 from tests.e2e.dashboard.driver import check_page, go, open_tab, swarmpy_ui
 from tests.e2e.local_swarm import LocalSwarm, local_swarm
@@ -117,6 +118,7 @@ def status_of(page: Page):
 def test_compose_and_kubernetes_services_are_listed_together_with_links(page: Page, swarm) -> None:
     expect(page.get_by_text("Everything is healthy")).to_be_visible()
     expect(page.locator(".node-map .chip.ok")).to_have_count(5)
+    expect(page.locator(".node-map .meter", has_text="Disk")).to_have_count(3)
     check_page(page, "overview-healthy")
     page.get_by_role("navigation", name="Main").get_by_role("link", name="Services").click()
     expect(page.get_by_role("row", name="blog_posts")).to_contain_text("Deployment")
@@ -220,18 +222,23 @@ def test_a_stack_is_edited_planned_and_deployed_against_the_plan(page: Page, swa
         page.get_by_role("textbox", name="Compose file"),
         page.get_by_role("button", name="Plan"),
     )
-    expect(editor).to_have_value(SHOP)
+    expect(editor.locator(".cm-line")).to_have_text(SHOP.split("\n"))
+    expect(editor.locator(".cm-line span").first).not_to_have_css(
+        "color", editor.evaluate("e => getComputedStyle(e).color")
+    )
     editor.fill(
         SHOP.replace("replicas: 3", "replcas: 3").replace("secrets: [token]", "env_file: a")
     )
     plan.click()
     expect(page.locator(".messages")).to_contain_text("did you mean 'replicas'?")
-    expect(page.locator(".gutter .bad")).to_have_text(["6", "10"])
+    expect(editor.locator(".bad")).to_have_text(["replcas: 3", "env_file: a"])
     check_page(page, "editor-errors")
     page.get_by_role("button", name="Line 6").click()
-    assert editor.evaluate("e => e.value.slice(e.selectionStart, e.selectionEnd)") == "replcas: 3"
+    assert editor.evaluate("e => e.getRootNode().getSelection().toString()") == "replcas: 3"
 
-    editor.fill(SHOP.replace("hello:1\n    secrets", "hello:2\n    secrets"))
+    editor.fill(SHOP.replace("hello:1\n    secrets", "hello:${TAG}\n    secrets"))
+    expect(page.get_by_text("The file uses TAG, TOKEN.")).to_be_visible()
+    page.get_by_label("Variables").fill("TAG=2")
     plan.click()
     expect(page.locator(".diff ins").last).to_have_text("+ swarmpy/hello:2")
     check_page(page, "editor-plan")
@@ -265,6 +272,10 @@ def test_a_stack_is_created_and_rolled_back_and_a_removal_asks_first(page: Page,
     one = "services:\n  a: {image: 'swarmpy/hello:1'}\n"
     go(page, "stacks")
     page.get_by_role("link", name="New stack").click()
+    page.get_by_label("Stack name").fill("shop")
+    expect(page.get_by_role("alert")).to_contain_text("This name is taken")
+    expect(page.get_by_role("button", name="Plan")).to_be_disabled()
+    check_page(page, "editor-name-taken")
     page.get_by_label("Stack name").fill("new")
     editor = page.get_by_role("textbox", name="Compose file")
     try:
@@ -287,8 +298,24 @@ def test_a_stack_is_created_and_rolled_back_and_a_removal_asks_first(page: Page,
         confirm(page, "Roll back")
         expect(page.get_by_role("heading", name="Revision 3")).to_be_visible()
         assert client.service("new_b").spec.replicated.replicas == 0
+
+        go(page, "services/new_b")
+        page.get_by_role("button", name="Remove").click()
+        confirm(page, "Remove")
+        expect(page.get_by_role("link", name="new_a")).to_be_visible()
+        expect(page.get_by_role("link", name="new_b")).to_have_count(0)
+        page.get_by_role("button", name="Remove").click()
+        repeated = page.get_by_label("Type the stack's name")
+        repeated.fill("shop")
+        assert not repeated.evaluate("e => e.checkValidity()")
+        repeated.fill("new")
+        check_page(page, "stack-remove")
+        confirm(page, "Remove")
+        expect(page.get_by_role("link", name="shop", exact=True)).to_be_visible()
+        expect(page.get_by_role("link", name="new", exact=True)).to_have_count(0)
     finally:
-        client.remove_stack("new")
+        with contextlib.suppress(NotFound):
+            client.remove_stack("new")
 
 
 def test_a_node_is_drained_and_activated(page: Page) -> None:
@@ -298,6 +325,9 @@ def test_a_node_is_drained_and_activated(page: Page) -> None:
     check_page(page, "task")
     page.go_back()
     expect(page.locator("tbody tr").first).to_be_visible()
+    expect(page.locator(".meter")).to_have_text(
+        [re.compile(rf"{kind}.*[\d.]+ ?\w* used( ·|$)") for kind in ("CPU", "Memory", "Disk")]
+    )
     check_page(page, "node")
     page.get_by_role("button", name="Drain").click()
     confirm(page, "Drain")

@@ -1,0 +1,1 @@
+var o=/\$(?:\$|([A-Za-z_]\w*)|\{([A-Za-z_]\w*)[^}\n]*\}?)/g,s=/\benvironment: +["']?([A-Za-z_]\w*)["']? *(?:[,}#]|$)/gm;function a(e){let t=e.replace(/^\s*#.*$/gm,""),r=[...t.matchAll(o),...t.matchAll(s)].map(n=>n[1]??n[2]??"");return[...new Set(r)].filter(n=>n&&n!=="COMPOSE_PROJECT_NAME")}export{o as a,a as b};
