@@ -17,7 +17,7 @@ from swarmpy.pb.objects_pb2 import Event
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from tests.dashboard.tab import labels, open_tab
 from tests.manager.one_manager import put
-from tests.manager.tenants import tenants
+from tests.manager.tenants import manifest, tenants
 
 APP = """
 services:
@@ -92,6 +92,15 @@ async def test_a_member_rotates_a_stacks_secret_and_its_service_follows() -> Non
         for action, stack in (("update", "b"), ("update", ""), ("create", "b"), ("remove", "b")):
             body = {"name": "b_pw", "stack": stack, "content:": "eA=="}
             assert (await tab.post(f"{action}_secret", body))[0] == 403
+
+
+async def test_rotating_a_kubernetes_secret_changes_its_object_too() -> None:
+    secret = {"apiVersion": "v1", "kind": "Secret", "stringData": {"user": "ann", "pw": "old"}}
+    secret["metadata"] = {"name": "db", "namespace": "a"}
+    async with tenants() as swarm, open_tab(swarm.ed) as tab:
+        await swarm.admin.apply_objects(manifest(secret))
+        await take(tab, await row_of(tab, "secrets", "a_db"), "Rotate", user=b"bob", pw=b"new")
+        assert dict(newest(swarm, "secrets", "a_db").spec.entries) == {"user": b"bob", "pw": b"new"}
 
 
 async def test_editing_one_key_of_a_config_keeps_the_others() -> None:
@@ -169,7 +178,7 @@ async def test_a_member_sees_a_services_configuration_and_removes_it() -> None:
         async with open_tab(swarm.ed) as tab:
             model = await tab.open("service_configuration", id="a_web")
             [container] = model["containers"]
-            assert container["command"] == "serve --title 'two words'"
+            assert container["command"] == ["serve", "--title", "two words"]
             assert container["environment"] == [
                 {"name": "MODE", "value": "fast"},
                 {"name": "WORD", "source": "secret a_word"},

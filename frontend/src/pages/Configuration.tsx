@@ -20,8 +20,8 @@ interface Mount {
 interface Container {
   name: string;
   image: string;
-  entrypoint: string;
-  command: string;
+  entrypoint: string[];
+  command: string[];
   user: string;
   working_dir: string;
   environment: Variable[];
@@ -67,18 +67,23 @@ export function Configuration({ id }: { id: string }) {
 
 function ContainerCards({ container, suffix }: { container: Container; suffix: string }) {
   const { entrypoint, command, environment, mounts } = container;
+  const argv = [...entrypoint, ...command];
   return (
     <>
       <Card title={`Command${suffix}`}>
         <div class="column">
-          {(entrypoint || command) && (
-            <pre class="command">{[entrypoint, command].filter(Boolean).join(" ")}</pre>
+          {argv.length > 0 && (
+            <ol class="arguments">
+              {[...argv.entries()].map(([position, argument]) => (
+                <li key={position}>{code(argument || '""')}</li>
+              ))}
+            </ol>
           )}
           <Facts
             items={[
               ["Image", code(container.image)],
-              ["Entrypoint", entrypoint ? "Set by the service" : "From the image"],
-              ["Command", command ? "Set by the service" : !entrypoint && "From the image"],
+              ["Entrypoint", entrypoint.length ? "Set by the service" : "From the image"],
+              ["Command", command.length ? "Set by the service" : !entrypoint.length && "From the image"],
               ["User", container.user],
               ["Working directory", code(container.working_dir)],
             ]}

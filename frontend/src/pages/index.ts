@@ -16,6 +16,7 @@ import {
   ScrollText,
   Server,
   ShipWheel,
+  Users,
 } from "lucide";
 import type { ComponentType } from "preact";
 import { Audit } from "../resources/Audit";
@@ -23,6 +24,7 @@ import { CronJob, CronJobs } from "../resources/CronJobs";
 import { Config, Configs, Secrets } from "../resources/Files";
 import { KindObject, Kinds } from "../resources/Kinds";
 import { Networks, Routes, Volumes } from "../resources/Lists";
+import { Members } from "../resources/Members";
 import { Registries } from "../resources/Registries";
 import { Events } from "./Events";
 import { NodePage, Nodes } from "./Nodes";
@@ -117,6 +119,14 @@ export const PAGES: PageEntry[] = [
     group: "Configuration",
     needs: "admin",
     list: Registries,
+  },
+  {
+    path: "members",
+    label: "Members",
+    icon: Users,
+    group: "Configuration",
+    needs: "members",
+    list: Members,
   },
   {
     path: "audit",

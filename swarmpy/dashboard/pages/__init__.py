@@ -12,6 +12,7 @@ from swarmpy.dashboard.pages import (
     files,
     graphs,
     logs,
+    members,
     nodes,
     overview,
     registries,
@@ -36,6 +37,7 @@ VIEWS: Mapping[str, View | Stream] = {
     **resources.VIEWS,
     **containers.VIEWS,
     **files.VIEWS,
+    **members.VIEWS,
     **registries.VIEWS,
 }
 ACTIONS: Mapping[str, Action] = {
@@ -45,5 +47,6 @@ ACTIONS: Mapping[str, Action] = {
     **nodes.ACTIONS,
     **cron_jobs.ACTIONS,
     **files.ACTIONS,
+    **members.ACTIONS,
     **registries.ACTIONS,
 }

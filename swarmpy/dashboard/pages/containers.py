@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 
 from swarmpy.core.model.enums import enum_value_name
@@ -27,8 +26,8 @@ def _container(container: ContainerSpec) -> Json:
     return {
         "name": container.name,
         "image": container.image,
-        "entrypoint": shlex.join(container.command),
-        "command": shlex.join(container.args),
+        "entrypoint": list(container.command),
+        "command": list(container.args),
         "user": container.user,
         "working_dir": container.working_dir,
         "environment": list(_environment(container)),

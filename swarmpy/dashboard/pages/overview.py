@@ -9,6 +9,7 @@ from typing import Any
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.events import event_matches
 from swarmpy.dashboard.cache import SwarmState
+from swarmpy.dashboard.pages.members import administered_namespaces
 from swarmpy.dashboard.pages.nodes import LIST_NODES
 from swarmpy.dashboard.pages.stacks import deployable_namespaces
 from swarmpy.dashboard.views import Json, View, ViewContext, paged, searched
@@ -24,6 +25,7 @@ async def access(ctx: ViewContext) -> Json:
     return {
         "admin": await ctx.permissions.is_admin(),
         "deploy": await ctx.may_act(EVERYTHING) or bool(await deployable_namespaces(ctx)),
+        "members": await ctx.permissions.is_admin() or bool(await administered_namespaces(ctx, "list")),
         "nodes": await ctx.permissions.allows(LIST_NODES),
         "secrets": await _may_list_secrets(ctx),
     }

@@ -311,7 +311,7 @@ def test_a_stack_has_logs_and_a_service_its_configuration(page, client) -> None:
     expect(log.locator(".text")).to_have_text(["from worker"])
 
     go(page, "services/shop_worker?tab=configuration")
-    expect(page.locator("pre.command")).to_contain_text(MARKUP)
+    expect(page.locator(".arguments")).to_contain_text(MARKUP)
     for row in ("MODE fast", "API_KEY Hidden", "/data volume shop_data", "tier back"):
         expect(page.get_by_role("row", name=row)).to_be_visible()
     check_page(page, "service-configuration")
