@@ -83,9 +83,15 @@ class ViewContext:
     def now_ms(self) -> int:
         return int(self.clock.now() * 1000)
 
-    async def may_act(self, question: AccessQuestion) -> bool:
-        """Return whether to offer an action or a terminal that needs this permission."""
-        return not self.session.read_only and await self.permissions.allows(question)
+    async def may_read(self, *questions: AccessQuestion) -> bool:
+        for question in questions:
+            if not await self.permissions.allows(question):
+                return False
+        return True
+
+    async def may_act(self, *questions: AccessQuestion) -> bool:
+        """Return whether to offer an action or a terminal that needs these permissions."""
+        return not self.session.read_only and await self.may_read(*questions)
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +145,7 @@ class Offer:
     action: str
     label: str
     params: Json
-    permission: AccessQuestion
+    permission: AccessQuestion | Sequence[AccessQuestion]
     confirm: str = ""
     """The consequence, which the user must confirm first."""
     danger: bool = False
@@ -148,6 +154,10 @@ class Offer:
     """The label of the dialog's button, if it is not `label`."""
     next_page: Sequence[str] = ()
     """The path to open afterwards, if the action removes the page's object."""
+
+    @property
+    def permissions(self) -> Sequence[AccessQuestion]:
+        return [self.permission] if isinstance(self.permission, AccessQuestion) else self.permission
 
 
 async def permitted(ctx: ViewContext, subject: str, offers: Iterable[Offer]) -> list[Json]:
@@ -165,7 +175,7 @@ async def permitted(ctx: ViewContext, subject: str, offers: Iterable[Offer]) -> 
             "next_page": offer.next_page,
         }
         for offer in offers
-        if await ctx.may_act(offer.permission)
+        if await ctx.may_act(*offer.permissions)
     ]
 
 

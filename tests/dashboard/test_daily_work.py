@@ -15,9 +15,12 @@ from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.objects_pb2 import Event
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
-from tests.dashboard.tab import labels, open_tab
+from swarmpy.pb.users_pb2 import AddUserResponse
+from tests.dashboard.tab import labels, names, open_tab
+from tests.manager.kubernetes.swarm import config_map, new, stored, upgraded, write
 from tests.manager.one_manager import put
-from tests.manager.tenants import manifest, tenants
+from tests.manager.team import team
+from tests.manager.tenants import tenants
 
 APP = """
 services:
@@ -78,29 +81,38 @@ async def test_a_secret_is_created_rotated_and_removed() -> None:
 
 
 async def test_a_member_rotates_a_stacks_secret_and_its_service_follows() -> None:
-    async with tenants() as swarm, open_tab(swarm.ed) as tab:
+    async with team() as swarm, open_tab(swarm.ed) as tab:
         await deploy(swarm)
         row = await row_of(tab, "secrets", "a_word")
         assert labels(row) == ["Rotate"], "a secret in use cannot be removed"
         await take(tab, row, "Rotate", content=b"second")
         secret = newest(swarm, "secrets", "a_word")
         assert (secret.spec.data, dict(secret.spec.labels)) == (b"second", {"owner": "red"})
-        assert swarm.service("a_web").spec.task.containers[0].secrets[0].id == secret.id
+        [container] = (await swarm.ed.service("a_web")).spec.task.containers
+        assert container.secrets[0].id == secret.id
 
         [offer] = (await tab.open("new_secret"))["offers"]
         assert offer["fields"][1]["options"] == [["a", "a"]]
         for action, stack in (("update", "b"), ("update", ""), ("create", "b"), ("remove", "b")):
-            body = {"name": "b_pw", "stack": stack, "content:": "eA=="}
-            assert (await tab.post(f"{action}_secret", body))[0] == 403
+            body = {"name": "b_pw", "stack": stack, "declared_in": stack, "content:": "eA=="}
+            status, result = await tab.post(f"{action}_secret", body)
+            assert status == 403, (action, stack, result)
 
 
 async def test_rotating_a_kubernetes_secret_changes_its_object_too() -> None:
-    secret = {"apiVersion": "v1", "kind": "Secret", "stringData": {"user": "ann", "pw": "old"}}
-    secret["metadata"] = {"name": "db", "namespace": "a"}
-    async with tenants() as swarm, open_tab(swarm.ed) as tab:
-        await swarm.admin.apply_objects(manifest(secret))
-        await take(tab, await row_of(tab, "secrets", "a_db"), "Rotate", user=b"bob", pw=b"new")
-        assert dict(newest(swarm, "secrets", "a_db").spec.entries) == {"user": b"bob", "pw": b"new"}
+    fields = {"metadata": {"annotations": {"a": "b"}}, "type": "example.com/login"}
+    secret = new("v1", "Secret", "db", data={"user": "YQ==", "pw": "YQ=="}, **fields)
+    async with upgraded() as swarm, open_tab(swarm.ed) as tab:
+        await write(swarm.admin, secret, config_map())
+        await take(tab, await row_of(tab, "secrets", "a_db"), "Rotate", user=b"b", pw=b"c")
+        assert dict(newest(swarm, "secrets", "a_db").spec.entries) == {"user": b"b", "pw": b"c"}
+        rotated = stored(swarm, "Secret", "db")
+        assert rotated["data"] == {"user": "Yg==", "pw": "Yw=="}
+        assert (rotated["type"], rotated["metadata"]["annotations"]) == (fields["type"], {"a": "b"})
+
+        [row] = (await tab.open("configs", name="a_settings"))["rows"]
+        await take(tab, row, "Edit", key=b"2")
+        assert stored(swarm, "ConfigMap", "settings")["data"] == {"key": "2"}
 
 
 async def test_editing_one_key_of_a_config_keeps_the_others() -> None:
@@ -128,8 +140,8 @@ async def test_a_registry_login_is_stored_with_the_managers_warning_and_removed(
         [row] = (await tab.open("registries"))["rows"]
         assert "canary" not in json.dumps(row)
         await take(tab, row, "Change", password="other")
-        [stored] = swarm.store.view.registry_credentials
-        assert (stored.username, stored.password) == ("ann", b"other")
+        [changed] = swarm.store.view.registry_credentials
+        assert (changed.username, changed.password) == ("ann", b"other")
         await take(tab, row, "Remove")
         assert await swarm.admin.registries() == []
 
@@ -150,6 +162,7 @@ async def test_the_command_that_adds_a_node_has_a_token_for_one_node() -> None:
 async def test_a_member_is_offered_and_allowed_nothing_that_concerns_the_cluster() -> None:
     async with tenants() as swarm, open_tab(swarm.ed) as tab:
         assert labels(await tab.open("new_node")) == []
+        assert (await tab.open("activity"))["empty"], "the services of b are not its own"
         login = {"registry": "registry.test", "username": "ann", "password": "x"}
         for action, body in (
             ("add_node", {"role": "worker"}),
@@ -159,6 +172,71 @@ async def test_a_member_is_offered_and_allowed_nothing_that_concerns_the_cluster
             ("remove_service", {"id": "b_web"}),
         ):
             assert (await tab.post(action, body))[0] == 403, action
+
+
+async def test_a_namespaces_admin_manages_its_members_and_no_others() -> None:
+    async with team() as swarm:
+        await swarm.admin.add_user("other", "b", role="view")
+        async with open_tab(await swarm.member("ann", "admin")) as tab:
+            assert (await tab.open("access"))["members"]
+            offered = await tab.open("new_member")
+            assert offered["offers"][0]["fields"][1]["options"] == [["a", "a"]]
+            result = await take(tab, offered, "Add member", name="bob")
+            invitation = result["commands"][0][1].removeprefix("swarmpy user accept ")
+            accepted = await swarm.accept(AddUserResponse(invitation=invitation))
+            assert (accepted.user.name, accepted.user.roles) == ("bob", ["edit"])
+
+            _, bob = (await tab.open("members"))["rows"]
+            assert (bob["name"], bob["status"][0]) == ("bob", "active")
+            await take(tab, bob, "Change", role="view")
+            assert (await tab.open("members", search="bob"))["rows"][0]["roles"] == ["view"]
+            await take(tab, bob, "Remove")
+            assert names(await tab.open("members")) == ["ann"]
+            for action in ("add_member", "remove_member"):
+                body = {"name": "other", "namespace": "b", "role": "view"}
+                assert (await tab.post(action, body))[0] == 403
+        async with open_tab(swarm.ed) as tab:
+            assert not (await tab.open("access"))["members"]
+            assert labels(await tab.open("new_member")) == []
+
+
+async def test_a_member_deploys_rolls_back_and_removes_the_stack_of_its_namespace() -> None:
+    text = """
+    services: {web: {image: "web:${TAG}", secrets: [db]}}
+    secrets: {db: {external: true, name: a_db}}
+    """
+    async with team() as swarm:
+
+        async def opened(view: str, **params) -> dict:
+            """A new tab has the current state at once."""
+            async with open_tab(swarm.ed) as fresh:
+                return await fresh.open(view, **params)
+
+        async with open_tab(swarm.ed) as tab:
+            assert await tab.open("new_stack") == {
+                "any_name": False,
+                "namespaces": ["a"],
+                "taken": "",
+            }
+            empty = await tab.open("stack", id="a")
+            assert (empty["can_create"], empty["can_deploy"], labels(empty)) == (True, False, [])
+            await take(tab, await tab.open("new_secret"), "New secret", name="db", content=b"1")
+            for tag in (1, 2):
+                body = {"name": "a", "text": text, "variables": f"TAG={tag}", "new": tag == 1}
+                _, planned = await tab.post("plan_stack", body)
+                assert (await tab.post("deploy_stack", body | planned))[0] == 200, planned
+            assert (await tab.post("deploy_stack", body | planned | {"name": "b"}))[0] == 403
+            assert (await tab.open("stack_source", name="a"))["original"] == text
+            assert not (await opened("access"))["deploy"], "no empty namespace is left"
+
+            first = (await opened("stack_history", id="a"))["revisions"][-1]
+            await take(tab, first, "Roll back")
+            assert (await swarm.ed.service("a_web")).spec.task.containers[0].image == "web:1"
+            await take(tab, await row_of(tab, "secrets", "a_db"), "Rotate", content=b"2")
+            await take(tab, await opened("stack", id="a"), "Remove")
+            assert all(row.removing for row in swarm.store.view.services.by("name", "a_web"))
+            assert not (await swarm.ed.stack("a")).stack.removing
+            assert newest(swarm, "secrets", "a_db").spec.data == b"2"
 
 
 @pytest.mark.parametrize("volumes", [False, True])
@@ -196,9 +274,9 @@ async def test_a_member_sees_a_services_configuration_and_removes_it() -> None:
 
 async def test_repeated_events_of_a_services_tasks_are_grouped() -> None:
     def failure(number: int, service: str, slot: int) -> Event:
-        names = {"object_name": f"{service}.{slot}", "service_name": service}
+        subject = {"object_name": f"{service}.{slot}", "service_name": service}
         message = f"exit code {number}"
-        return Event(id=f"e{number}", kind="task", reason="TaskFailed", message=message, **names)
+        return Event(id=f"e{number}", kind="task", reason="TaskFailed", message=message, **subject)
 
     async with tenants() as swarm:
         for event in (failure(1, "web", 1), failure(2, "db", 1), failure(3, "web", 2)):
@@ -212,7 +290,9 @@ async def test_repeated_events_of_a_services_tasks_are_grouped() -> None:
             assert await listed() == [("web", 2, "exit code 3"), ("db.1", 1, "exit code 2")]
             assert await listed("web.1") == [("web.1", 1, "exit code 1")]
             assert len(await listed(ungrouped=True)) == 3
-            recent = (await tab.open("activity"))["events"]
+            activity = await tab.open("activity")
+            assert not activity["empty"]
+            recent = activity["events"]
             assert [row["count"] for row in recent if row["reason"] == "TaskFailed"] == [2, 1]
 
 

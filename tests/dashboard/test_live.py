@@ -48,12 +48,15 @@ async def test_an_account_sees_and_is_offered_only_what_it_may() -> None:
                 "Pause updates",
                 "Remove",
             ]
-            assert not (await tab.open("stack", id="a"))["can_deploy"]
+            assert (await tab.open("stack", id="a"))["can_deploy"]
             assert (await tab.open("service", id="b_web"))["kind"] == "NotFound"
             assert (await tab.open("node_map"))["kind"] == "PermissionDenied"
         await swarm.bind("view", "b")
         async with open_tab(swarm.ed) as tab:
             assert labels(await tab.open("service", id="b_web")) == []
+            read_only = await tab.open("stack", id="b")
+            assert (labels(read_only), read_only["can_deploy"]) == ([], False)
+            assert labels((await tab.open("configs", name="b_cfg.1"))["rows"][0]) == []
             assert (await tab.post("restart_service", {"id": "b_web"}))[0] == 403
 
 

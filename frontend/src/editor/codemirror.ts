@@ -30,7 +30,8 @@ const THEME = EditorView.theme({
   "&": { maxHeight: "62vh", fontSize: "13px" },
   "&.cm-focused": { outline: "2px solid var(--accent)", outlineOffset: "-2px" },
   ".cm-scroller": { fontFamily: "var(--mono)", lineHeight: "20px" },
-  ".cm-content": { minHeight: "320px", padding: "10px 0", caretColor: "var(--text)" },
+  ".cm-content, .cm-gutter": { minHeight: "320px" },
+  ".cm-content": { padding: "10px 0", caretColor: "var(--text)" },
   ".cm-line": { padding: "0 12px" },
   ".cm-gutters": {
     background: "var(--raised)",
@@ -72,6 +73,19 @@ const markedLines = StateField.define<DecorationSet>({
   provide: (field) => EditorView.decorations.from(field),
 });
 
+/** Left to Chromium, typing over a selection adds inline styles, which the policy forbids. */
+const replaceSelection = EditorView.domEventHandlers({
+  beforeinput(event, view) {
+    const { state } = view;
+    if (event.inputType !== "insertText" || !event.data || state.selection.main.empty) return false;
+    view.dispatch(state.replaceSelection(event.data), {
+      userEvent: "input.type",
+      scrollIntoView: true,
+    });
+    return true;
+  },
+});
+
 /** Tab is not bound, so that it still moves the focus. */
 export function openEditor(
   host: HTMLElement,
@@ -96,6 +110,7 @@ export function openEditor(
       syntaxHighlighting(COLORS),
       variables,
       markedLines,
+      replaceSelection,
       keymap.of([{ key: "Mod-Enter", run: submit }, ...defaultKeymap, ...historyKeymap]),
       EditorView.contentAttributes.of({ "aria-label": label, tabindex: "0" }),
       EditorView.updateListener.of((update) => {

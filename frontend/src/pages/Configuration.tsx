@@ -83,7 +83,10 @@ function ContainerCards({ container, suffix }: { container: Container; suffix: s
             items={[
               ["Image", code(container.image)],
               ["Entrypoint", entrypoint.length ? "Set by the service" : "From the image"],
-              ["Command", command.length ? "Set by the service" : !entrypoint.length && "From the image"],
+              [
+                "Command",
+                command.length ? "Set by the service" : !entrypoint.length && "From the image",
+              ],
               ["User", container.user],
               ["Working directory", code(container.working_dir)],
             ]}

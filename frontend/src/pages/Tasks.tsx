@@ -105,7 +105,6 @@ export function LastOutput({ id }: { id: string }) {
 }
 
 const VERDICT_COLUMNS: Column<Verdict>[] = [
-  { title: "Node", cell: (node) => <a href={href(["nodes", node.id])}>{node.name}</a> },
   {
     title: "Result",
     cell: ({ assigned, failed }) => (
@@ -131,6 +130,11 @@ const VERDICT_COLUMNS: Column<Verdict>[] = [
 
 /** The scheduler's verdict on each node, for a task or a service. */
 export function Placement({ id, brief }: { id: string; brief?: boolean }) {
+  const access = useView<Access>("access").data;
+  const nodeColumn: (typeof VERDICT_COLUMNS)[number] = {
+    title: "Node",
+    cell: ({ id, name }) => (access?.nodes ? <a href={href(["nodes", id])}>{name}</a> : name),
+  };
   return (
     <Card flush>
       <Loaded view={useView<Explanation>("placement", { id })}>
@@ -155,7 +159,11 @@ export function Placement({ id, brief }: { id: string; brief?: boolean }) {
               )}
             </div>
             {task && task.nodes.length > 0 && (
-              <Table label="Results by node" columns={VERDICT_COLUMNS} rows={task.nodes} />
+              <Table
+                label="Results by node"
+                columns={[nodeColumn, ...VERDICT_COLUMNS]}
+                rows={task.nodes}
+              />
             )}
           </>
         )}

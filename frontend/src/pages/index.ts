@@ -91,7 +91,6 @@ export const PAGES: PageEntry[] = [
     label: "Networks",
     icon: Network,
     group: "Cluster",
-    needs: "admin",
     list: Networks,
   },
   { path: "volumes", label: "Volumes", icon: HardDrive, group: "Cluster", list: Volumes },

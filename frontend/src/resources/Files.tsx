@@ -1,4 +1,4 @@
-// Configs and secrets. The server never reads a secret's value, so no page can show one.
+// Configs and secrets. The server never sends a secret's value.
 import { useState } from "preact/hooks";
 import { Actions, NewObject, type Offer, useActionCount } from "../components/Actions";
 import { Card, Empty, Facts, Loaded, Notice, Page, SearchBox, Time } from "../components/basics";
@@ -47,7 +47,7 @@ export const Configs = () => (
 export const Secrets = () => (
   <Page
     title="Secrets"
-    subtitle="The dashboard never reads the values of secrets"
+    subtitle="The dashboard never shows the values of secrets"
     actions={<NewObject view="new_secret" />}
   >
     <FileTable view="secrets" label="Secrets" />

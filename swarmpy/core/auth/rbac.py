@@ -73,6 +73,8 @@ STACK_RESOURCES = (
     "pods", "cronjobs", "configmaps", "secrets", "persistentvolumeclaims", "ingresses", "networks",
 )  # fmt: skip
 """What deploying a Compose file can create, change or remove."""
+STACK_HISTORY_RESOURCES = ("deployments", "cronjobs", "configmaps", "ingresses")
+"""What the revisions of a stack reveal."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ from swarmpy.dashboard.views import Json, Params, Stream, View, ViewContext
 from swarmpy.errors import AlreadyExists, InvalidInput, InvalidManifest, NotFound, WrongState
 from swarmpy.manifest.export.stack import dump_compose, export_stack_document
 from swarmpy.manifest.load import TEXT_NAME, LoadedStack, load_stack_text
+from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
 
@@ -30,7 +31,8 @@ _LOCATED = re.compile(rf"{re.escape(TEXT_NAME)}:(\d+)(?::(\d+))?:? (.*)")
 
 async def _load(client: Client, name: str, text: str, variables: str = "") -> LoadedStack:
     """Raises InvalidManifest, InvalidInput or PermissionDenied."""
-    await client.check_access(EVERYTHING, enforce=True)  # before any work is spent on the text
+    question = AccessQuestion(verb="create", resource="deployments", namespace=name)
+    await client.check_access(question, enforce=True)  # before any work is spent on the text
     if len((text + variables).encode()) > TEXT_MAX_BYTES:
         raise InvalidInput(
             f"the file is larger than {TEXT_MAX_BYTES >> 20} MiB",
@@ -89,7 +91,10 @@ async def new_stack(ctx: ViewContext) -> Json:
 async def _reject_taken_name(client: Client, name: str) -> None:
     """A plan for a new stack must not replace a stack. A namespace without workloads is free."""
     for row in await client.stacks():
-        if row.stack.name == name and (row.stack.source or (await client.stack(name)).services):
+        if row.stack.name != name:
+            continue
+        services = (await client.stack(name)).services
+        if row.stack.source or not all(service.standalone for service in services):
             raise AlreadyExists(
                 f"a stack named {name!r} already exists", remedy="choose another name, or edit it"
             )

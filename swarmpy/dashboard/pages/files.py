@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import aclosing
 from functools import partial
 from typing import Any
@@ -21,6 +21,7 @@ from swarmpy.core.model.file_versions import (
     sizes,
     version_number,
 )
+from swarmpy.core.model.kubernetes_object import encode_object, object_of
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.dashboard.following import rendered
 from swarmpy.dashboard.pages.resources import used_by
@@ -38,16 +39,17 @@ from swarmpy.dashboard.views import (
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
-    APPLY_MODE_CREATE,
     APPLY_MODE_REPLACE,
-    ApplyMode,
     ApplyObjectsRequest,
+    KubernetesFilter,
+    KubernetesWrite,
 )
-from swarmpy.pb.objects_pb2 import Config, Secret
+from swarmpy.pb.objects_pb2 import Config, KubernetesObject, Secret
 
 FILES_MAX = 5000
 CONTENT_MAX_BYTES = 256 << 10
 RESOURCES = {"config": "configmaps", "secret": "secrets"}
+KUBERNETES_KINDS = {"config": "ConfigMap", "secret": "Secret"}
 CONTENT = "content:"
 """Followed by a key, this names the parameter with that key's data in Base64."""
 
@@ -139,17 +141,20 @@ def _editable_text(data: bytes) -> str:
 def _offers(kind: str, row: Config | Secret, model: Json) -> Iterator[Offer]:
     stack, family = model["stack"], model["family"]
     effect = "Services that use it get the new version, by default with a rolling update."
-    if stack:
-        effect += (
-            " If a file or manifest defines its content, change that too: its next deployment"
-            " replaces this version."
-        )
+    is_declared = bool(stack) and not row.standalone
+    if is_declared:
+        effect += " Change its source too, or the next deployment from there restores the old one."
     current = contents(row.spec) if isinstance(row, Config) else {}
     yield Offer(
         f"update_{kind}",
         "Rotate" if kind == "secret" else "Edit",
-        {"name": family, "stack": stack, "labels": model["labels"], "template": row.spec.template},
-        _permission(kind, "patch", stack, family) if stack else EVERYTHING,
+        {
+            "name": family,
+            "declared_in": stack if is_declared else "",
+            "labels": model["labels"],
+            "template": row.spec.template,
+        },
+        [_permission(kind, verb, stack, family) for verb in ("patch", "get")],
         confirm=effect,
         submit="Rotate" if kind == "secret" else "Save",
         fields=[
@@ -177,7 +182,7 @@ def _offers(kind: str, row: Config | Secret, model: Json) -> Iterator[Offer]:
 
 async def new_file(kind: str, ctx: ViewContext) -> Json:
     """Offer to create one, if there is any place in which the user may."""
-    places = {"": "None: any stack can use it"} if await ctx.may_act(EVERYTHING) else {}
+    places = {"": "None"} if await ctx.may_act(EVERYTHING) else {}
     permission = EVERYTHING
     for name in sorted(row.name for row in ctx.state.stacks.values() if not row.removing):
         if await ctx.may_act(question := _permission(kind, "create", name)):
@@ -196,8 +201,8 @@ async def new_file(kind: str, ctx: ViewContext) -> Json:
                 "select",
                 next(iter(places), ""),
                 options=list(places.items()),
-                hint="In a stack it is stored as STACK_NAME. A deployment of a Compose file that "
-                "neither declares nor uses it removes it.",
+                hint="In the stack shop, db is named shop_db. A Compose file uses it with "
+                "{external: true, name: shop_db}.",
             ),
             Field(CONTENT, "Content", "content"),
         ],
@@ -221,34 +226,66 @@ def _content(params: Params) -> Json:
     return {"data": entries[""]} if "" in entries else {"entries": entries}
 
 
-async def _apply(
-    client: Client, kind: str, stack: str, spec: Json, mode: ApplyMode.ValueType
-) -> None:
-    """Write a config or secret of a stack. The stack's other objects stay as they are."""
-    stacks: list[Any] = [{"name": stack, f"{kind}s": [spec]}]
-    await client.apply_objects(ApplyObjectsRequest(stacks=stacks, mode=mode))
-
-
 async def create(kind: str, client: Client, params: Params) -> Json:
-    name, stack, content = params.reference("name"), params.text("stack", ""), _content(params)
-    if stack:
-        name = f"{stack}_{name.removeprefix(f'{stack}_')}"
-        await _apply(client, kind, stack, {"name": name, **content}, APPLY_MODE_CREATE)
-    else:
-        await (client.create_secret if kind == "secret" else client.create_config)(name, **content)
-    return {"message": f"Created {kind} {name}"}
+    method = client.create_secret if kind == "secret" else client.create_config
+    created = await method(
+        params.reference("name"), stack=params.text("stack", ""), **_content(params)
+    )
+    return {"message": f"Created {kind} {family_of(created)}"}
 
 
 async def update(kind: str, client: Client, params: Params) -> Json:
     """Store a new version. It replaces the whole spec, so the labels are sent again."""
-    name, stack = params.reference("name"), params.text("stack", "")
-    spec = {"labels": params.mapping("labels"), "template": params.flag("template")}
+    name, stack = params.reference("name"), params.text("declared_in", "")
+    spec: Json = {"labels": params.mapping("labels"), "template": params.flag("template")}
     spec |= _content(params)
-    if stack:
-        await _apply(client, kind, stack, {"name": name, **spec}, APPLY_MODE_REPLACE)
-    else:
+    if not stack:
         await (client.update_secret if kind == "secret" else client.update_config)(name, **spec)
+    elif owner := await _kubernetes_owner(client, kind, stack, name):
+        await client.write_kubernetes_objects([_with_entries(owner, spec.get("entries", {}))])
+    else:
+        stacks: list[Any] = [{"name": stack, f"{kind}s": [{"name": name, **spec}]}]
+        await client.apply_objects(ApplyObjectsRequest(stacks=stacks, mode=APPLY_MODE_REPLACE))
     return {"message": f"Updated {kind} {name}"}
+
+
+async def _kubernetes_owner(
+    client: Client, kind: str, stack: str, name: str
+) -> KubernetesObject | None:
+    """Return the whole Secret or ConfigMap from which a secret or config is derived, if any.
+
+    A native write would delete a Secret, with its type and annotations, and ignore `immutable`.
+    """
+    selected = KubernetesFilter(kinds=[KUBERNETES_KINDS[kind]], namespace=stack)
+    question = _permission(kind, "get", stack, name)
+    async with aclosing(client.watch(["stacks"], reads=[question], kubernetes=selected)) as batches:
+        rows = (await anext(batches)).rows
+    owners = (row for row in rows if isinstance(row, KubernetesObject) and not row.tombstone)
+    return next((row for row in owners if row.name == question.name), None)
+
+
+def _with_entries(row: KubernetesObject, entries: Mapping[str, bytes]) -> KubernetesWrite:
+    if not entries:
+        raise InvalidInput(
+            f"{row.kind} {row.name!r} needs content with keys", remedy="add them with kubectl"
+        )
+    obj = object_of(row)
+    obj["data"] = {}
+    obj.pop("binaryData", None)
+    for key, data in entries.items():
+        text = data.decode(errors="replace")
+        if row.kind == "ConfigMap" and text.encode() == data:
+            obj["data"][key] = text
+        else:
+            field = "data" if row.kind == "Secret" else "binaryData"
+            obj.setdefault(field, {})[key] = base64.b64encode(data).decode()
+    return KubernetesWrite(
+        kind=row.kind,
+        namespace=row.namespace,
+        name=row.name,
+        json=encode_object(obj),
+        version=row.version,
+    )
 
 
 async def remove(kind: str, client: Client, params: Params) -> Json:

@@ -103,7 +103,7 @@ async def new_member(ctx: ViewContext) -> Json:
         confirm="A namespace without a pod security level gets baseline, which refuses privileged "
         "containers, bind mounts and host ports.",
         fields=[
-            Field("name", "Name", hint="Lowercase letters, digits, - and ."),
+            Field("name", "Name", hint="Lowercase letters, digits, hyphens and dots."),
             place,
             Field("role", "Role", "select", "edit", options=list(ROLES.items())),
         ],

@@ -25,7 +25,8 @@ async def access(ctx: ViewContext) -> Json:
     return {
         "admin": await ctx.permissions.is_admin(),
         "deploy": await ctx.may_act(EVERYTHING) or bool(await deployable_namespaces(ctx)),
-        "members": await ctx.permissions.is_admin() or bool(await administered_namespaces(ctx, "list")),
+        "members": await ctx.permissions.is_admin()
+        or bool(await administered_namespaces(ctx, "list")),
         "nodes": await ctx.permissions.allows(LIST_NODES),
         "secrets": await _may_list_secrets(ctx),
     }

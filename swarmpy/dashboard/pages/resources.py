@@ -97,9 +97,8 @@ async def networks(ctx: ViewContext) -> Json:
 
 
 async def routes(ctx: ViewContext) -> Json:
-    """Only administrators may list the problems and certificates of routes."""
     summaries: dict[str, RouteSummary] = {}
-    if ctx.state.tables["routes"] and await ctx.permissions.is_admin():
+    if ctx.state.tables["routes"]:
         summaries = {summary.route.id: summary for summary in await ctx.client.routes()}
     services = {service.spec.name for service in ctx.state.services.values()}
 

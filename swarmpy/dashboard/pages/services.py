@@ -139,7 +139,7 @@ async def service(ctx: ViewContext) -> Json:
         else None,
         "rollout": _rollout(state, found, tasks),
         "can": await rights_on(ctx, resource_of(found), row["stack"], spec.name),
-        "can_explain": await ctx.permissions.is_admin(),
+        "can_explain": (await rights_on(ctx, "pods", row["stack"], spec.name))["get"],
         "offers": await permitted(ctx, spec.name, _offers(state, found)),
     }
 

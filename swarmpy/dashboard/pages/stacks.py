@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 
 from swarmpy.client.client import Client
-from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
 from swarmpy.core.model.service import is_job
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
@@ -41,15 +41,10 @@ OBJECT_TABLES = {
 NAMES_MAX = 30
 
 
-def deploy_permission(_name: str) -> AccessQuestion:
-    """Return the permission with which a user is offered to deploy a file as this stack."""
-    return EVERYTHING
-
-
 def unused_stacks(state: SwarmState) -> list[str]:
-    """Return the names of the stacks that are only a namespace, without workloads or a file."""
+    """Return the names of the stacks that are only a namespace, without a file or its workloads."""
     workloads = (*state.services.values(), *state.tables["cron_jobs"].values())
-    used = {row.stack_id for row in workloads}
+    used = {row.stack_id for row in workloads if not row.standalone}
     return sorted(
         row.name
         for row in state.stacks.values()
@@ -59,7 +54,7 @@ def unused_stacks(state: SwarmState) -> list[str]:
 
 async def deployable_namespaces(ctx: ViewContext) -> list[str]:
     """Return the unused stacks to which the user may deploy a first file."""
-    return [name for name in unused_stacks(ctx.state) if await ctx.may_act(deploy_permission(name))]
+    return [name for name in unused_stacks(ctx.state) if await ctx.may_act(*needed_to_deploy(name))]
 
 
 def _row(ctx: ViewContext, stack: Stack, services: list[tuple[Service, Status]]) -> Json:
@@ -97,28 +92,41 @@ async def stack(ctx: ViewContext) -> Json:
         for page, table in OBJECT_TABLES.items()
     }
     is_compose = bool(found.source) or not all(row.spec.task.HasField("pod") for row, _ in services)
-    may_deploy = not found.removing and await ctx.may_act(deploy_permission(found.name))
+    may_deploy = not found.removing and await ctx.may_act(*needed_to_deploy(found.name))
     is_unused = found.name in unused_stacks(ctx.state)
     read_logs = AccessQuestion(verb="get", resource="pods/log", namespace=found.name)
+    read_history = [
+        AccessQuestion(verb="list", resource=resource, namespace=found.name)
+        for resource in STACK_HISTORY_RESOURCES
+    ]
+    deletes_namespace = await ctx.may_read(
+        AccessQuestion(verb="delete", resource="namespaces", name=found.name)
+    )
+    has_nothing_to_remove = found.removing or (is_unused and not deletes_namespace)
+    offers = [] if has_nothing_to_remove else [_removal(found, with_namespace=deletes_namespace)]
     return {
         **_row(ctx, found, services),
         "objects": objects,
         "can_deploy": may_deploy and is_compose and not is_unused,
         "can_create": may_deploy and is_unused,
         "can_read_logs": await ctx.permissions.allows(read_logs),
-        "offers": await permitted(ctx, found.name, [] if found.removing else [_removal(found)]),
-        "has_history": is_compose and await ctx.permissions.is_admin(),
+        "offers": await permitted(ctx, found.name, offers),
+        "has_history": is_compose and await ctx.may_read(*read_history),
     }
 
 
-def _removal(stack: Stack) -> Offer:
+def _removal(stack: Stack, *, with_namespace: bool) -> Offer:
+    effect = "Its services stop, and its configs, secrets, routes and history are deleted. " + (
+        "So is its namespace, with the members and role bindings."
+        if with_namespace
+        else "Its namespace stays, with the members and what they created outside the file."
+    )
     return Offer(
         "remove_stack",
         "Remove",
         {"name": stack.name},
-        EVERYTHING,
-        confirm="Its services stop. Its configs, secrets, routes, history, accounts and role "
-        "bindings are deleted. This cannot be undone.",
+        needed_to_deploy(stack.name),
+        confirm=f"{effect} This cannot be undone.",
         danger=True,
         fields=[
             Field("volumes", "Also delete the data in its volumes", "checkbox"),
@@ -157,7 +165,7 @@ async def history(ctx: ViewContext) -> Json:
             "roll_back_stack",
             "Roll back",
             {"name": name, "revision": revision.number},
-            EVERYTHING,
+            needed_to_deploy(name),
             confirm=f"The stack returns to revision {revision.number}, including its configs and "
             "secrets. Objects that were added since are removed.",
             danger=True,

@@ -148,8 +148,8 @@ async def task(ctx: ViewContext) -> Json:
             for item in found.addresses
         ],
         "warnings": list(found.status.warnings),
-        "can": await rights_on(ctx, "pods", stack, found.name),
-        "can_explain": await ctx.permissions.is_admin(),
+        "can": (rights := await rights_on(ctx, "pods", stack, found.name)),
+        "can_explain": rights["get"],
     }
 
 

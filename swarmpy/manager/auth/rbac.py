@@ -14,6 +14,7 @@ from swarmpy.core.auth.audit import ADMINISTRATOR, printable
 from swarmpy.core.auth.credentials import NEW_CREDENTIAL
 from swarmpy.core.auth.rbac import (
     EVERYTHING,
+    STACK_HISTORY_RESOURCES,
     USE,
     USER_PREFIX,
     Authorizer,
@@ -468,7 +469,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "DeployStack": _for_deploy,
     "RemoveStack": _for_remove_stack,
     "GetStack": _in_stack("deployments", "pods"),
-    "ListStackRevisions": _in_stack("deployments", "cronjobs", "configmaps", "ingresses"),
+    "ListStackRevisions": _in_stack(*STACK_HISTORY_RESOURCES),
     # Without a filter these need nothing, because visibility.py omits what is not readable.
     "ListServices": _in_stack("deployments"),
     "ListTasks": _for_list_tasks,

@@ -373,6 +373,41 @@ def test_a_secret_is_rotated_a_registry_added_and_a_join_command_shown(page, cli
     submit(page, "Done")
 
 
+@pytest.mark.long
+def test_a_member_is_invited_and_removed(page, client) -> None:
+    go(page, "members")
+    page.get_by_role("button", name="Add member").click()
+    page.get_by_label("Name", exact=True).fill("ann")
+    page.get_by_label("Namespace").fill("lab")
+    check_page(page, "member-add")
+    page.get_by_role("button", name="Create invitation").click()
+    expect(page.locator(".command")).to_contain_text("swarmpy user accept ")
+    expect(page.get_by_role("dialog")).to_contain_text("now has the pod security level baseline")
+    check_page(page, "member-invitation")
+    submit(page, "Done")
+    expect(page.get_by_role("row", name="ann lab edit invited")).to_be_visible()
+    check_page(page, "members")
+    page.get_by_role("button", name="Remove").click()
+    submit(page, "Remove")
+    expect(page.get_by_text("No members.")).to_be_visible()
+    assert client.users() == []
+
+
+@pytest.mark.long
+def test_repeated_failures_are_one_event_that_links_to_each(page, swarm, client) -> None:
+    args = ("--detach", "--name", "crash", "--replicas", "2", "swarmpy/hello:1", "false")
+    swarm.must("service", "create", *args)
+    try:
+        go(page, "events")
+        failures = page.get_by_role("row", name="Task failed").filter(has_text="crash")
+        expect(failures).to_have_text([re.compile(r"crash.*\d+ times")])
+        check_page(page, "events-grouped")
+        failures.get_by_role("link", name="times").click()
+        expect(failures.nth(1)).to_be_visible()
+    finally:
+        client.remove_service("crash")
+
+
 def test_a_view_account_is_offered_nothing_and_refused_everything(browser, client) -> None:
     task = task_of(client, "shop_web")
     with logged_in(browser, client, "view") as page:
@@ -385,7 +420,7 @@ def test_a_view_account_is_offered_nothing_and_refused_everything(browser, clien
         go(page, "cronjobs/shop_report")
         expect(page.get_by_text("Europe/Berlin")).to_be_visible()
         expect(page.locator(".page-head button")).to_have_count(0)
-        for name in ("Secrets", "Audit log"):
+        for name in ("Secrets", "Registries", "Members", "Audit log"):
             expect(page.get_by_role("link", name=name)).to_have_count(0)
         for route, text in (
             ("secrets", "No secrets."),
@@ -421,6 +456,13 @@ def test_an_edit_account_may_run_a_cron_job_and_the_audit_log_shows_it(
         editor.get_by_role("button", name="Run now").click()
         editor.get_by_role("dialog").get_by_role("button", name="Run now").click()
         expect(editor.get_by_text("Started run")).to_be_visible()
+        go(editor, "stacks/shop")
+        expect(editor.locator(".page-head .actions :is(a, button)")).to_have_text(
+            ["Edit", "Remove"]
+        )
+        expect(editor.get_by_role("link", name="Secrets")).to_be_visible()
+        for name in ("Nodes", "Registries", "Members", "Audit log"):
+            expect(editor.get_by_role("link", name=name)).to_have_count(0)
     go(page, "audit")
     expect(page.get_by_role("row", name="team:edit run")).to_contain_text("cron-job/shop_report")
     check_page(page, "audit")

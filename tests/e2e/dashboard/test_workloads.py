@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 import pytest
-from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Browser, Locator, Page, expect
 
 from swarmpy import SyncClient
 from swarmpy.errors import NotFound
@@ -109,6 +109,12 @@ def page(browser: Browser, url: str) -> Iterator[Page]:
 def confirm(page: Page, label: str) -> None:
     page.get_by_role("dialog").get_by_role("button", name=label).click()
     expect(page.get_by_role("dialog")).to_have_count(0)
+
+
+def replace_text(editor: Locator, text: str) -> None:
+    """Unlike `fill`, this selects through the editor, as a user does."""
+    editor.press("Control+a")
+    editor.page.keyboard.insert_text(text)
 
 
 def status_of(page: Page):
@@ -226,8 +232,8 @@ def test_a_stack_is_edited_planned_and_deployed_against_the_plan(page: Page, swa
     expect(editor.locator(".cm-line span").first).not_to_have_css(
         "color", editor.evaluate("e => getComputedStyle(e).color")
     )
-    editor.fill(
-        SHOP.replace("replicas: 3", "replcas: 3").replace("secrets: [token]", "env_file: a")
+    replace_text(
+        editor, SHOP.replace("replicas: 3", "replcas: 3").replace("secrets: [token]", "env_file: a")
     )
     plan.click()
     expect(page.locator(".messages")).to_contain_text("did you mean 'replicas'?")
@@ -236,7 +242,7 @@ def test_a_stack_is_edited_planned_and_deployed_against_the_plan(page: Page, swa
     page.get_by_role("button", name="Line 6").click()
     assert editor.evaluate("e => e.getRootNode().getSelection().toString()") == "replcas: 3"
 
-    editor.fill(SHOP.replace("hello:1\n    secrets", "hello:${TAG}\n    secrets"))
+    replace_text(editor, SHOP.replace("hello:1\n    secrets", "hello:${TAG}\n    secrets"))
     expect(page.get_by_text("The file uses TAG, TOKEN.")).to_be_visible()
     page.get_by_label("Variables").fill("TAG=2")
     plan.click()
@@ -279,13 +285,13 @@ def test_a_stack_is_created_and_rolled_back_and_a_removal_asks_first(page: Page,
     page.get_by_label("Stack name").fill("new")
     editor = page.get_by_role("textbox", name="Compose file")
     try:
-        editor.fill(one + "  b: {image: 'swarmpy/hello:1', deploy: {replicas: 0}}")
+        replace_text(editor, one + "  b: {image: 'swarmpy/hello:1', deploy: {replicas: 0}}")
         editor.press("Control+Enter")
         expect(page.get_by_text("This starts 1 task")).to_be_visible()
         check_page(page, "editor-new")
         page.get_by_role("button", name="Deploy").click()
         page.get_by_role("link", name="Edit").click()
-        editor.fill(one)
+        replace_text(editor, one)
         editor.press("Control+Enter")
         page.get_by_role("button", name="Deploy").click()
         expect(page.get_by_label("Remove 1 object")).to_be_focused()
