@@ -1347,6 +1347,7 @@ class CronJob(_message.Message):
     STANDALONE_FIELD_NUMBER: _builtins.int
     RESOURCE_DEFAULTS_FIELD_NUMBER: _builtins.int
     SUBJECT_TO_QUOTA_FIELD_NUMBER: _builtins.int
+    QUOTA_ERROR_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1364,6 +1365,8 @@ class CronJob(_message.Message):
     """as in Service"""
     subject_to_quota: _builtins.bool
     """an account wrote it, so scheduled runs must fit the quotas"""
+    quota_error: _builtins.str
+    """why the latest scheduled run was skipped for lack of quota"""
     @_builtins.property
     def spec(self) -> _specs_pb2.CronJobSpec: ...
     @_builtins.property
@@ -1386,10 +1389,11 @@ class CronJob(_message.Message):
         standalone: _builtins.bool = ...,
         resource_defaults: Global___ResourceDefaults | None = ...,
         subject_to_quota: _builtins.bool = ...,
+        quota_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["resource_defaults", b"resource_defaults", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "last_scheduled_at_ms", b"last_scheduled_at_ms", "pod_security", b"pod_security", "removing", b"removing", "resource_defaults", b"resource_defaults", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "subject_to_quota", b"subject_to_quota", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "last_scheduled_at_ms", b"last_scheduled_at_ms", "pod_security", b"pod_security", "quota_error", b"quota_error", "removing", b"removing", "resource_defaults", b"resource_defaults", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "subject_to_quota", b"subject_to_quota", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -20,6 +20,7 @@ SAFE_TO_IGNORE = {
     "ClosedPort.listener": "0.2 reports it as a published port",
     "Service.resource_defaults": "0.2 applies no LimitRange to native services, as it always did",
     "CronJob.resource_defaults": "0.2 applies no LimitRange to native cron jobs, as it always did",
+    "CronJob.quota_error": "0.2 skips no run, and the next leader that knows it clears it",
     "CronJob.subject_to_quota": "0.2 starts every scheduled run, as it always did",
     "ListNodesRequest.if_allowed": "0.2 denies the call, which the client ignores",
     "Volume.claim": "0.2 reclaims as it always did, and keeps a volume that is already released",

@@ -101,7 +101,7 @@ class NodeListeners:
     def withhold(self, table: RoutingTable) -> tuple[RoutingTable, Closed]:
         """Return the table without the published ports that would displace a listener."""
         withheld = {
-            published: f"reserved for {purpose}; publish another port"
+            published: f"reserved for {purpose}"
             for published, purpose in self._conflicts(table.endpoints)
         }
         if self._ssh_holder:

@@ -216,6 +216,7 @@ class RecordSchedule:
     cron_job_id: str
     until_ms: int
     started_ms: int = 0
+    quota_error: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -218,7 +218,7 @@ def _run_steps(
     run = new_run(cron_job, name=str(due_ms // 60_000), scheduled_at_ms=due_ms)
     replaced = running if spec.concurrency_policy == CONCURRENCY_POLICY_REPLACE else []
     if check is not None and (refusal := check(run, replaced)):
-        yield _skip(cron_job, due_ms, refusal)
+        yield _skip(cron_job, due_ms, refusal, quota_error=refusal)
         return
     yield (
         *(RemoveService(old.id) for old in replaced),
@@ -228,10 +228,10 @@ def _run_steps(
     )
 
 
-def _skip(cron_job: CronJob, due_ms: int, reason: str) -> tuple[Action, ...]:
+def _skip(cron_job: CronJob, due_ms: int, reason: str, quota_error: str = "") -> tuple[Action, ...]:
     message = f"skipped the run of {events.format_utc_time(due_ms)}: {reason}"
     skipped = events.cron_job_event(cron_job, "RunLeftOut", message, warning=True)
-    return RecordSchedule(cron_job.id, until_ms=due_ms), skipped
+    return RecordSchedule(cron_job.id, until_ms=due_ms, quota_error=quota_error), skipped
 
 
 def _prune_history(cron_job: CronJob, runs: Sequence[Service]) -> Iterator[tuple[Action, ...]]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from swarmpy.core.model.service import is_job_finished
@@ -29,9 +29,21 @@ def cron_job_status(cron_job: CronJob, all_runs: Iterable[Service]) -> CronJobSt
     newest_ms = max((run.scheduled_at_ms or run.created_at_ms for run in runs), default=0)
     if newest_ms < cron_job.last_scheduled_at_ms:
         failed = None
-    problems = () if failed is None or cron_job.removing else (_failed_run(cron_job, failed),)
+    problems = () if cron_job.removing else tuple(_problems(cron_job, failed))
     last_success = successes[-1] if successes else None
     return CronJobStatus(len(runs) - len(finished), last_success, failed, problems)
+
+
+def _problems(cron_job: CronJob, failed: Service | None) -> Iterator[Problem]:
+    if failed is not None:
+        yield _failed_run(cron_job, failed)
+    if cron_job.quota_error and not cron_job.spec.suspend:
+        yield Problem(
+            SEVERITY_WARNING,
+            "CronJobSkipped",
+            f"the latest scheduled run was skipped: {cron_job.quota_error}",
+            "scale other services down, or ask a cluster administrator to raise the quota",
+        )
 
 
 def _failed_run(cron_job: CronJob, run: Service) -> Problem:

@@ -12,6 +12,7 @@ from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.requests import effective_task_spec
 from swarmpy.errors import PermissionDenied
 from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.manager.auth.pod_security import task_template
 from swarmpy.manager.auth.scope import Cluster
 from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE, Part, parts_written_by
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
@@ -37,9 +38,12 @@ def enforce_quotas(cluster: Cluster, backend: KubernetesBackend) -> None:
 
 
 def exempt_from_quotas(tx: Transaction) -> None:
-    """Exempt the cron jobs whose template an administrator's transaction changes."""
+    """Exempt the cron jobs whose template an administrator's transaction changes.
+
+    A new version of a secret or config is not such a change.
+    """
     for old, cron_job in tx.cron_jobs.written():
-        if old is not None and old.spec.job != cron_job.spec.job:
+        if old and task_template(task_spec(old)) != task_template(task_spec(cron_job)):
             cron_job.subject_to_quota = False
 
 

@@ -80,9 +80,7 @@ async def test_a_promoted_node_gets_its_port_and_a_demoted_one_publishes_it_agai
         await listeners.wait_until_free()
         assert not routes.open_ports
         report = await routes.closed_ports(report)
-        assert problems(report) == [
-            "n1: published port 6443/tcp: reserved for the API; publish another port"
-        ]
+        assert problems(report) == ["n1: published port 6443/tcp: reserved for the API"]
         listeners.reserve("manager", {})
         assert not (await routes.closed_ports(report)).ports
         assert list(routes.open_ports) == [API]

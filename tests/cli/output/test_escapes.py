@@ -21,6 +21,7 @@ from swarmpy.cli.flags.base import Format
 from swarmpy.cli.main import app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import Fields, Template, align_rows
+from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_PENDING, TASK_STATE_RUNNING
 from swarmpy.rpc.error_interceptor import ErrorInterceptor
 from swarmpy.testing import builders
@@ -165,6 +166,7 @@ ingress explain http://shop.test/; volume create v; volume ls; volume move v w1
 volume reattach v w1; system df; system prune --force
 cluster update --strategy binpack; token create
 token ls; token revoke none; swarm join-token worker; swarm update --strategy spread; swarm ca
+user add ann --role edit --namespace shop; user ls; user rm ann --namespace shop; sso show; sso rm
 credential ls; credential revoke none; dashboard status; dashboard disable; context ls; version
 get all -A -o wide --show-labels; get nodes,events,ingresses,pvc -A -o wide
 get pods -n shop -o custom-columns=A:.spec.containers[*].env[*].value
@@ -275,6 +277,10 @@ async def test_no_command_prints_escape_sequences_from_the_swarm(
     Path("map.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: m}}")
     outputs = {}
     async with swarm_with_sequences(tmp_path) as swarm:
+        async with swarm.store.update() as tx:
+            for node_id in ("m1", "m2"):
+                with tx.nodes.edit(node_id) as node:
+                    node.description.capabilities.extend(CAPABILITIES)
         first = await asyncio.to_thread(invoke, shlex.split("stack deploy -d -c 1.yaml shop"))
         assert first.exit_code == 0, first.output
         await put(swarm.store, tasks=tasks_of(swarm.service("shop_web")))

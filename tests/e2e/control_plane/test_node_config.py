@@ -45,6 +45,7 @@ def test_the_only_manager_changes_its_ports_and_its_worker_follows(swarm):
     assert [node["status"]["state"] for node in nodes] == ["ready", "ready"]
 
 
+@pytest.mark.long
 def test_a_listener_gets_its_port_from_other_programs_and_keeps_it_from_services(swarm):
     address, state_dir = swarm.address(1), ("--state-dir", str(swarm.dir(1)))
 

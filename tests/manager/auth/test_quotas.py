@@ -1,13 +1,18 @@
 """Quotas and limit ranges bind the native objects that accounts write."""
 
+import random
+
 import pytest
 
 from swarmpy.core.container.template import STACK_LABEL
 from swarmpy.core.model.actions import CreateRun, RecordEvent
 from swarmpy.core.orchestrator.task_factory import is_current, new_task
+from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import PermissionDenied
+from swarmpy.ids import IdSource
 from swarmpy.kubernetes.backend import Backend
+from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.orchestrators import CronController
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.specs_pb2 import ServiceSpec
@@ -196,11 +201,14 @@ async def test_runs_of_an_accounts_cron_jobs_start_only_while_they_fit(swarm):
     controller = CronController(swarm.store, SystemClock(), None)
     controller.kubernetes = Backend()
 
+    decided = {}
+
     def due(name):
         cron_job = view.cron_jobs.resolve(name)
         actions = controller.decide(
             view, cron_job.id, cron_job.considered_until_ms + 600_000
         ).actions
+        decided[name] = actions
         [event] = [one.event for one in actions if isinstance(one, RecordEvent)]
         assert any(isinstance(one, CreateRun) for one in actions) == (event.reason == "RunStarted")
         return event
@@ -208,9 +216,29 @@ async def test_runs_of_an_accounts_cron_jobs_start_only_while_they_fit(swarm):
     events = [due(name) for name in ("a_two", "a_three", "a_backup")]  # in one pass
     assert [event.reason for event in events] == ["RunStarted", "RunLeftOut", "RunStarted"]
     assert "exceeded quota: q" in events[1].message
+    async with swarm.store.update() as tx:
+        apply_actions(tx, decided["a_three"], IdSource(random.Random(1)), 0)
+    [problem] = cron_job_status(view.cron_jobs.resolve("a_three"), ()).problems
+    assert (problem.reason, "exceeded quota: q" in problem.cause) == ("CronJobSkipped", True)
     await swarm.ed.run_cron_job("a_one")
     with pytest.raises(PermissionDenied, match="exceeded quota"):
         await swarm.ed.run_cron_job("a_one")
+
+
+async def test_a_cron_job_is_exempt_once_an_administrator_changes_its_template(swarm):
+    def is_subject():
+        return swarm.store.view.cron_jobs.resolve("a_job").subject_to_quota
+
+    spec = builders.cron_job_spec("a_job")
+    spec.job.task.containers[0].secrets.add(name="a_s", target="/s")
+    await swarm.ed.apply_objects(stack(cron_jobs=[spec], secrets=[{"name": "a_s", "data": b"1"}]))
+    await swarm.admin.apply_objects(
+        stack(cron_jobs=[spec], secrets=[{"name": "a_s", "data": b"2"}])
+    )
+    assert is_subject()
+    spec.job.task.containers[0].image = "job:2"
+    await swarm.admin.apply_objects(stack(cron_jobs=[spec]))
+    assert not is_subject()
 
 
 async def test_an_account_cannot_label_an_object_as_part_of_another_stack(swarm):
