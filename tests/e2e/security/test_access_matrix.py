@@ -1,6 +1,6 @@
 """Role x API x operation x namespace against a real daemon, with impersonation and the audit log.
 
-docs/operations/security.md has the same table.
+docs/operations/security.md has the same table. tests/access covers every RPC and route in-process.
 """
 
 import http.client

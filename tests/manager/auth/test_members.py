@@ -95,6 +95,25 @@ async def test_a_member_plans_deploys_updates_and_rolls_back(swarm):
     assert names((await ed.stack("a")).services) == ["a_web"]
 
 
+async def test_names_with_underscores_do_not_count_as_another_namespace(swarm):
+    app = {
+        "image": "hello",
+        "secrets": ["db_pw"],
+        "volumes": ["db_data:/x"],
+        "networks": ["my_net"],
+    }
+    spec = compose(
+        web={"depends_on": ["my_app"]},
+        services={"my_app": app},
+        secrets={"db_pw": {"content": "x"}},
+        volumes={"db_data": {}},
+        networks={"my_net": {}},
+    )
+    assert names((await swarm.ed.deploy(spec)).services) == ["a_my_app", "a_web"]
+    await swarm.ed.create_volume(VolumeSpec(name="a_other_data"))
+    await swarm.ed.remove_volume("a_other_data")
+
+
 async def test_listings_have_only_the_objects_of_the_members_namespace(swarm):
     ed, view = swarm.ed, swarm.store.view
     await swarm.admin.deploy(whole("c"))

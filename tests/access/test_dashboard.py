@@ -1,0 +1,137 @@
+"""Who may use each view and action of the dashboard. A new one fails until it has a row here."""
+
+import json
+from contextlib import aclosing
+
+import pytest
+
+from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.dashboard.apps import _kinds, dashboard_app
+from swarmpy.dashboard.auth import Session
+from swarmpy.dashboard.cache import WatchCache
+from swarmpy.dashboard.pages import ACTIONS, VIEWS
+from swarmpy.dashboard.pages.kinds import kind_views
+from swarmpy.dashboard.permissions import Permissions
+from swarmpy.dashboard.views import Params, View, ViewContext
+from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from swarmpy.task_group import TaskGroup
+from tests.access.matrix import ANYONE, CLUSTER, DENIED, FOREIGN, OWN, matrix
+
+pytestmark = pytest.mark.slow
+
+ALL_VIEWS = {**VIEWS, **kind_views(_kinds)}
+ROUTES = {
+    "/api/live": "the views below",
+    "/api/actions/{name}": "the actions below",
+    "/api/terminal": "Exec in test_grpc.py",
+    "": "static files",
+}
+"""Path -> what decides who may use it."""
+TEXT = "services: {web: {image: hello}}"
+
+
+def rows(smallest, names, **params):
+    """In the parameters, NS stands for the namespace."""
+    return dict.fromkeys(names.split(), (smallest, params))
+
+
+EXPECTED_VIEWS = {
+    **rows(
+        ANYONE,
+        """access health activity events stacks services tasks cron_jobs volumes networks routes
+        configs secrets members kinds new_stack new_config new_secret new_member new_node""",
+    ),
+    **rows(ANYONE, "kind_objects", kind="pods"),
+    **rows("view", "kind_object", kind="deployments", namespace="NS", name="web"),
+    **rows("view", "stack stack_history stack_log_sources", id="NS"),
+    **rows("view", "service service_history service_configuration placement", id="NS_web"),
+    **rows("view", "graphs task_choices", service="NS_web"),
+    **rows("view", "task last_output", id="NS-task"),
+    **rows("view", "previous_run", task="NS-task"),
+    **rows("view", "logs", target="NS_web"),
+    **rows("view", "cron_job", name="NS_nightly"),
+    **rows("edit", "stack_source", name="NS"),
+    **rows(CLUSTER, "nodes node node_map node_usage audit registries", id="w1"),
+}
+CONTENT = {"content:": "eA=="}
+EXPECTED_ACTIONS = {
+    **rows("edit", "plan_stack deploy_stack", name="NS", text=TEXT, index="1"),
+    **rows("edit", "roll_back_stack remove_stack", name="NS", revision=1),
+    **rows(
+        "edit",
+        """scale_service restart_service roll_back_service pause_service resume_service
+        promote_service remove_service""",
+        id="NS_web",
+        replicas=2,
+    ),
+    **rows("edit", "run_cron_job", cron_job="NS_nightly"),
+    **rows("edit", "create_config create_secret", name="new", stack="NS", **CONTENT),
+    **rows("edit", "update_config remove_config", name="NS_conf", declared_in="NS", **CONTENT),
+    **rows("edit", "update_secret remove_secret", name="NS_key", declared_in="NS", **CONTENT),
+    **rows("admin", "add_member remove_member", name="guest", namespace="NS", role="edit"),
+    **rows(CLUSTER, "drain_node activate_node add_node", id="w1", role="worker"),
+    **rows(
+        CLUSTER, "log_in_registry log_out_registry", registry="r.test", username="u", password="p"
+    ),
+}
+
+
+def test_every_route_view_and_action_has_an_expected_result():
+    assert {route.path for route in dashboard_app(None, None).routes} == ROUTES.keys()
+    assert ALL_VIEWS.keys() == EXPECTED_VIEWS.keys()
+    assert ACTIONS.keys() == EXPECTED_ACTIONS.keys()
+
+
+def params_in(namespace, params):
+    return Params(json.loads(json.dumps(params).replace("NS", namespace)))
+
+
+async def first_model(view, context):
+    if isinstance(view, View):
+        return await view.render(context)
+    async with aclosing(view.messages(context)) as models:
+        return await anext(models)
+
+
+async def test_each_role_may_open_exactly_its_views():
+    async with matrix() as swarm, TaskGroup() as group:
+        async with swarm.store.update() as tx:  # a log starts with a warning about its node
+            for name in (OWN, FOREIGN):
+                with tx.tasks.edit(f"{name}-task") as task:
+                    task.node_id, task.status.state = "w1", TASK_STATE_RUNNING
+        swarm.save()
+        caches = {role: WatchCache(client) for role, client in swarm.clients.items()}
+        watches = [group.create_task(cache.run()) for cache in caches.values()]
+        for name, (smallest, params) in EXPECTED_VIEWS.items():
+
+            async def attempt(role, ns, view=ALL_VIEWS[name], params=params):
+                client, cache = swarm.clients[role], caches[role]
+                await cache.until_loaded()
+                session, values = Session(client, role), params_in(ns, params)
+                context = ViewContext(
+                    session, cache.state, Permissions(client), SystemClock(), values
+                )
+                try:
+                    return await first_model(view, context)
+                except (PermissionDenied, NotFound):  # the state lacks what it may not read
+                    return DENIED
+
+            await swarm.check(name, smallest, attempt)
+        for watch in watches:
+            watch.cancel()
+
+
+async def test_each_role_may_run_exactly_its_actions():
+    async with matrix() as swarm:
+        for name, (smallest, params) in EXPECTED_ACTIONS.items():
+
+            async def attempt(role, ns, action=ACTIONS[name], params=params):
+                try:
+                    return await action(swarm.clients[role], params_in(ns, params))
+                except PermissionDenied:
+                    return DENIED
+                except SwarmPyError as error:
+                    return error
+
+            await swarm.check(name, smallest, attempt)

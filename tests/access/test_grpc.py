@@ -1,0 +1,204 @@
+"""Who may call each RPC. A new one fails until it has a row here."""
+
+import importlib
+import pkgutil
+
+import grpc
+import pytest
+from google.protobuf.message_factory import GetMessageClass
+
+from swarmpy import pb
+from swarmpy.errors import PermissionDenied, SwarmPyError, TokenRefused
+from swarmpy.manager.api import tasks
+from swarmpy.manager.auth.visibility import RESPONSE_FILTERS
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
+from swarmpy.testing import builders
+from tests.access.matrix import ANYONE, CLUSTER, DENIED, compose, matrix
+
+pytestmark = pytest.mark.slow
+
+SERVICES = {
+    service.name: service
+    for module in pkgutil.iter_modules(pb.__path__)
+    if module.name.endswith("_pb2")
+    for service in importlib.import_module(
+        f"swarmpy.pb.{module.name}"
+    ).DESCRIPTOR.services_by_name.values()
+}
+FOR_NODES = ("Audit", "Dispatcher", "Monitoring")
+"""No account may call any of their methods."""
+ON_THE_SOCKET = ("Local",)
+"""These are not served on the network."""
+
+
+def rows(smallest, names, request=lambda _ns: {}):
+    return dict.fromkeys(names.split(), (smallest, request))
+
+
+def named(field, name):
+    return lambda ns: {field: f"{ns}_{name}"}
+
+
+def file(name):
+    return lambda ns: {"spec": {"name": f"{ns}_{name}", "data": b"new"}}
+
+
+def balancer(name):
+    spec = {"selector": {"a": "c"}, "ports": [{"port": 80}]}
+    return lambda ns: {"spec": {"name": f"{ns}_{name}", **spec}}
+
+
+def config_map(ns):
+    text = f'{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"x","namespace":"{ns}"}}}}'
+    write = {"kind": "ConfigMap", "namespace": ns, "name": "x", "json": text.encode()}
+    return {"writes": [write], "dry_run": True}
+
+
+def cron_job(ns, name):
+    spec = compose(ns).cron_jobs[0]
+    spec.name = f"{ns}_{name}"
+    return spec
+
+
+EXPECTED = {
+    **rows(
+        CLUSTER,
+        """GetCluster UpdateCluster GetUnlockKey RotateUnlockKey GetBackup RotateCa ListAuditEntries
+        CreateToken ListTokens RevokeToken CertifyAccount ListCredentials RevokeCredential
+        ListNodes GetNode UpdateNode RemoveNode Rebalance GetDiskUsage PruneNodes ExplainNetwork
+        LoginRegistry ListRegistries LogoutRegistry GetIngress ExplainUrl
+        SetSso GetSso RemoveSso""",
+    ),
+    **rows(CLUSTER, "MoveVolume CancelVolumeMove", named("volume", "db")),
+    **rows(CLUSTER, "CreateAccountToken", lambda ns: {"namespace": ns, "account": "admin"}),
+    # These need a ticket or an invitation, which no role replaces.
+    **rows(CLUSTER, "RevokeDashboardTicket AcceptInvitation"),
+    **rows(
+        ANYONE,
+        """GetCapabilities GetHealth CheckAccess CreateDashboardLink Watch ListStacks ListServices
+        ListTasks MeasureTasks ListCronJobs ListConfigs ListSecrets ListNetworks ListVolumes
+        ListLoadBalancers ListRoutes ListEvents ListPushedImages ListUsers""",
+    ),
+    **rows("view", "GetStack ListStackRevisions", lambda ns: {"stack": ns}),
+    **rows("view", "GetService ListRevisions GetMetricHistory", named("service", "web")),
+    **rows("view", "Explain Logs", named("target", "web")),
+    **rows("view", "GetTask", lambda ns: {"task": f"{ns}-task"}),
+    **rows("view", "GetCronJob", named("cron_job", "nightly")),
+    **rows("view", "GetConfig", named("config", "conf")),
+    **rows("view", "GetVolume", named("volume", "db")),
+    **rows("view", "GetLoadBalancer", named("load_balancer", "lb")),
+    **rows("view", "GetRoute", lambda ns: {"route": compose(ns).routes[0].name}),
+    **rows("edit", "DeployStack", lambda ns: {"spec": compose(ns)}),
+    **rows("edit", "RemoveStack", lambda ns: {"stack": ns, "volumes": True}),
+    **rows(
+        "edit",
+        """ScaleService RollbackService PauseService ResumeService PromoteService RestartService
+        RemoveService""",
+        named("service", "web"),
+    ),
+    **rows("edit", "CreateService", lambda ns: {"spec": builders.service_spec(f"{ns}_new")}),
+    **rows(
+        "edit",
+        "UpdateService",
+        lambda ns: {"service": f"{ns}_web", "spec": builders.service_spec(f"{ns}_web")},
+    ),
+    **rows("edit", "CreateCronJob", lambda ns: {"spec": cron_job(ns, "new")}),
+    **rows(
+        "edit",
+        "UpdateCronJob",
+        lambda ns: {"cron_job": f"{ns}_nightly", "spec": cron_job(ns, "nightly")},
+    ),
+    **rows("edit", "RunCronJob RemoveCronJob", named("cron_job", "nightly")),
+    **rows("edit", "RemoveTask", lambda ns: {"task": f"{ns}-task"}),
+    **rows("edit", "PortForward", lambda ns: {"task": f"{ns}-task", "port": 1}),
+    **rows("edit", "Exec", lambda ns: {"start": {"task_id": f"{ns}-task", "argv": ["true"]}}),
+    **rows("edit", "RunTask", lambda ns: {"start": {"target": f"{ns}_web", "container": "none"}}),
+    **rows("edit", "CreateConfig CreateSecret", file("new")),
+    **rows(
+        "edit",
+        "BatchCreateConfigs BatchCreateSecrets",
+        lambda ns: {"specs": [file("new")(ns)["spec"]]},
+    ),
+    **rows("edit", "UpdateConfig", file("conf")),
+    **rows("edit", "UpdateSecret", file("key")),
+    **rows("edit", "RemoveConfig RelabelFile", named("config", "conf")),
+    **rows("edit", "GetSecret RemoveSecret", named("secret", "key")),
+    **rows("edit", "CreateNetwork CreateVolume", lambda ns: {"spec": {"name": f"{ns}_new"}}),
+    **rows("edit", "RemoveNetwork", named("network", "default")),
+    **rows("edit", "RemoveVolume ReattachVolume BackupVolume RestoreVolume", named("volume", "db")),
+    **rows("edit", "CreateLoadBalancer", balancer("new")),
+    **rows("edit", "UpdateLoadBalancer", balancer("lb")),
+    **rows("edit", "RemoveLoadBalancer", named("load_balancer", "lb")),
+    **rows("edit", "ResolveImages", lambda ns: {"namespace": ns, "images": ["app:1"]}),
+    **rows("edit", "PushImage", lambda ns: {"start": {"namespace": ns, "name": "app:2"}}),
+    **rows("edit", "RemovePushedImage", lambda ns: {"namespace": ns, "name": "app:1"}),
+    **rows("edit", "ApplyObjects", lambda ns: {"stacks": [compose(ns)]}),
+    **rows(
+        "edit", "DeleteObjects", lambda ns: {"objects": [{"kind": "service", "name": f"{ns}_web"}]}
+    ),
+    **rows("edit", "WriteKubernetesObjects", config_map),
+    **rows("admin", "AddUser", lambda ns: {"namespace": ns, "name": "new", "role": "edit"}),
+    **rows("admin", "RemoveUser", lambda ns: {"namespace": ns, "name": "guest"}),
+}
+"""Method of Control -> the smallest role, and its request for an object of a namespace."""
+
+
+async def call(channel, method, account_id, fields):
+    """Return DENIED, or the first response, or the error of a call that was authorized."""
+    kinds = (
+        "stream" if flag else "unary" for flag in (method.client_streaming, method.server_streaming)
+    )
+    multicallable = getattr(channel, "_".join(kinds))(
+        f"/{method.containing_service.full_name}/{method.name}",
+        response_deserializer=GetMessageClass(method.output_type).FromString,
+    )
+    request = GetMessageClass(method.input_type)(**fields).SerializeToString()
+    sent = multicallable(
+        iter([request]) if method.client_streaming else request,
+        metadata=[("who", f"account:{account_id}")],
+    )
+    try:
+        with convert_grpc_errors():
+            return await (sent.read() if method.server_streaming else sent)
+    except (PermissionDenied, TokenRefused):
+        return DENIED
+    except SwarmPyError as error:
+        return error
+    finally:
+        sent.cancel()
+
+
+def test_every_service_and_method_has_an_expected_result():
+    assert SERVICES.keys() == {"Control", *FOR_NODES, *ON_THE_SOCKET}
+    assert set(SERVICES["Control"].methods_by_name) == EXPECTED.keys()
+
+
+async def test_each_role_may_call_exactly_its_methods(monkeypatch):
+    monkeypatch.setattr(tasks, "SAMPLE_INTERVAL_S", 0)
+    methods = [(SERVICES["Control"].methods_by_name[name], *row) for name, row in EXPECTED.items()]
+    methods += (
+        (method, CLUSTER, lambda _ns: {}) for name in FOR_NODES for method in SERVICES[name].methods
+    )
+    async with (
+        matrix(stores_kubernetes_objects=True) as swarm,
+        grpc.aio.insecure_channel(swarm.address) as channel,
+    ):
+        for method, smallest, request in methods:
+
+            async def attempt(role, ns, method=method, request=request):
+                return await call(channel, method, swarm.account_id(role), request(ns))
+
+            await swarm.check(method.name, smallest, attempt)
+
+
+async def test_a_listing_without_its_filter_fails_the_matrix(monkeypatch):
+    monkeypatch.delitem(RESPONSE_FILTERS, "ListServices")
+
+    async def check():
+        async with matrix() as swarm:
+            await swarm.check(
+                "ListServices", ANYONE, lambda role, _: swarm.clients[role].services()
+            )
+
+    with pytest.raises(AssertionError, match="ListServices as none in own"):
+        await check()
