@@ -257,9 +257,10 @@ async def test_an_account_sees_and_changes_only_its_namespace():
             ),
             ("POST", "/services/create", service("outside")),
             ("GET", "/swarm/unlockkey", None),
-            ("GET", "/nodes", None),
+            ("DELETE", "/nodes/w1", None),
         ):
             assert (await ed(method, path, body))[0] == 403, path
+        assert not any("ManagerStatus" in node for node in await ed.get("/nodes"))
         status, _ = await ed.update("a_web", lambda spec: container_of(spec).update(Secrets=[file]))
         assert status == 403
         assert await ed("DELETE", "/services/a_web") == (200, None)

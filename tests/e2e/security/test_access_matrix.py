@@ -9,6 +9,7 @@ import json
 import ssl
 import subprocess
 from contextlib import closing, nullcontext
+from urllib.parse import urlencode
 
 import pytest
 from websockets.exceptions import InvalidStatus
@@ -221,6 +222,29 @@ def test_only_roles_that_may_exec_can_back_up_and_restore_volumes(setup, role, n
             query = AuditQuery(user=f"{OWN}:{role}", verb=verb, object=f"volume/{volume}")
             outcome = setup.admin.audit_entries(query).entries[-1].outcome
             assert (outcome == AUDIT_OUTCOME_DENIED) != is_allowed
+
+
+def test_removing_a_role_binding_ends_its_exec_sessions(setup):
+    account = resource("ServiceAccount", "leaver", OWN)
+    setup.admin.apply_objects(request_for(account, binding("leaver", OWN, "edit", "leaver")))
+    (pod, task), identity = setup.pod(OWN), setup.identity("leaver")
+    command = ["sh", "-c", "echo started; sleep 600"]
+    context = ssl.create_default_context(cafile=identity)
+    context.check_hostname = False
+    context.load_cert_chain(identity)
+    query = urlencode({"command": command, "stdout": "true"}, doseq=True)
+    url = f"wss://{setup.address}:6443/api/v1/namespaces/{OWN}/pods/{pod}/exec?{query}"
+    with (
+        SyncClient.connect(f"{setup.address}:2378", identity=identity) as client,
+        connect(url, ssl=context, subprotocols=["v4.channel.k8s.io"], proxy=None) as socket,
+    ):
+        outputs = client.exec(task, command)
+        assert next(filter(None, (output.stdout for output in outputs))) == b"started\n"
+        assert any(b"started" in message for message in socket)
+        setup.admin.delete_objects([ObjectName(kind="role binding", name=f"{OWN}_leaver")])
+        with pytest.raises(PermissionDenied, match="may not create pods/exec"):
+            list(outputs)
+        assert json.loads(list(socket)[-1][1:])["code"] == 403
 
 
 @pytest.fixture
