@@ -135,7 +135,9 @@ def test_errors_that_need_no_image_are_reported_before_building(deploy, control,
     assert not docker_calls.exists()
 
 
-def test_a_plan_pushes_nothing_to_a_registry_and_invents_no_digest(deploy, control, docker_calls):
+def test_a_plan_pushes_nothing_to_a_registry_and_predicts_the_digest(deploy, control, docker_calls):
     assert deploy("{build: ., image: r.example/app}", "--dry-run").exit_code == 0
     assert [line.split()[0] for line in docker_calls.read_text().splitlines()] == ["build", "image"]
-    assert not control.stack_requests[-1].image_digests, "the lookup gave none"
+    planned = dict(control.stack_requests[-1].image_digests)
+    assert deploy("{build: ., image: r.example/app}").exit_code == 0
+    assert planned == dict(control.stack_requests[-1].image_digests) == {"r.example/app": "a-name"}
