@@ -42,6 +42,8 @@ class LoadedStack:
     """Images that must be built before the stack is deployed."""
     kept: Sequence[tuple[str, str]] = ()
     """From `load_stack_text`: pass this to the client as `keep_content`."""
+    harmless: frozenset[str] = frozenset()
+    """The `warnings` that need no action, such as the one about `version`."""
 
 
 @contextmanager
@@ -162,7 +164,8 @@ def _read(tree: Value, sources: Sources, context: Context) -> LoadedStack:
         else:
             problems.warn(file.place, "top level", "the file's text is too large to be stored")
     warnings = list(dict.fromkeys(problems.warnings))
-    return LoadedStack(spec, warnings, used_builds(context.builds, spec), tuple(context.kept))
+    builds = used_builds(context.builds, spec)
+    return LoadedStack(spec, warnings, builds, tuple(context.kept), frozenset(problems.harmless))
 
 
 def _declared_name(paths: Sequence[Path], variables: Mapping[str, str], sources: Sources) -> str:

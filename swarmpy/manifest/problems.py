@@ -46,6 +46,8 @@ class Problems:
         self._is_strict = is_strict
         self._errors: set[tuple[SourcePosition, str]] = set()
         self.warnings: list[str] = []
+        self.harmless: set[str] = set()
+        """The warnings that need no action. The CLI prints them only with --verbose."""
         self._possible_causes: list[str] = []
         self._tolerated_because = ""
 
@@ -73,8 +75,13 @@ class Problems:
         if len(self._errors) >= ERRORS_MAX:
             self.raise_if_any()
 
-    def warn(self, place: SourcePosition, path: str, message: str) -> None:
+    def warn(
+        self, place: SourcePosition, path: str, message: str, *, harmless: bool = False
+    ) -> None:
+        """Record a warning. It is `harmless` if the stack still runs as its author meant."""
         self.warnings.append(printable(f"{place} {path}: {message}"))
+        if harmless or self._tolerated_because:
+            self.harmless.add(self.warnings[-1])
 
     def warn_possible_cause(self, place: SourcePosition, path: str, message: str) -> None:
         """Warn about a possible cause of errors. If there are errors, it is printed with them."""
@@ -86,7 +93,7 @@ class Problems:
 
     @contextmanager
     def tolerate(self, reason: str) -> Iterator[None]:
-        """Turn errors other than unknown keys into warnings, unless `reason` is empty."""
+        """Make all but unknown keys harmless warnings, unless `reason` is empty."""
         previous, self._tolerated_because = self._tolerated_because, reason
         try:
             yield

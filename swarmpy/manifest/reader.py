@@ -104,7 +104,7 @@ class Reader:
                 key, "true or false", lambda text: scalars.as_boolean(text.lower()), default
             )
         what = f"{value.text!r} is a YAML 1.1 boolean, read as {str(legacy).lower()}"
-        self.problems.warn(value.place, self.path_of(key), what)
+        self.problems.warn(value.place, self.path_of(key), what, harmless=True)
         return legacy
 
     def duration_s(self, key: str, default: float = 0.0) -> float:
@@ -219,12 +219,12 @@ class Reader:
                 found[key] = text
         return found
 
-    def warn_ignored(self, reasons: Mapping[str, str]) -> None:
+    def warn_ignored(self, reasons: Mapping[str, str], *, harmless: bool = False) -> None:
         """Warn about each of these keys that is present, with the reason why it has no effect."""
         for key, reason in reasons.items():
             if self.has(key):
-                place = self._fields.entries[key].key_position
-                self.problems.warn(place, self.path_of(key), f"has no effect: {reason}")
+                place, path = self._fields.entries[key].key_position, self.path_of(key)
+                self.problems.warn(place, path, f"has no effect: {reason}", harmless=harmless)
 
     def string_map(self, key: str) -> dict[str, str]:
         """Like `pairs`, but a name without a value gets an empty string."""

@@ -24,6 +24,7 @@ from swarmpy.cli.flags.stack import (
     ProfilesOption,
     ReasonOption,
     StackArgument,
+    VerboseOption,
     load_compose_files,
 )
 from swarmpy.cli.lazy import group_app
@@ -77,6 +78,7 @@ class DeployFlags(WaitFlags):
     with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
     """Accepted for Docker compatibility: nodes use the logins from `swarmpy registry login`."""
     no_build: NoBuildOption = False
+    verbose: VerboseOption = False
 
 
 def _refuse_to_prune(planned: DeployStackResponse) -> None:
@@ -130,7 +132,7 @@ def deploy(
     if flags.dry_run:
         _show_plan(name, files, profiles, flags)
         return
-    loaded = load_compose_files(files, name, profiles)
+    loaded = load_compose_files(files, name, profiles, verbose=flags.verbose)
     with SyncClient.connect() as client:
         response = _submit(client, loaded, flags)
         for change in response.changes:
@@ -210,6 +212,7 @@ def plan(
     profiles: ProfilesOption = None,
     resolve_image: ResolveImageOption = "always",
     no_build: NoBuildOption = False,
+    verbose: VerboseOption = False,
 ) -> None:
     """Show what a deployment would change.
 
@@ -218,7 +221,9 @@ def plan(
 
     Exit codes: 0 no changes, 2 changes, 1 error.
     """
-    flags = DeployFlags(dry_run=True, resolve_image=resolve_image, no_build=no_build)
+    flags = DeployFlags(
+        dry_run=True, resolve_image=resolve_image, no_build=no_build, verbose=verbose
+    )
     _show_plan(name, files, profiles, flags)
 
 
@@ -226,7 +231,7 @@ def _show_plan(
     name: str | None, files: list[Path] | None, profiles: list[str] | None, flags: DeployFlags
 ) -> None:
     with _exit_1_on_error():
-        loaded = load_compose_files(files, name, profiles)
+        loaded = load_compose_files(files, name, profiles, verbose=flags.verbose)
         with SyncClient.connect() as client:
             response = _submit(client, loaded, flags)
     differs = show_changes(response.changes)
@@ -249,6 +254,7 @@ def diff(
     profiles: ProfilesOption = None,
     resolve_image: ResolveImageOption = "always",
     no_build: NoBuildOption = False,
+    verbose: VerboseOption = False,
 ) -> None:
     """Show how a stack differs from a manifest.
 
@@ -259,7 +265,8 @@ def diff(
     with _exit_1_on_error(), SyncClient.connect() as client:
         if files or not name:
             flags = DeployFlags(dry_run=True, resolve_image=resolve_image, no_build=no_build)
-            response = _submit(client, load_compose_files(files, name, profiles), flags)
+            loaded = load_compose_files(files, name, profiles, verbose=verbose)
+            response = _submit(client, loaded, flags)
         else:
             response = client.return_stack(
                 name, _latest_revision(client, name).number, dry_run=True
@@ -311,10 +318,13 @@ def export(
 
 @app.command("config", cls=unsupported.command_with(unsupported.SKIP_INTERPOLATION))
 def config(
-    name: NameArgument = None, files: FilesOption = None, profiles: ProfilesOption = None
+    name: NameArgument = None,
+    files: FilesOption = None,
+    profiles: ProfilesOption = None,
+    verbose: VerboseOption = False,
 ) -> None:
     """Print the final Compose file, after merging and interpolation."""
-    _print_compose(load_compose_files(files, name, profiles).spec)
+    _print_compose(load_compose_files(files, name, profiles, verbose=verbose).spec)
 
 
 def _print_compose(spec: StackSpec) -> None:

@@ -40,6 +40,10 @@ ProfilesOption = Annotated[
         help="Enable the services of a profile; '*' enables all. Can be repeated.",
     ),
 ]
+VerboseOption = Annotated[
+    bool,
+    typer.Option("--verbose", help="Also print the warnings that need no action."),
+]
 ReasonOption = Annotated[
     str,
     typer.Option(help="Reason to record in the history of the stack and of each changed service."),
@@ -68,9 +72,9 @@ def _split_paths(given: Path) -> list[Path]:
 
 
 def load_compose_files(
-    files: list[Path] | None, name: str | None, profiles: list[str] | None
+    files: list[Path] | None, name: str | None, profiles: list[str] | None, *, verbose: bool
 ) -> LoadedStack:
-    """Load the Compose files and print their warnings."""
+    """Load the Compose files and print their warnings; the harmless ones only if `verbose`."""
     from swarmpy.manifest.load import load_stack  # noqa: PLC0415
 
     paths = [path for given in files or () for path in _split_paths(given)]
@@ -83,5 +87,6 @@ def load_compose_files(
         elsewhere=_labels_of_services,
     )
     for warning in loaded.warnings:
-        render.warn(warning)
+        if verbose or warning not in loaded.harmless:
+            render.warn(warning)
     return loaded

@@ -113,7 +113,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         file.error("services", what, remedy="indent them under 'services:'")
         return StackSpec()
     file.text("name")
-    file.warn_ignored({"version": "the Compose format is no longer versioned"})
+    file.warn_ignored({"version": "the Compose format is no longer versioned"}, harmless=True)
     network_names, networks = read_networks(file, context)
     volume_names, volumes = read_volumes(file, context)
     sections = dict(file.sections("services"))

@@ -81,7 +81,7 @@ def _read_driver(network: Reader) -> str:
     if driver == BRIDGE:
         place, path = network.position_of("driver"), network.path_of("driver")
         what = "'bridge' spans all nodes here; x-swarmpy: {scope: node} limits it to one"
-        network.problems.warn(place, path, what)
+        network.problems.warn(place, path, what, harmless=True)
         return ""
     return driver
 

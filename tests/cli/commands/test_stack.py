@@ -71,3 +71,17 @@ def test_config_merges_files_without_a_swarm(
     assert result.exit_code == 0, result.output
     assert "image: web:7" in result.stdout
     assert "A: '1'" in result.stdout
+
+
+@pytest.mark.parametrize("command", [("deploy", "-d"), ("plan",), ("diff",), ("config",)])
+def test_harmless_warnings_are_printed_only_with_verbose(
+    run: Run, command: tuple[str, ...]
+) -> None:
+    text = "version: '3'\nservices: {web: {image: 'web:2', expose: [80], command: 'a && b'}}"
+    quiet = run("stack", *command, "-c", "-", "shop", stdin=text).stderr
+    verbose = run("stack", *command, "--verbose", "-c", "-", "shop", stdin=text).stderr
+    for key in ("version:", "web.expose:"):
+        assert key in verbose
+        assert key not in quiet
+    assert "web.command:" in quiet
+    assert "web.command:" in verbose

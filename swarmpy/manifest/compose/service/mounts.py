@@ -31,8 +31,9 @@ TYPES = {
     "ephemeral": MOUNT_TYPE_EPHEMERAL,
 }
 SHORT_SYNTAX = "[SOURCE:]TARGET[:ro|rw]"
+DESKTOP_OPTIONS = ("cached", "consistent", "delegated")
 IGNORED_OPTIONS = {
-    **dict.fromkeys(("cached", "consistent", "delegated"), "it is for Docker Desktop"),
+    **dict.fromkeys(DESKTOP_OPTIONS, "it is for Docker Desktop"),
     **dict.fromkeys(("z", "Z"), "set the SELinux label of the files on the node"),
 }
 SHORT_OPTIONS = {"ro", "rw", "nocopy", *filter(None, PROPAGATIONS), *IGNORED_OPTIONS}
@@ -146,8 +147,8 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
         service.problems.add(item.place, path, f"found {text!r}", SHORT_SYNTAX)
         return None
     for option in sorted(set(options) & IGNORED_OPTIONS.keys()):
-        reason = IGNORED_OPTIONS[option]
-        service.problems.warn(item.place, path, f"{option!r} has no effect: {reason}")
+        what = f"{option!r} has no effect: {IGNORED_OPTIONS[option]}"
+        service.problems.warn(item.place, path, what, harmless=option in DESKTOP_OPTIONS)
     for option in sorted(set(options) - SHORT_OPTIONS - {""}):
         service.problems.warn(item.place, path, f"unknown option {option!r} has no effect")
     last_first = options[::-1]
@@ -186,7 +187,7 @@ def _long(volume: Reader) -> Mount:
         mount.no_copy = named.boolean("nocopy")
         named.warn_ignored({"labels": "set them on the top-level volume"})
         named.done({"subpath": "mount the whole volume"})
-    volume.warn_ignored({"consistency": IGNORED_OPTIONS["consistent"]})
+    volume.warn_ignored({"consistency": IGNORED_OPTIONS["consistent"]}, harmless=True)
     volume.done({"image": "copy its files into the service's own image"})
     return mount
 

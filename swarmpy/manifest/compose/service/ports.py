@@ -130,7 +130,7 @@ def _long(port: Reader) -> _PortRange | None:
         protocol=_keyword(port, "protocol", PROTOCOLS, PROTOCOL_TCP),
         mode=_keyword(port, "mode", MODES, PUBLISH_MODE_MESH),
     )
-    port.warn_ignored({"app_protocol": "ports forward any application protocol"})
+    port.warn_ignored({"app_protocol": "ports forward any application protocol"}, harmless=True)
     host, place = port.text("host_ip"), port.position_of("host_ip")
     extension = port.section(EXTENSION)
     if extension is not None:

@@ -29,14 +29,16 @@ REFUSED = {
     "use_api_socket": "mount /var/run/docker.sock, if the service may have root access to its node",
 }
 IGNORED = {
-    "attach": "use swarmpy service logs to see the output",
     "container_name": "tasks are named after their service and slot",
+    "mac_address": "a task's MAC address is derived from its IP address",
+}
+HARMLESS = {
+    "attach": "use swarmpy service logs to see the output",
     "cpu_count": "it is for Windows",
     "cpu_percent": "it is for Windows",
     "develop": "it is for `docker compose watch`",
     "expose": "containers on the same network can reach each other on every port",
     "isolation": "it is for Windows",
-    "mac_address": "a task's MAC address is derived from its IP address",
 }
 
 
@@ -71,5 +73,6 @@ def read_service(
     for key in ("profiles", "volumes_from"):
         service.value(key)  # read by file.py
     service.warn_ignored(IGNORED)
+    service.warn_ignored(HARMLESS, harmless=True)
     service.done(REFUSED)
     return spec, read_cron_job(service, cron, spec) if cron else None
