@@ -2420,6 +2420,7 @@ class TaskForecast(_message.Message):
     STOPPED_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    LOOPBACK_NOTES_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     started: _builtins.int
     """new tasks that replace none"""
@@ -2432,6 +2433,10 @@ class TaskForecast(_message.Message):
     def nodes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """hostname -> number of new tasks expected there"""
 
+    @_builtins.property
+    def loopback_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """where its loopback ports would be published, or why not"""
+
     def __init__(
         self,
         *,
@@ -2441,10 +2446,11 @@ class TaskForecast(_message.Message):
         stopped: _builtins.int = ...,
         nodes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         reason: _builtins.str = ...,
+        loopback_notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["nodes", b"nodes", "reason", b"reason", "replaced", b"replaced", "service", b"service", "started", b"started", "stopped", b"stopped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["loopback_notes", b"loopback_notes", "nodes", b"nodes", "reason", b"reason", "replaced", b"replaced", "service", b"service", "started", b"started", "stopped", b"stopped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -462,6 +462,7 @@ class NodeDescription(_message.Message):
     METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
     INGRESS_PORTS_FIELD_NUMBER: _builtins.int
     LISTENERS_FIELD_NUMBER: _builtins.int
+    SYSTEM_RESERVED_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine: _builtins.str
     """"docker 20.10.24" or "process" """
@@ -508,6 +509,10 @@ class NodeDescription(_message.Message):
     def listeners(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeListener]:
         """the ports that it listens on in every role"""
 
+    @_builtins.property
+    def system_reserved(self) -> _types_pb2.Resources:
+        """the part of `resources` that tasks cannot reserve; only memory"""
+
     def __init__(
         self,
         *,
@@ -528,10 +533,11 @@ class NodeDescription(_message.Message):
         metrics_address: _builtins.str = ...,
         ingress_ports: _abc.Iterable[_builtins.int] | None = ...,
         listeners: _abc.Iterable[Global___NodeListener] | None = ...,
+        system_reserved: _types_pb2.Resources | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources", "system_reserved", b"system_reserved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "listeners", b"listeners", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "has_ingress", b"has_ingress", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "listeners", b"listeners", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version", "system_reserved", b"system_reserved"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -566,6 +572,32 @@ class NodeListener(_message.Message):
 Global___NodeListener: _TypeAlias = NodeListener  # noqa: Y015
 
 @_typing.final
+class LoopbackClaim(_message.Message):
+    """A loopback port of a task. Of the services that claim one port of a node, the first gets it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PORT_FIELD_NUMBER: _builtins.int
+    SINCE_MS_FIELD_NUMBER: _builtins.int
+    since_ms: _builtins.int
+    """when the service first claimed it on the task's node; 0 before assignment"""
+    @_builtins.property
+    def port(self) -> _types_pb2.PortConfig: ...
+    def __init__(
+        self,
+        *,
+        port: _types_pb2.PortConfig | None = ...,
+        since_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["port", b"port"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["port", b"port", "since_ms", b"since_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LoopbackClaim: _TypeAlias = LoopbackClaim  # noqa: Y015
+
+@_typing.final
 class ClosedPort(_message.Message):
     """A published port, or a port of its own, that this node cannot open."""
 
@@ -575,12 +607,15 @@ class ClosedPort(_message.Message):
     PORT_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     LISTENER_FIELD_NUMBER: _builtins.int
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
     protocol: _types_pb2.Protocol.ValueType
     port: _builtins.int
     reason: _builtins.str
     """"address already in use" """
     listener: _builtins.str
     """the purpose of the node's own port; empty for a published port"""
+    service_id: _builtins.str
+    """set only for a loopback port"""
     def __init__(
         self,
         *,
@@ -588,10 +623,11 @@ class ClosedPort(_message.Message):
         port: _builtins.int = ...,
         reason: _builtins.str = ...,
         listener: _builtins.str = ...,
+        service_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["listener", b"listener", "port", b"port", "protocol", b"protocol", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["listener", b"listener", "port", b"port", "protocol", b"protocol", "reason", b"reason", "service_id", b"service_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -613,6 +649,7 @@ class NodeStatus(_message.Message):
     INCOMPATIBILITY_FIELD_NUMBER: _builtins.int
     CA_FIELD_NUMBER: _builtins.int
     RESTART_ANNOUNCED_MS_FIELD_NUMBER: _builtins.int
+    MEMORY_PRESSURE_FIELD_NUMBER: _builtins.int
     state: _types_pb2.NodeState.ValueType
     message: _builtins.str
     address: _builtins.str
@@ -629,6 +666,8 @@ class NodeStatus(_message.Message):
     """why its protocol versions were refused; empty: they were accepted"""
     restart_announced_ms: _builtins.int
     """when it announced a restart of its daemon; 0: none is under way"""
+    memory_pressure: _builtins.str
+    """how little memory is available; empty: no memory pressure"""
     @_builtins.property
     def closed_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClosedPort]: ...
     @_builtins.property
@@ -650,10 +689,11 @@ class NodeStatus(_message.Message):
         incompatibility: _builtins.str = ...,
         ca: Global___NodeCa | None = ...,
         restart_announced_ms: _builtins.int = ...,
+        memory_pressure: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "message", b"message", "restart_announced_ms", b"restart_announced_ms", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "memory_pressure", b"memory_pressure", "message", b"message", "restart_announced_ms", b"restart_announced_ms", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1069,6 +1109,7 @@ class Service(_message.Message):
     DEPENDENCIES_FIELD_NUMBER: _builtins.int
     AWAITED_TO_COMPLETION_FIELD_NUMBER: _builtins.int
     STANDALONE_FIELD_NUMBER: _builtins.int
+    LOOPBACK_PORTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1142,6 +1183,10 @@ class Service(_message.Message):
     def dependencies(self) -> Global___DependencyStatus:
         """only if its spec has depends_on"""
 
+    @_builtins.property
+    def loopback_ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortConfig]:
+        """those of the spec, with every published port filled in"""
+
     def __init__(
         self,
         *,
@@ -1178,10 +1223,11 @@ class Service(_message.Message):
         dependencies: Global___DependencyStatus | None = ...,
         awaited_to_completion: _builtins.bool = ...,
         standalone: _builtins.bool = ...,
+        loopback_ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "one_off", b"one_off", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "paused", b"paused", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1490,6 +1536,7 @@ class TaskStatus(_message.Message):
     VOLUME_ERROR_FIELD_NUMBER: _builtins.int
     HAS_ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
     OFFLINE_RESTARTS_FIELD_NUMBER: _builtins.int
+    LOOPBACK_TARGETS_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
     since_ms: _builtins.int
@@ -1534,6 +1581,12 @@ class TaskStatus(_message.Message):
     def offline_restarts(self) -> Global___OfflineRestarts:
         """unset unless a container exited without a leader"""
 
+    @_builtins.property
+    def loopback_targets(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]:
+        """Where its node reaches the targets of its loopback ports: at `address`, on `host_port` or else
+        on `target`.
+        """
+
     def __init__(
         self,
         *,
@@ -1556,10 +1609,11 @@ class TaskStatus(_message.Message):
         volume_error: _builtins.str = ...,
         has_anonymous_volumes: _builtins.bool = ...,
         offline_restarts: Global___OfflineRestarts | None = ...,
+        loopback_targets: _abc.Iterable[_types_pb2.PortBinding] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "image_digests", b"image_digests", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "image_digests", b"image_digests", "loopback_targets", b"loopback_targets", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1944,6 +1998,7 @@ class Task(_message.Message):
     ONE_OFF_FIELD_NUMBER: _builtins.int
     STACK_NAME_FIELD_NUMBER: _builtins.int
     OFFLINE_RESTART_BAN_FIELD_NUMBER: _builtins.int
+    LOOPBACK_PORTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2049,6 +2104,8 @@ class Task(_message.Message):
     def one_off(self) -> Global___OneOff:
         """copied from its service at creation"""
 
+    @_builtins.property
+    def loopback_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___LoopbackClaim]: ...
     def __init__(
         self,
         *,
@@ -2095,10 +2152,11 @@ class Task(_message.Message):
         one_off: Global___OneOff | None = ...,
         stack_name: _builtins.str = ...,
         offline_restart_ban: _builtins.str | None = ...,
+        loopback_ports: _abc.Iterable[Global___LoopbackClaim] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_offline_restart_ban", b"_offline_restart_ban", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "job_iteration", b"job_iteration", "local_volumes", b"local_volumes", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "job_iteration", b"job_iteration", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "name", b"name", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

@@ -1321,6 +1321,7 @@ class EndpointSpec(_message.Message):
     MODE_FIELD_NUMBER: _builtins.int
     DRAIN_TIMEOUT_S_FIELD_NUMBER: _builtins.int
     HOLD_S_FIELD_NUMBER: _builtins.int
+    LOOPBACK_PORTS_FIELD_NUMBER: _builtins.int
     drain_s: _builtins.float
     """a fixed delay from endpoint removal to the stop signal; 0: until the routes are updated"""
     mode: Global___EndpointMode.ValueType
@@ -1332,6 +1333,12 @@ class EndpointSpec(_message.Message):
     """
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortConfig]: ...
+    @_builtins.property
+    def loopback_ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortConfig]:
+        """Published only on a loopback `address` of the nodes that run a task. Their mode is HOST. They
+        are not in `ports`, because a version that does not know them must not open them elsewhere.
+        """
+
     def __init__(
         self,
         *,
@@ -1340,10 +1347,11 @@ class EndpointSpec(_message.Message):
         mode: Global___EndpointMode.ValueType = ...,
         drain_timeout_s: _builtins.float | None = ...,
         hold_s: _builtins.float | None = ...,
+        loopback_ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_hold_s", b"_hold_s", "drain_timeout_s", b"drain_timeout_s", "hold_s", b"hold_s"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_hold_s", b"_hold_s", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "hold_s", b"hold_s", "mode", b"mode", "ports", b"ports"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_hold_s", b"_hold_s", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "hold_s", b"hold_s", "loopback_ports", b"loopback_ports", "mode", b"mode", "ports", b"ports"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

@@ -17,6 +17,13 @@ from tests.release.checkout import environment_for, release_tree
 SAFE_TO_IGNORE = {
     "ClusterSpec.per_node_volumes": "0.2 binds no plain volume",
     "NodeDescription.listeners": "0.2 reserves no ports",
+    "EndpointSpec.loopback_ports": "0.2 publishes no loopback port, as it never did",
+    "Service.loopback_ports": "the next leader that knows it corrects it",
+    "Task.loopback_ports": "without it, the task's node opens no port",
+    "TaskStatus.loopback_targets": "only the task's node reads it",
+    "ClosedPort.service_id": "0.2 reports it as a published port",
+    "NodeDescription.system_reserved": "0.2 lets tasks reserve all memory, as it always did",
+    "NodeStatus.memory_pressure": "the node reports it again to the next leader that knows it",
     "ClosedPort.listener": "0.2 reports it as a published port",
     "Service.resource_defaults": "0.2 applies no LimitRange to native services, as it always did",
     "CronJob.resource_defaults": "0.2 applies no LimitRange to native cron jobs, as it always did",

@@ -90,6 +90,7 @@ KUBERNETES_OBJECTS: Final = _register(
     fields=("Cluster.kubernetes_format", "WriteKubernetesObjectsRequest.writes"),
 )
 LARGE_WRITES: Final = _register("large-writes", "write or store large objects")
+LOOPBACK_PORTS: Final = _register("loopback-ports", "publish a port on a loopback address")
 ONE_OFF_TASKS: Final = _register(
     "one-off-tasks", "run a one-off task", fields=("Service.one_off", "Task.one_off")
 )

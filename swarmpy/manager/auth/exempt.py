@@ -210,7 +210,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "DeviceRate": "rate",
         "DeviceRequest": "count",
         "DisruptionBudget": "max_unavailable min_available",
-        "EndpointSpec": "ports drain_s mode drain_timeout_s hold_s",
+        "EndpointSpec": "loopback_ports ports drain_s mode drain_timeout_s hold_s",
         "EnvironmentSource": "variable optional prefix",
         "ExecAction": "command",
         "ExecClientFrame": "start input",
