@@ -122,9 +122,11 @@ def client(swarm: LocalSwarm) -> Iterator[SyncClient]:
 
 
 @contextlib.contextmanager
-def logged_in(browser: Browser, client: SyncClient, role: str = "") -> Iterator[Page]:
+def logged_in(
+    browser: Browser, client: SyncClient, role: str = "", namespace: str = "team"
+) -> Iterator[Page]:
     """Log in by link. Fail if the server ever sends a secret's value, or markup is rendered."""
-    token = client.create_account_token("team", role).token if role else ""
+    token = client.create_account_token(namespace, role).token if role else ""
     frames: list[object] = []
 
     def record(frame: object) -> None:
@@ -374,7 +376,7 @@ def test_a_secret_is_rotated_a_registry_added_and_a_join_command_shown(page, cli
 
 
 @pytest.mark.long
-def test_a_member_is_invited_and_removed(page, client) -> None:
+def test_a_member_is_invited_deploys_a_first_stack_and_is_removed(browser, page, client) -> None:
     go(page, "members")
     page.get_by_role("button", name="Add member").click()
     page.get_by_label("Name", exact=True).fill("ann")
@@ -387,10 +389,28 @@ def test_a_member_is_invited_and_removed(page, client) -> None:
     submit(page, "Done")
     expect(page.get_by_role("row", name="ann lab edit invited")).to_be_visible()
     check_page(page, "members")
+
+    with logged_in(browser, client, "ann", "lab") as member:
+        expect(member.get_by_text("Nothing is deployed yet")).to_be_visible()
+        expect(member.get_by_role("button", name="Add node")).to_have_count(0)
+        check_page(member, "overview-member")
+        member.get_by_role("link", name="New stack").click()
+        expect(member.get_by_label("Stack name").get_by_role("option")).to_have_text(["lab"])
+        editor = member.get_by_role("textbox", name="Compose file")
+        editor.press("Control+a")
+        member.keyboard.type("services:\n  web:\n  image: swarmpy/hello:1")
+        expect(editor.locator(".cm-line")).to_have_count(3)
+        editor.press("Control+Enter")
+        expect(member.get_by_text("This starts 1 task")).to_be_visible()
+        check_page(member, "editor-member")
+        member.get_by_role("button", name="Deploy").click()
+        expect(member.get_by_role("row", name="lab_web")).to_contain_text("1/1")
+
     page.get_by_role("button", name="Remove").click()
     submit(page, "Remove")
     expect(page.get_by_text("No members.")).to_be_visible()
     assert client.users() == []
+    client.remove_stack("lab")
 
 
 @pytest.mark.long
