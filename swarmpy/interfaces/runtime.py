@@ -265,15 +265,21 @@ class Runtime(Protocol):
         Tasks that are not running or cannot be measured are omitted.
         """
 
-    def exec(
+    def exec(  # noqa: PLR0913
         self,
         task_id: str,
         argv: Sequence[str],
         stdin: AsyncIterator[ExecInput] | None,
         tty: bool,
         container: str = "",
+        *,
+        user: str = "",
+        privileged: bool = False,
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run `argv` in the container and yield its output; the last item has the exit code.
+
+        It runs as `user`, or else as the container's user, and `privileged` gives it all
+        capabilities.
 
         With an empty `argv`, attach to the container's main process and replay its output from the
         start. The container's spec then decides whether there is a terminal. A container that was

@@ -97,14 +97,21 @@ def _capabilities_by_table() -> dict[str, list[Capability]]:
             one
             for one in CAPABILITIES.values()
             if one is not BASE
-            and (schema.name in one.tables or can_have(schema.row.DESCRIPTOR, one.fields))
+            and (
+                schema.name in (*one.tables, *(one.values or ()))
+                or can_have(schema.row.DESCRIPTOR, one.fields)
+            )
         ]
         for schema in SCHEMAS
     }
 
 
 def _is_used(capability: Capability, table: str, rows: Iterable[Any]) -> bool:
-    return any(table in capability.tables or has_any(row, capability.fields) for row in rows)
+    has_value = (capability.values or {}).get(table, lambda _: False)
+    return any(
+        table in capability.tables or has_any(row, capability.fields) or has_value(row)
+        for row in rows
+    )
 
 
 def _is_recorded(tx: Transaction, capability: Capability) -> bool:

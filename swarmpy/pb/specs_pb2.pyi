@@ -582,6 +582,7 @@ class HostOptions(_message.Message):
     ipc: _builtins.str
     """for this and the next four fields, "host" shares the node's namespace"""
     pid: _builtins.str
+    """or "container:NAME", an earlier container of the same pod"""
     uts: _builtins.str
     user_namespace: _builtins.str
     cgroup: _builtins.str
@@ -1610,7 +1611,7 @@ class CronJobSpec(_message.Message):
     name: _builtins.str
     """unique among cron jobs; in a stack "stack_name" """
     schedule: _builtins.str
-    """minute hour day-of-month month day-of-week, or a macro such as @hourly"""
+    """[second] minute hour day month weekday, "@hourly" or "@every 90s" """
     time_zone: _builtins.str
     """IANA name; empty means UTC"""
     concurrency_policy: Global___ConcurrencyPolicy.ValueType

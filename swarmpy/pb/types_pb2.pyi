@@ -1476,6 +1476,12 @@ class Hook(_message.Message):
 
     EXEC_FIELD_NUMBER: _builtins.int
     HTTP_GET_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    PRIVILEGED_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    """exec only: USER[:GROUP]; empty: the container's user"""
+    privileged: _builtins.bool
+    """exec only: the command has all capabilities"""
     @_builtins.property
     def exec(self) -> Global___ExecAction: ...
     @_builtins.property
@@ -1485,10 +1491,12 @@ class Hook(_message.Message):
         *,
         exec: Global___ExecAction | None = ...,
         http_get: Global___HttpAction | None = ...,
+        user: _builtins.str = ...,
+        privileged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "exec", b"exec", "http_get", b"http_get"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "exec", b"exec", "http_get", b"http_get"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "exec", b"exec", "http_get", b"http_get", "privileged", b"privileged", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_action: _TypeAlias = _typing.Literal["exec", "http_get"]  # noqa: Y015
     _WhichOneofArgType_action: _TypeAlias = _typing.Literal["action", b"action"]  # noqa: Y015

@@ -329,15 +329,18 @@ class FakeRuntime:
         usages = {one: await self.usage(one) for one in task_ids if self._task_containers(one)}
         return {task_id: usage for task_id, usage in usages.items() if usage.pids}
 
-    async def exec(
+    async def exec(  # noqa: PLR0913
         self,
         task_id: str,
         argv: Sequence[str],
         stdin: AsyncIterator[ExecInput] | None,
         tty: bool,
         container: str = "",
+        *,
+        user: str = "",
+        privileged: bool = False,
     ) -> AsyncGenerator[ExecOutput, None]:
-        del tty
+        del tty, user, privileged
         self._check_available()
         now = self._clock.monotonic()
         fake = self._lookup(task_id, container)

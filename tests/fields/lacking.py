@@ -8,7 +8,7 @@ def names(text: str) -> list[str]:
 
 
 _FOR_KUBERNETES = names("""
-    service_account service_account_files task:labels pod mounts.sub_path configs.optional
+    service_account service_account_files task:labels pod mounts(bind).sub_path configs.optional
     secrets.optional stdin_once expands run_as_non_root environment_order sidecar_position
 """)
 _ENGINE_OPTIONS = names("""
@@ -22,6 +22,7 @@ _SCHEDULING = names("""
     placement.strategy placement.preferences placement.affinity placement.anti_affinity
     placement.topology_spread never_preempts
 """)
+_HOOK_USERS = names("post_start.user post_start.privileged pre_stop.user pre_stop.privileged")
 _NATIVE = names("""
     restart.max_delay_s environment_from.config.version environment_from.secret.version
 """)
@@ -52,6 +53,7 @@ DOCKER_API = (
 
 KUBERNETES = (
     _ENGINE_OPTIONS
+    + _HOOK_USERS
     + _SCHEDULING
     + _NATIVE
     + names("""
@@ -76,12 +78,14 @@ affinity, and a stored object is returned as it was written.
 
 CLI = (
     _FOR_KUBERNETES
+    + _HOOK_USERS
     + _ENGINE_OPTIONS
     + _SCHEDULING
     + _NATIVE
     + names("""
     further:* name force_update placement.platforms placement.tolerations.stay_s
     mounts(ephemeral) mounts.create stdin_open host.privileged host.security_options host.ipc
+    mounts.sub_path
     host.pid device_requests.driver device_requests.device_ids device_requests.capabilities
     device_requests.options
     startup_probe.http_get.headers startup_probe.http_get.host

@@ -149,7 +149,7 @@ IN_CONTAINER = {
 }
 """Likewise, what its container needs."""
 IN_TASK = {
-    "sub_path": "pod {}",
+    "mounts(bind).sub_path": "pod {}",
     "environment_order": "pod {}",
     "host.swap_bytes": f"limits {{memory_bytes: {32 << 20}}}",
     "no_network": "networks: []",

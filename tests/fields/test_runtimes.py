@@ -61,7 +61,8 @@ READ_BY = {
     "manager/dispatcher": "service_account.name audience lifetime_s",
     "manager/controllers": "service_links",
     "rpc/http_get.py": "http_get.path tls headers",
-    "agent/tasks": "exec.command port http_get.host grpc.service active_deadline_s",
+    "agent/tasks": "exec.command port http_get.host grpc.service active_deadline_s "
+    "post_start.user post_start.privileged pre_stop.user pre_stop.privileged",
     "core/container/probe.py": """
         initial_delay_s period_s success_threshold failure_threshold startup_probe.timeout_s
         readiness_probe.timeout_s liveness_probe.timeout_s

@@ -11,7 +11,7 @@ Sidecars do not count for the outcome, and are stopped last, in reverse order.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from swarmpy.agent.tasks import pod_status
 from swarmpy.core.container.offline_restart import (
@@ -54,6 +54,7 @@ from swarmpy.core.model.pod import (
     SANDBOX,
     all_containers,
     is_sidecar,
+    pid_owner,
     start_order,
 )
 from swarmpy.core.model.requests import has_gpus
@@ -174,7 +175,7 @@ def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> S
         status = by_name[spec.name]
         if status.init and is_done(task.spec, status):
             continue
-        if spec.name not in observed.pod.busy:
+        if spec.name not in observed.pod.busy and not _awaits_pid_owner(task, spec, by_name):
             step = _container_step(task, observed, spec, status, now_ms, due)
             if step is not None:
                 return step
@@ -186,6 +187,19 @@ def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> S
         ):
             break
     return Wait(min(due)) if due else AwaitExit()
+
+
+def _awaits_pid_owner(
+    task: Task, spec: ContainerSpec, statuses: Mapping[str, ContainerStatus]
+) -> bool:
+    """A container can join the PID namespace of another one only while that one is running."""
+    owner = statuses.get(pid_owner(spec))
+    return (
+        owner is not None
+        and statuses[spec.name].state == CONTAINER_STATE_WAITING
+        and owner.state != CONTAINER_STATE_RUNNING
+        and not is_done(task.spec, owner)
+    )
 
 
 def _offline_restart_step(

@@ -15,7 +15,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from swarmpy.core.container.state import Container
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Runtime
-from swarmpy.pb.types_pb2 import ExecAction, GrpcAction, Hook, PortBinding, Probe
+from swarmpy.pb.types_pb2 import GrpcAction, Hook, PortBinding, Probe
 from swarmpy.rpc.address import join_address
 from swarmpy.rpc.http_get import http_get
 
@@ -57,7 +57,7 @@ async def attempt(runtime: Runtime, target: Target, action: Probe | Hook, timeou
 async def _attempt(runtime: Runtime, target: Target, action: Probe | Hook) -> str:
     match action.WhichOneof("action"):
         case "exec":
-            return await _exec(runtime, target, action.exec)
+            return await _exec(runtime, target, action)
         case "http_get":
             request = action.http_get
             host, port = (
@@ -74,10 +74,17 @@ async def _attempt(runtime: Runtime, target: Target, action: Probe | Hook) -> st
             return "this version of swarmpy does not support the action"
 
 
-async def _exec(runtime: Runtime, target: Target, action: ExecAction) -> str:
+async def _exec(runtime: Runtime, target: Target, action: Probe | Hook) -> str:
+    hook = action if isinstance(action, Hook) else Hook()
     captured = b""
     running = runtime.exec(
-        target.task_id, list(action.command), None, tty=False, container=target.container.name
+        target.task_id,
+        list(action.exec.command),
+        None,
+        tty=False,
+        container=target.container.name,
+        user=hook.user,
+        privileged=hook.privileged,
     )
     async with aclosing(running) as outputs:
         async for output in outputs:

@@ -153,9 +153,10 @@ def _baseline(container: ContainerSpec) -> Iterator[str]:
         if not _SAFE_SECURITY_OPTION.fullmatch(option):
             yield f"security option {option[:60]}"
     yield from (f"sysctl {name}" for name in sorted(set(host.sysctls) - SAFE_SYSCTLS))
-    for name in PROBE_AND_HOOK_FIELDS:
-        if getattr(container, name).http_get.host:
-            yield f"host in {name}"
+    actions = (name for name in PROBE_AND_HOOK_FIELDS if getattr(container, name).http_get.host)
+    yield from (f"host in {name}" for name in actions)
+    if container.post_start.privileged or container.pre_stop.privileged:
+        yield "privileged hook"
     if container.log_driver not in LOCAL_LOG_DRIVERS:
         yield f"log driver {container.log_driver}"
 
@@ -169,6 +170,9 @@ def _restricted(container: ContainerSpec) -> Iterator[str]:
         yield "must drop ALL capabilities"
     if not container.run_as_non_root and not _is_non_root(container.user):
         yield "must set runAsNonRoot=true or a numeric user other than 0"
+    for hook in (container.post_start, container.pre_stop):
+        if hook.user and not _is_non_root(hook.user):
+            yield "the user of a hook must be a number other than 0"
 
 
 def _is_non_root(user: str) -> bool:

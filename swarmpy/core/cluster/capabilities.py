@@ -14,14 +14,16 @@ older nodes that advertise the name would not know: an extension is a new capabi
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
+from swarmpy.core.model.pod import all_containers, has_sub_paths, pid_owner
 from swarmpy.errors import WrongState
 from swarmpy.pb.join_pb2 import JoinRequest
 from swarmpy.pb.objects_pb2 import Node, NodeDescription
+from swarmpy.pb.specs_pb2 import TaskSpec
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -34,6 +36,8 @@ class Capability:
     tables: tuple[str, ...] = ()
     fields: tuple[str, ...] = ()
     """Each is "Message.field" or "Enum.VALUE", and counts wherever a row or a request has it."""
+    values: Mapping[str, Callable[[Any], bool]] | None = None
+    """Table -> whether a row uses the feature. For new values of fields that older nodes know."""
 
 
 CAPABILITIES: Final[dict[str, Capability]] = {}
@@ -41,11 +45,37 @@ CAPABILITIES: Final[dict[str, Capability]] = {}
 
 
 def _register(
-    name: str, description: str, *, tables: tuple[str, ...] = (), fields: tuple[str, ...] = ()
+    name: str,
+    description: str,
+    *,
+    tables: tuple[str, ...] = (),
+    fields: tuple[str, ...] = (),
+    values: Mapping[str, Callable[[Any], bool]] | None = None,
 ) -> Capability:
     assert name not in CAPABILITIES, f"capability {name} is registered twice"
-    CAPABILITIES[name] = Capability(name, description, tables, fields)
+    CAPABILITIES[name] = Capability(name, description, tables, fields, values)
     return CAPABILITIES[name]
+
+
+_NEEDED_BY_TASKS: Final[dict[Capability, Callable[[TaskSpec], bool]]] = {}
+
+
+def _register_for_tasks(
+    name: str, description: str, is_used: Callable[[TaskSpec], bool], fields: tuple[str, ...] = ()
+) -> Capability:
+    """Register a feature of task specs. Every manager needs it, and so does the task's node."""
+    values: dict[str, Callable[[Any], bool]] = {
+        "services": lambda row: is_used(row.spec.task),
+        "cron_jobs": lambda row: is_used(row.spec.job.task),
+    }
+    capability = _register(name, description, fields=fields, values=values)
+    _NEEDED_BY_TASKS[capability] = is_used
+    return capability
+
+
+def capabilities_for(spec: TaskSpec) -> frozenset[Capability]:
+    """Return what a node needs to run a task."""
+    return frozenset(one for one, is_used in _NEEDED_BY_TASKS.items() if is_used(spec))
 
 
 BASE: Final = _register(
@@ -80,6 +110,25 @@ DASHBOARD: Final = _register(
     "dashboard", "enable the dashboard", fields=("DashboardSettings.enabled",)
 )
 DISK_USAGE: Final = _register("disk-usage", "report disk usage or prune")
+EXTENDED_SCHEDULES: Final = _register(
+    "extended-schedules",
+    "use a schedule with seconds, '?' or @every",
+    values={
+        "cron_jobs": lambda row: (
+            len(row.spec.schedule.split()) not in {1, 5} or "?" in row.spec.schedule
+        )
+    },
+)
+HOOK_USERS: Final = _register_for_tasks(
+    "hook-users",
+    "run a hook as another user or with privileges",
+    lambda spec: any(
+        hook.user or hook.privileged
+        for container in spec.containers
+        for hook in (container.post_start, container.pre_stop)
+    ),
+    fields=("Hook.user", "Hook.privileged"),
+)
 IMAGE_CLEANUP: Final = _register("image-cleanup", "configure image clean-up")
 IMPERSONATION: Final = _register("impersonation", "impersonate a user")
 KUBERNETES_ADDRESS: Final = _register("kubernetes-address", "report the Kubernetes API's address")
@@ -91,6 +140,11 @@ KUBERNETES_OBJECTS: Final = _register(
 )
 LARGE_WRITES: Final = _register("large-writes", "write or store large objects")
 LOOPBACK_PORTS: Final = _register("loopback-ports", "publish a port on a loopback address")
+NATIVE_SUB_PATHS: Final = _register_for_tasks(
+    "native-sub-paths",
+    "mount a sub-path of a volume outside a Kubernetes pod",
+    lambda spec: not spec.HasField("pod") and has_sub_paths(spec),
+)
 ONE_OFF_TASKS: Final = _register(
     "one-off-tasks", "run a one-off task", fields=("Service.one_off", "Task.one_off")
 )
@@ -105,6 +159,11 @@ RESERVED_PORTS: Final = _register(
     "reserved-ports", "reserve a port", fields=("ClusterSpec.reserved_ports",)
 )
 SERVICE_DRY_RUN: Final = _register("service-dry-run", "check a service without writing it")
+SHARED_PID: Final = _register_for_tasks(
+    "shared-pid",
+    "share a PID namespace between containers",
+    lambda spec: any(map(pid_owner, all_containers(spec))),
+)
 STANDALONE_OBJECTS: Final = _register(
     "standalone-objects",
     "create an object in a namespace without a manifest",

@@ -84,6 +84,7 @@ PROCESS = Unsupported(
             "host.privileged", "host.realtime_period_us", "host.realtime_us", "host.runtime",
             "host.security_options", "host.shm_bytes", "host.storage_options", "host.swap_bytes",
             "host.swappiness", "host.sysctls", "host.ulimits", "host.user_namespace", "host.uts",
+            "post_start.privileged", "post_start.user", "pre_stop.privileged", "pre_stop.user",
         }
     ),
     mount_types={MOUNT_TYPE_BIND: "bind mounts", MOUNT_TYPE_TMPFS: "tmpfs mounts"},

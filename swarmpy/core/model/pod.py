@@ -28,6 +28,8 @@ PROBE_AND_HOOK_FIELDS = (
     "post_start",
     "pre_stop",
 )
+CONTAINER_PREFIX = "container:"
+"""In `HostOptions.pid`, it precedes the name of another container of the pod."""
 DEADLINE_EXCEEDED = "the pod was active for longer than its deadline"
 BACK_OFF_MIN_S = 10.0
 BACK_OFF_MAX_S = 300.0
@@ -51,14 +53,23 @@ def is_pod(spec: TaskSpec) -> bool:
 
 
 def _needs_pod(container: ContainerSpec) -> bool:
-    shares = any(mount.type == MOUNT_TYPE_EPHEMERAL for mount in container.mounts)
-    return shares or any(container.HasField(field) for field in PROBE_AND_HOOK_FIELDS)  # type: ignore[arg-type]
+    mounts = any(item.type == MOUNT_TYPE_EPHEMERAL or item.sub_path for item in container.mounts)
+    return mounts or any(container.HasField(field) for field in PROBE_AND_HOOK_FIELDS)  # type: ignore[arg-type]
 
 
 def all_containers(spec: TaskSpec) -> Iterator[ContainerSpec]:
     """Yield every container of a task, init containers first."""
     yield from spec.init_containers
     yield from spec.containers
+
+
+def has_sub_paths(spec: TaskSpec) -> bool:
+    return any(mount.sub_path for container in all_containers(spec) for mount in container.mounts)
+
+
+def pid_owner(container: ContainerSpec) -> str:
+    """Return the name of the container whose PID namespace this one joins, or ""."""
+    return container.host.pid.partition(CONTAINER_PREFIX)[2]
 
 
 def start_order(spec: TaskSpec) -> list[ContainerSpec]:

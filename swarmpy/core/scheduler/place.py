@@ -134,6 +134,7 @@ class FeasibilityCache:
             requirements.priority,
             bool(requirements.pod_security),
             requirements.checks_image_user,
+            requirements.capabilities,
         )
         if key not in self._cache:
             filters = applicable_filters(NODE_FILTERS, requirements)

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.template import check_template, is_template
+from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.files import check_environment_from, check_files
@@ -72,7 +73,8 @@ def check_host(container: ContainerSpec, errors: ErrorList) -> None:
 def _check_options(host: HostOptions, errors: ErrorList) -> None:
     for field, allowed in NAMESPACES.items():
         value = getattr(host, field)
-        if value and value not in allowed:
+        is_of_pod = field == "pid" and re.fullmatch(f"{CONTAINER_PREFIX}.+", value)
+        if value and value not in allowed and not is_of_pod:
             errors.add(field, f"is {value!r}", " or ".join(sorted(allowed)), "correct or remove it")
     for key in host.sysctls:
         if not _SYSCTL.fullmatch(key):

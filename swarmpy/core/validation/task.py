@@ -11,7 +11,7 @@ from swarmpy.core.auth.service_accounts import (
     tokens_of,
 )
 from swarmpy.core.model.file_versions import is_live
-from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers, is_pod
+from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers, is_pod, pid_owner
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.validation.container import check_container
 from swarmpy.core.validation.errors import ErrorList
@@ -64,7 +64,19 @@ def check_pod(task: TaskSpec, errors: ErrorList) -> None:
                 at.reject(field.name, "is not allowed for init containers", "remove it")
     for i, container in enumerate(task.containers):
         check_probes_and_hooks(container, errors.under(f"containers[{i}]"))
+    _check_pid_owners(task, errors)
     _check_service_account(task, errors.under("service_account"))
+
+
+def _check_pid_owners(task: TaskSpec, errors: ErrorList) -> None:
+    for field in ("containers", "init_containers"):
+        for i, container in enumerate(getattr(task, field)):
+            earlier = [one.name for one in task.containers[:i]] if field == "containers" else []
+            if (owner := pid_owner(container)) and owner not in earlier:
+                problem = f"names {owner!r}, which is not an earlier container of the pod"
+                errors.reject(
+                    f"{field}[{i}].host.pid", problem, "list that one first, or remove it"
+                )
 
 
 def _check_service_account(task: TaskSpec, errors: ErrorList) -> None:
@@ -132,6 +144,8 @@ def _check_hook(hook: Hook, errors: ErrorList) -> None:
             _check_exec(hook.exec, errors.under("exec"))
         case "http_get":
             _check_http(hook.http_get, errors.under("http_get"))
+            if hook.user or hook.privileged:
+                errors.reject("http_get", "cannot have a user or be privileged", "use exec")
         case _:
             errors.add("", "has no action", "exec or http_get", "set one")
 
@@ -188,11 +202,8 @@ def check_task(task: TaskSpec, errors: ErrorList) -> None:
             check_container(container, at)
             _check_reservations(container.reservations, limits_of(task, container), at)
             _check_limits(container.limits, at)
-    has_sub_path = any(mount.sub_path for entry in all_containers(task) for mount in entry.mounts)
     if task.HasField("pod"):
         _check_pod_options(task.pod, errors.under("pod"))
-    elif has_sub_path:
-        errors.reject("pod", "is required for mounts with a sub_path", "set it")
     _check_reservations(task.reservations, task.limits, errors)
     _check_limits(task.limits, errors)
     _check_restart(task.restart, errors.under("restart"))

@@ -216,6 +216,8 @@ def _capability(name: str) -> str:
 
 def _mount(mount: types.Mount) -> Json:
     bind = {"Propagation": mount.propagation, "CreateMountpoint": mount.create}
+    sub_path = mount.sub_path if mount.type == types.MOUNT_TYPE_VOLUME else ""
+    volume = {"NoCopy": mount.no_copy, "Subpath": sub_path}
     tmpfs = {"SizeBytes": mount.tmpfs_bytes, "Mode": mount.tmpfs_mode}
     return {
         "Type": MOUNT_TYPES[mount.type],
@@ -223,7 +225,7 @@ def _mount(mount: types.Mount) -> Json:
         "Target": mount.target,
         "ReadOnly": mount.read_only,
         "BindOptions": bind if any(bind.values()) else None,
-        "VolumeOptions": {"NoCopy": True} if mount.no_copy else None,
+        "VolumeOptions": volume if any(volume.values()) else None,
         "TmpfsOptions": tmpfs if any(tmpfs.values()) else None,
     }
 

@@ -248,7 +248,6 @@ def _mount(source: Json, result: Conversion) -> types.Mount:
     for name, is_set in (
         ("BindOptions.NonRecursive", bind.get("NonRecursive")),
         ("BindOptions.ReadOnlyForceRecursive", bind.get("ReadOnlyForceRecursive")),
-        ("VolumeOptions.Subpath", volume.get("Subpath")),
     ):
         if is_set:
             raise InvalidInput(f"{place}: {name} is not supported", remedy="remove it")
@@ -267,6 +266,7 @@ def _mount(source: Json, result: Conversion) -> types.Mount:
         propagation="" if propagation == "rprivate" else propagation,
         create=bind.get("CreateMountpoint"),
         no_copy=volume.get("NoCopy"),
+        sub_path=volume.get("Subpath"),
         tmpfs_bytes=tmpfs.get("SizeBytes"),
         tmpfs_mode=tmpfs.get("Mode"),
     )

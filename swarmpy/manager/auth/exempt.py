@@ -118,6 +118,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "privileged security_options sysctls ipc pid uts user_namespace cgroup cgroup_parent "
             "device_rules annotations"
         ),
+        "Hook": "user privileged",
         "HttpAction": "host",
         "NetworkSpec": "driver",
         "VolumeSpec": "driver options",

@@ -53,7 +53,7 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.claims import release
 from swarmpy.core.model.events import RecordEvent
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import has_sub_paths
 from swarmpy.core.model.pod_identity import pod_identity, service_variables, template_hash
 from swarmpy.core.model.service import NO_STACK, is_one_off, resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
@@ -171,8 +171,7 @@ def _may_ignore_sub_paths(tx: Transaction, task: Task, node_id: str) -> bool:
     if not task.spec.HasField("pod"):
         return any(container.expands for container in task.spec.containers)
     node = tx.view.nodes.find(node_id)
-    has_sub_path = any(mount.sub_path for one in all_containers(task.spec) for mount in one.mounts)
-    if node is None or not has_sub_path:
+    if node is None or not has_sub_paths(task.spec):
         return False
     return not has_capability(node, SUB_PATHS)
 

@@ -12,7 +12,7 @@ from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import DeclaredFile, mentioned_names, read_declared
 from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
 from swarmpy.manifest.compose.routes import read_routes
-from swarmpy.manifest.compose.service import pods
+from swarmpy.manifest.compose.service.shared_namespaces import merge_into_pods
 from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.dependencies import (
     apply_links,
@@ -142,7 +142,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         del specs[name], sections[name]
     default_awaited_restart_policy(specs, sections)
     check_addresses(specs, networks, sections)
-    joined = pods.merge_shared_network_services(specs, sections, context)
+    joined = merge_into_pods(specs, sections, context)
     cron_jobs = [job for name, (_, job) in loaded.items() if job is not None and name in specs]
     cron_names = {cron_job.name for cron_job in cron_jobs}
     for name, job in file.sections("jobs"):

@@ -194,7 +194,7 @@ def _read_network_mode(
     match mode.partition(":")[0]:
         case "host":
             return [NetworkAttachment(network=context.stored_name(HOST))]
-        case "none" | "service":  # service:NAME joins that service's pod, see service/pods.py
+        case "none" | "service":  # see service/shared_namespaces.py
             return []
         case "bridge" | "default":
             return [NetworkAttachment(network=names[DEFAULT])]

@@ -6,8 +6,10 @@ from collections.abc import Callable, Iterable
 from copy import copy
 from typing import Any
 
+from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.manifest.compose.files import CHANGES
 from swarmpy.manifest.compose.service.container import PULL_POLICIES
+from swarmpy.manifest.compose.service.host import SERVICE_PREFIX
 from swarmpy.manifest.compose.service.mounts import TYPES
 from swarmpy.manifest.export.formatting import (
     copy_of,
@@ -21,6 +23,7 @@ from swarmpy.manifest.export.formatting import (
 )
 from swarmpy.pb.specs_pb2 import ContainerSpec, DeviceRequest, EnvironmentSource, HostOptions
 from swarmpy.pb.types_pb2 import (
+    MOUNT_TYPE_BIND,
     PULL_POLICY_IF_NOT_PRESENT,
     FileReference,
     HealthCheck,
@@ -72,12 +75,12 @@ def export_container(spec: ContainerSpec, short: ShortName) -> tuple[dict[str, A
     for flag, key, empty in EXPLICITLY_EMPTY:
         if take(rest, flag):
             keys.setdefault(key, copy(empty))
-    return keys, [*remaining_fields(rest, name), *fields_among(spec, WITHOUT_KEY, name)]
+    binds = ContainerSpec(mounts=[item for item in spec.mounts if item.type == MOUNT_TYPE_BIND])
+    return keys, [*remaining_fields(rest, name), *fields_among(spec, WITHOUT_KEY, name), *fields_among(binds, frozenset({"mounts.sub_path"}), name)]
 
 
 WITHOUT_KEY = frozenset(
     {
-        "mounts.sub_path",
         "configs.optional",
         "secrets.optional",
         "environment_from.config.version",
@@ -96,6 +99,7 @@ SAME_NAME = ("read_only", "init", "tty", "stdin_open", "cap_add", "cap_drop", "e
 
 def _mount(mount: Mount, short: ShortName) -> dict[str, Any]:
     kind = keyword_for(TYPES, mount.type)
+    sub_path = "" if kind == "bind" else mount.sub_path
     keys = {
         "type": kind,
         **non_empty(
@@ -106,7 +110,7 @@ def _mount(mount: Mount, short: ShortName) -> dict[str, Any]:
                 "bind": non_empty(
                     {"propagation": mount.propagation, "create_host_path": mount.create}
                 ),
-                "volume": non_empty({"nocopy": mount.no_copy}),
+                "volume": non_empty({"nocopy": mount.no_copy, "subpath": sub_path}),
                 "tmpfs": non_empty(
                     {"size": size(mount.tmpfs_bytes), "mode": _octal(mount.tmpfs_mode)}
                 ),
@@ -174,7 +178,7 @@ def _host(host: HostOptions | None) -> dict[str, Any]:
         "ulimits": {item.name: {"soft": item.soft, "hard": item.hard} for item in host.ulimits},
         "group_add": list(host.groups),
         "ipc": host.ipc,
-        "pid": host.pid,
+        "pid": host.pid.replace(CONTAINER_PREFIX, SERVICE_PREFIX),
         "uts": host.uts,
         "userns_mode": host.user_namespace,
         "cgroup": host.cgroup,
@@ -250,7 +254,9 @@ def _source(source: EnvironmentSource, short: ShortName) -> dict[str, Any]:
 
 
 def _hook(hook: Hook | None) -> dict[str, Any]:
-    return {} if hook is None else _action(hook)
+    if hook is None:
+        return {}
+    return _action(hook) | non_empty({"user": hook.user, "privileged": hook.privileged})
 
 
 def _probe(probe: Probe | None) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from pathlib import Path
 from docker import APIClient
 from docker.errors import APIError, NotFound
 
-from swarmpy.core.model.pod import PAUSE_IMAGE, SANDBOX, all_containers, is_pod
+from swarmpy.core.model.pod import PAUSE_IMAGE, SANDBOX, all_containers, is_pod, pid_owner
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
@@ -108,6 +108,8 @@ def plan_member(
     sandbox = f"container:{container_name(task)}"
     host["NetworkMode"] = sandbox
     host["IpcMode"] = spec.host.ipc or sandbox
+    if owner := pid_owner(spec):
+        host["PidMode"] = f"{sandbox}.{owner}"
     order = [*task.spec.containers, *task.spec.init_containers].index(spec)
     body["Labels"] |= {CONTAINER_LABEL: spec.name, ORDER_LABEL: str(order)}
     return changed(plan, name=f"{container_name(task)}.{spec.name}")

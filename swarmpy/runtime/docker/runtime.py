@@ -324,13 +324,16 @@ class DockerRuntime:
     async def sample_usage(self, task_ids: Sequence[str]) -> dict[str, Usage]:
         return await self._sampler.sample(task_ids)
 
-    async def exec(
+    async def exec(  # noqa: PLR0913
         self,
         task_id: str,
         argv: Sequence[str],
         stdin: AsyncIterator[ExecInput] | None,
         tty: bool,
         container: str = "",
+        *,
+        user: str = "",
+        privileged: bool = False,
     ) -> AsyncGenerator[ExecOutput, None]:
         inspected = await self._containers.inspect(task_id, container)
         is_early_attach = not argv and inspected is not None and not was_started(inspected)
@@ -343,7 +346,10 @@ class DockerRuntime:
             return
         body = exec_body(argv, stdin=stdin is not None, tty=tty)
         created: dict[str, Any] = await self._engine.change(
-            "exec", lambda client: client.exec_create(inspected["Id"], **body)
+            "exec",
+            lambda client: client.exec_create(
+                inspected["Id"], user=user, privileged=privileged, **body
+            ),
         )
         async with aclosing(
             run_exec(self._engine, created["Id"], stdin, tty=tty, clock=self._clock)

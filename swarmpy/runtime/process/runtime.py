@@ -95,7 +95,8 @@ def create_volumes(task: Task, needs: Dependencies, root: Path) -> list[HostFile
         volume = needs.volumes.get(mount.source)
         path = root / (mount.source if volume is None else engine_name(volume))
         path.mkdir(parents=True, exist_ok=True, mode=0o700)
-        if mount.sub_path and (volume is None or volume.has_sub_paths):
+        is_legacy = task.spec.HasField("pod") and volume is not None and not volume.has_sub_paths
+        if mount.sub_path and not is_legacy:
             path = _sub_path(path, mount.sub_path)
         mounts.append(HostFile(mount.target, path))
     return mounts
@@ -445,18 +446,22 @@ class ProcessRuntime:
     async def sample_usage(self, task_ids: Sequence[str]) -> dict[str, Usage]:
         return await asyncio.to_thread(task_usages, self._root, task_ids)
 
-    async def exec(
+    async def exec(  # noqa: PLR0913
         self,
         task_id: str,
         argv: Sequence[str],
         stdin: AsyncIterator[ExecInput] | None,
         tty: bool,
         container: str = "",
+        *,
+        user: str = "",
+        privileged: bool = False,
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run `argv` in the task's working directory and environment.
 
         It gets a terminal only if it has both `tty` and `stdin`.
         """
+        del user, privileged  # listed in core/container/unsupported.py
         if not argv:
             raise TaskRefused(
                 "the process runtime does not support attach; read the task's logs instead"

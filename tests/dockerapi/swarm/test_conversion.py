@@ -75,7 +75,6 @@ def test_keys_match_in_any_case_and_null_is_absent():
         ({"UpdateConfig": {"MaxFailureRatio": float("nan")}}, "MaxFailureRatio"),
         ({"task": {"Runtime": "plugin"}}, "Runtime"),
         ({"container": {"Mounts": [{"Type": "cluster"}]}}, "type cluster"),
-        ({"container": {"Mounts": [{"VolumeOptions": {"Subpath": "a"}}]}}, "Subpath"),
         ({"container": {"Secrets": [{"File": {"Name": "f", "UID": "root"}}]}}, "UID"),
         ({"task": {"Resources": {"SwapBytes": 1}}}, "SwapBytes"),
     ],

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from swarmpy.core.auth.pod_security import checks_image_user
+from swarmpy.core.cluster.capabilities import Capability, capabilities_for
 from swarmpy.core.container.devices import plugins_of
 from swarmpy.core.model.requests import reservations_of
 from swarmpy.core.scheduler.affinity import AffinityTerm, SkewRule, affinity_terms, skew_rules
@@ -48,6 +49,7 @@ class TaskRequirements:
     """The Pod Security Standard that the task was admitted under, if any."""
     checks_image_user: bool = False
     """The node must verify that the image's user is not root."""
+    capabilities: frozenset[Capability] = frozenset()
     group_topology: GroupTopology | None = field(default=None, compare=False)
 
     @property
@@ -87,6 +89,7 @@ class TaskRequirements:
             task.spec.priority,
             task.pod_security,
             checks_image_user(task),
+            capabilities_for(task.spec),
         )
 
 

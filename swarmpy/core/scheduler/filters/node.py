@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable
 
+from swarmpy.core.cluster.capabilities import has_capability
 from swarmpy.core.model.node import is_drained, is_ready, is_schedulable
 from swarmpy.core.scheduler.constraint import NODE_LABEL, Constraint, find_value, matches, parse
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements, platform_key
@@ -259,3 +260,27 @@ def _label_edit(constraint: Constraint) -> str:
             return f"--label {label}=VALUE"
         case _:
             return f"--label-rm {label}"
+
+
+class Capabilities(Filter):
+    """The node's version has the features that the task uses."""
+
+    name = "capabilities"
+
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.capabilities)
+
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return all(has_capability(info.node, one) for one in requirements.capabilities)
+
+    def describe(self, requirements: TaskRequirements) -> str:
+        features = sorted(one.description for one in requirements.capabilities)
+        return f"a version that can {' and '.join(features)}"
+
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        found = "it has one" if self.passes(requirements, info) else "it runs an older one"
+        return f"needs {self.describe(requirements)}; {found}"
+
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        del requirements
+        return f"upgrade {info.name}"

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.node import (
+    Capabilities,
     Constraints,
     Nominations,
     Platforms,
@@ -32,6 +33,7 @@ NODE_FILTERS: tuple[Filter, ...] = (
     Taints(),
     Platforms(),
     Plugins(),
+    Capabilities(),
     PodSecurity(),
     DiskPressure(),
 )

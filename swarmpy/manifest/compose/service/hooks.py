@@ -15,10 +15,6 @@ from swarmpy.manifest.tree import Entry, MappingNode, Scalar
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import ExecAction, Hook
 
-REFUSED = {
-    "privileged": "make the service itself privileged",
-    "user": "remove it: hooks run as the container's user",
-}
 NOT_INHERITED = frozenset(
     {
         "attach", "build", "container_name", "depends_on", "deploy", "develop", "expose",
@@ -32,9 +28,16 @@ NOT_INHERITED = frozenset(
 def read_hooks(service: Reader, container: ContainerSpec) -> None:
     """Read `post_start` and `pre_stop`, which run inside the container."""
     for key in ("post_start", "pre_stop"):
-        lines = [
-            _command(Reader(item, path, service.problems)) for path, item in service.items(key)
-        ]
+        hooks = [Reader(item, path, service.problems) for path, item in service.items(key)]
+        if not hooks:
+            continue
+        user, is_privileged = _identity(hooks[0])
+        for hook in hooks[1:]:
+            if _identity(hook) != (user, is_privileged):
+                what = "user or privileged differs from the first hook, and all run as one script"
+                remedy = "give them the same values, and change the user with su in the command"
+                service.problems.add(hook.place, hook.path, what, remedy=remedy)
+        lines = [_command(hook) for hook in hooks]
         if len(lines) == 1 and lines[0][1] is None:
             command = lines[0][0]
         else:
@@ -43,8 +46,12 @@ def read_hooks(service: Reader, container: ContainerSpec) -> None:
                 "-c",
                 " && ".join(line or shlex.join(argv) for argv, line in lines),
             ]
-        if lines:
-            getattr(container, key).CopyFrom(Hook(exec=ExecAction(command=command)))
+        found = Hook(exec=ExecAction(command=command), user=user, privileged=is_privileged)
+        getattr(container, key).CopyFrom(found)
+
+
+def _identity(hook: Reader) -> tuple[str, bool]:
+    return hook.text("user"), hook.boolean("privileged")
 
 
 def _command(hook: Reader) -> tuple[list[str], str | None]:
@@ -52,7 +59,7 @@ def _command(hook: Reader) -> tuple[list[str], str | None]:
     argv = read_argv(hook, "command")
     variables = [f"{key}={value or ''}" for key, value in hook.pairs("environment").items()]
     directory = hook.text("working_dir")
-    hook.done(REFUSED)
+    hook.done()
     if not argv:
         hook.error("command", "is missing", "a program and its arguments")
     if not variables and not directory:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.reader import Reader, as_text, converted_text
@@ -119,6 +120,7 @@ def _request(section: Reader, capabilities: list[str]) -> DeviceRequest:
     return request
 
 
+SERVICE_PREFIX = "service:"
 USE_A_POD = "put both into one pod: x-swarmpy.containers"
 NAMESPACES = {
     "ipc": ("host", "private", "shareable", "none"),
@@ -190,8 +192,10 @@ def _groups(service: Reader) -> list[str]:
 
 def _namespace(service: Reader, key: str) -> str:
     text = service.text(key)
-    kind = text.partition(":")[0]
-    if kind in {"service", "container"}:
+    if key in {"ipc", "pid"} and text.startswith(SERVICE_PREFIX):
+        # Both end up in one pod (shared_namespaces.py), which has one IPC namespace.
+        return CONTAINER_PREFIX + text.removeprefix(SERVICE_PREFIX) if key == "pid" else ""
+    if text.startswith(CONTAINER_PREFIX):
         service.error(key, f"{text!r} refers to another container", remedy=USE_A_POD)
         return ""
     if text and text not in NAMESPACES[key]:

@@ -186,7 +186,9 @@ def _long(volume: Reader) -> Mount:
     if named is not None:
         mount.no_copy = named.boolean("nocopy")
         named.warn_ignored({"labels": "set them on the top-level volume"})
-        named.done({"subpath": "mount the whole volume"})
+        sub_path = posixpath.normpath(named.text("subpath"))
+        mount.sub_path = "" if sub_path == "." else sub_path
+        named.done()
     volume.warn_ignored({"consistency": IGNORED_OPTIONS["consistent"]}, harmless=True)
     volume.done({"image": "copy its files into the service's own image"})
     return mount

@@ -13,8 +13,6 @@
         pre_stop: {http: {port: 8080, path: /drain}}
 
 Probes and hooks next to `containers` apply to the service's main container.
-
-A service with `network_mode: service:vpn` becomes another container in the pod of `vpn`.
 """
 
 from __future__ import annotations
@@ -45,68 +43,6 @@ from swarmpy.pb.types_pb2 import (
     Resources,
     TcpAction,
 )
-
-PREFIX = "service:"
-
-
-def merge_shared_network_services(
-    specs: dict[str, ServiceSpec], sections: Mapping[str, Reader], context: Context
-) -> dict[str, ServiceSpec]:
-    """Move each service with `network_mode: service:HOST` into the pod of HOST.
-
-    Returns the moved service's name -> the spec of HOST, which takes over its DNS name and the
-    dependencies on it.
-    """
-    joined: dict[str, ServiceSpec] = {}
-    for name, section in sections.items():
-        mode = section.text("network_mode")
-        if not mode.startswith(PREFIX):
-            continue
-        host = specs.get(mode.removeprefix(PREFIX))
-        if host is None or sections[mode.removeprefix(PREFIX)].text("network_mode"):
-            what = f"{mode!r} must name a service in this file that has no network_mode"
-            section.error("network_mode", what)
-            continue
-        _move(name, specs.pop(name), host)
-        joined[name] = host
-        host_name = mode.removeprefix(PREFIX)
-        place, path = section.position_of("network_mode"), section.path_of("network_mode")
-        section.problems.warn(place, path, f"{name} runs inside the tasks of {host_name}")
-    hosts = {context.stored_name(name): host.name for name, host in joined.items()}
-    for spec in specs.values():
-        _redirect_dependencies(spec, hosts)
-    return joined
-
-
-def _redirect_dependencies(spec: ServiceSpec, hosts: Mapping[str, str]) -> None:
-    """Replace each dependency on a moved service with one on the service that hosts it."""
-    moved = [dependency for dependency in spec.depends_on if dependency.service in hosts]
-    if not moved:
-        return
-    kept = {entry.service: entry for entry in spec.depends_on if entry.service not in hosts}
-    for dependency in moved:
-        host = hosts[dependency.service]
-        if host != spec.name:
-            kept.setdefault(host, Dependency(service=host, condition=dependency.condition))
-    del spec.depends_on[:]
-    spec.depends_on.extend(kept.values())
-
-
-def _move(name: str, moved: ServiceSpec, host: ServiceSpec) -> None:
-    container = moved.task.containers[0]
-    container.ClearField("hostname")
-    container.limits.CopyFrom(moved.task.limits)
-    container.reservations.CopyFrom(moved.task.reservations)
-    host.task.containers.append(container)
-    host.task.init_containers.extend(moved.task.init_containers)
-    host.endpoint.ports.extend(moved.endpoint.ports)
-    for attachment in host.task.networks:
-        attachment.aliases.append(name)
-    known = {host.name, *(entry.service for entry in host.depends_on)}
-    host.depends_on.extend(entry for entry in moved.depends_on if entry.service not in known)
-    if host.task.container_restart == CONTAINER_RESTART_UNSPECIFIED:
-        host.task.container_restart = CONTAINER_RESTART_ALWAYS
-
 
 ReadContainer: TypeAlias = Callable[[str, Reader], ContainerSpec]
 RESTARTS = {
@@ -181,7 +117,7 @@ def _probe(reader: Reader) -> Probe:
 
 
 def _hook(reader: Reader) -> Hook:
-    hook = Hook()
+    hook = Hook(user=reader.text("user"), privileged=reader.boolean("privileged"))
     if _has_one(reader, ("exec", "http")):
         if reader.has("exec"):
             hook.exec.CopyFrom(ExecAction(command=reader.texts("exec")))

@@ -1,0 +1,146 @@
+"""Puts services that share a namespace into one pod.
+
+A service with `service:vpn` in `network_mode`, `ipc` or `pid` becomes another container in the pod
+of `vpn`. The containers of a pod always share their network and IPC namespaces.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from graphlib import CycleError, TopologicalSorter
+
+from swarmpy.manifest.compose.context import Context
+from swarmpy.manifest.compose.networks import HOST
+from swarmpy.manifest.compose.service.host import SERVICE_PREFIX
+from swarmpy.manifest.problems import suggest_name
+from swarmpy.manifest.reader import Reader
+from swarmpy.pb.specs_pb2 import (
+    CONTAINER_RESTART_ALWAYS,
+    CONTAINER_RESTART_UNSPECIFIED,
+    Dependency,
+    ServiceSpec,
+)
+
+KEYS = ("network_mode", "ipc", "pid")
+
+
+def merge_into_pods(
+    specs: dict[str, ServiceSpec], sections: Mapping[str, Reader], context: Context
+) -> dict[str, ServiceSpec]:
+    """Move each service that joins a namespace of another one into that service's pod.
+
+    Returns the moved service's name -> the spec of the pod, which takes over its DNS name and the
+    dependencies on it.
+    """
+    targets = {name: _targets(section, specs) for name, section in sections.items()}
+    containers = {name: spec.task.containers[0] for name, spec in specs.items()}
+    host_of: dict[str, str] = {}
+    for name in _join_order(targets, sections):
+        section, key = sections[name], next(iter(targets[name]))
+        host, *others = sorted({host_of.get(target, target) for target in targets[name].values()})
+        if others:
+            what = f"shares namespaces with both {host} and {others[0]}, which are separate pods"
+            section.error(key, what, remedy=f"give {others[0]} network_mode: service:{host}")
+            continue
+        if "network_mode" not in targets[name] and not _has_same_mode(
+            specs[name], specs[host], context
+        ):
+            what = f"joins the pod of {host}, which has another network_mode"
+            section.error(key, what, remedy="give both the same network_mode")
+            continue
+        if owner := targets[name].get("ipc"):
+            shared = "host" if containers[owner].host.ipc == "host" else ""
+            for container in (containers[owner], containers[name]):
+                if container.host.ipc != shared:
+                    container.host.ipc = shared
+        host_of[name] = host
+        _move(name, specs.pop(name), specs[host], context)
+        containers[name] = specs[host].task.containers[-1]
+        what = f"{name} runs inside the tasks of {host}"
+        if key != "network_mode":
+            what += " and also shares its network, so they must listen on different ports"
+        section.problems.warn(section.position_of(key), section.path_of(key), what)
+    hosts = {context.stored_name(name): specs[host].name for name, host in host_of.items()}
+    for spec in specs.values():
+        _redirect_dependencies(spec, hosts)
+    return {name: specs[host] for name, host in host_of.items()}
+
+
+def _targets(service: Reader, specs: Mapping[str, ServiceSpec]) -> dict[str, str]:
+    """Return each of KEYS that names a service -> that service."""
+    found = {}
+    for key in KEYS:
+        if not service.text(key).startswith(SERVICE_PREFIX):
+            continue
+        name = service.text(key).removeprefix(SERVICE_PREFIX)
+        if name in specs:
+            found[key] = name
+        else:
+            remedy = suggest_name(name, specs) or "add it, or activate its profile"
+            service.error(key, f"service {name!r} is not in this file", remedy=remedy)
+    return found
+
+
+def _join_order(targets: Mapping[str, dict[str, str]], sections: Mapping[str, Reader]) -> list[str]:
+    """Return the services that join others: each after its targets, and otherwise in file order."""
+    graph = {name: found.values() for name, found in targets.items()}
+    depths: dict[str, int] = {}
+    try:
+        for name in TopologicalSorter(graph).static_order():
+            depths[name] = max((depths[target] + 1 for target in graph[name]), default=0)
+    except CycleError as error:
+        cycle = error.args[1][::-1]
+        key = next(key for key, target in targets[cycle[0]].items() if target == cycle[1])
+        what = f"circular reference: {' -> '.join(cycle)}"
+        sections[cycle[0]].error(key, what, remedy="remove one of them")
+        return []
+    return sorted(filter(targets.get, targets), key=depths.__getitem__)
+
+
+def _has_same_mode(spec: ServiceSpec, other: ServiceSpec, context: Context) -> bool:
+    """Return whether both use the host's network, no network, or networks of the swarm."""
+    first, second = (
+        {item.network == context.stored_name(HOST) for item in one.task.networks}
+        for one in (spec, other)
+    )
+    return first == second
+
+
+def _redirect_dependencies(spec: ServiceSpec, hosts: Mapping[str, str]) -> None:
+    """Replace each dependency on a moved service with one on the service that hosts it."""
+    moved = [dependency for dependency in spec.depends_on if dependency.service in hosts]
+    if not moved:
+        return
+    kept = {entry.service: entry for entry in spec.depends_on if entry.service not in hosts}
+    for dependency in moved:
+        host = hosts[dependency.service]
+        if host != spec.name:
+            kept.setdefault(host, Dependency(service=host, condition=dependency.condition))
+    del spec.depends_on[:]
+    spec.depends_on.extend(kept.values())
+
+
+def _move(name: str, moved: ServiceSpec, host: ServiceSpec, context: Context) -> None:
+    container = moved.task.containers[0]
+    container.ClearField("hostname")
+    if container.host.no_network:
+        container.host.no_network = False
+    container.limits.CopyFrom(moved.task.limits)
+    container.reservations.CopyFrom(moved.task.reservations)
+    host.task.containers.append(container)
+    host.task.init_containers.extend(moved.task.init_containers)
+    host.endpoint.ports.extend(moved.endpoint.ports)
+    attachments = {item.network: item for item in host.task.networks}
+    for own in moved.task.networks:
+        if (attachment := attachments.get(own.network)) is None:
+            host.task.networks.append(own)
+        else:
+            attachment.aliases.extend(own.aliases)
+            attachment.address = attachment.address or own.address
+    for attachment in host.task.networks:
+        if attachment.network != context.stored_name(HOST):
+            attachment.aliases.append(name)
+    known = {host.name, *(entry.service for entry in host.depends_on)}
+    host.depends_on.extend(entry for entry in moved.depends_on if entry.service not in known)
+    if host.task.container_restart == CONTAINER_RESTART_UNSPECIFIED:
+        host.task.container_restart = CONTAINER_RESTART_ALWAYS
