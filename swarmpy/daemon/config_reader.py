@@ -7,6 +7,7 @@ from pathlib import Path
 from types import NoneType, UnionType
 from typing import Any, get_args, get_origin, get_type_hints
 
+from swarmpy.core.model import durations
 from swarmpy.daemon.config_keys import FIXED, setting_names, with_overrides
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, InvalidManifest
@@ -96,7 +97,7 @@ def _scalar_parser(key: str, kind: Any) -> tuple[str, Any]:
 
 def _seconds(text: str) -> float | None:
     number = scalars.as_number(text)
-    return units.duration_s(text) if number is None else number
+    return durations.duration_s(text) if number is None else number
 
 
 def _validated(file: Reader, settings: Settings, values: dict[str, Any]) -> Settings:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import TypeVar
 
+from swarmpy.core.model import durations
 from swarmpy.manifest import scalars, units
 from swarmpy.manifest.problems import Problems, suggest_name
 from swarmpy.manifest.tree import (
@@ -108,7 +109,7 @@ class Reader:
         return legacy
 
     def duration_s(self, key: str, default: float = 0.0) -> float:
-        return self.scalar(key, "a duration such as 1m30s", units.duration_s, default)
+        return self.scalar(key, "a duration such as 1m30s", durations.duration_s, default)
 
     def size_bytes(self, key: str, default: int = 0) -> int:
         return self.scalar(key, "a size such as 512m", units.size_bytes, default)

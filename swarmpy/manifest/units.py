@@ -1,4 +1,4 @@
-"""Parses durations, sizes, ratios, budgets and port ranges."""
+"""Parses sizes, ratios, budgets and port ranges."""
 
 from __future__ import annotations
 
@@ -7,11 +7,6 @@ from math import inf
 
 from swarmpy.pb.types_pb2 import Budget
 
-_DURATION_PART = re.compile(r"([0-9]++\.?+[0-9]*+|\.[0-9]++)(ns|[uµμ]s|ms|[smhdw])")
-_SECONDS = {
-    "ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3,
-    "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0, "w": 604800.0,
-}  # fmt: skip
 _DIGITS = "[0-9]++(?>(?:_[0-9]++)*)"
 _SIZE = re.compile(
     rf"\+?((?:{_DIGITS}\.?+(?:{_DIGITS})?|\.{_DIGITS})(?:e[-+]?[0-9]+)?)\s*([kmgtp]?)i?b?",
@@ -19,18 +14,6 @@ _SIZE = re.compile(
 )
 _POWERS = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
 _PORT_RANGE = re.compile(r"\+?([0-9]{1,20})(?:-\+?([0-9]{1,20}))?")
-
-
-def duration_s(text: str) -> float | None:
-    """Parse "1h30m", "1.5s", "250ms" or "0" into seconds; None if it is invalid or negative."""
-    text = text.removeprefix("+")
-    if text in {"0", "-0"}:
-        return 0.0
-    total, end = 0.0, 0
-    while part := _DURATION_PART.match(text, end):
-        total += float(part[1]) * _SECONDS[part[2]]
-        end = part.end()
-    return total if 0 < end == len(text) and total < inf else None
 
 
 def size_bytes(text: str) -> int | None:

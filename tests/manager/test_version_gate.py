@@ -7,10 +7,13 @@ from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_2, Capability
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
+from swarmpy.core.scheduler.filters.base import TaskRequirements
+from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, applicable_filters, pass_all
+from swarmpy.core.scheduler.node_info import NodeInfo
 from swarmpy.errors import WrongState
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.pb.control_pb2 import CreateConfigRequest
-from swarmpy.pb.objects_pb2 import Config, Node, Volume
+from swarmpy.pb.objects_pb2 import Config, CronJob, Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NODE_STATE_DOWN
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing import builders
@@ -158,3 +161,30 @@ async def test_the_sdk_does_not_send_the_field_to_an_older_leader(monkeypatch):
     monkeypatch.setattr(Clusters, "get_capabilities", unimplemented)
     with pytest.raises(WrongState, match=REFUSAL + "m1"):
         await create_on_leader()
+
+
+@pytest.mark.parametrize("schedule", ["@every 5s", "5 * * * * *", "0 0 ? * 1"])
+async def test_a_schedule_that_release_0_2_cannot_parse_is_not_stored_beside_it(schedule):
+    ctx = await leader_with(node("m2"))
+    with pytest.raises(WrongState, match="capability extended-schedules"):
+        await put(ctx.store, cron_jobs=[CronJob(id="c", spec={"name": "c", "schedule": schedule})])
+    for name, plain in (("a", "@daily"), ("b", "0 0 * * 1")):
+        await put(ctx.store, cron_jobs=[CronJob(id=name, spec={"name": name, "schedule": plain})])
+
+
+@pytest.mark.parametrize(
+    ("name", "container"),
+    [
+        ("native-sub-paths", {"mounts": [{"sub_path": "a"}]}),
+        ("hook-users", {"post_start": {"user": "root"}}),
+        ("shared-pid", {"host": {"pid": "container:web"}}),
+    ],
+)
+async def test_a_feature_of_tasks_needs_every_manager_and_the_node(name, container):
+    ctx, task = await leader_with(node("m2")), {"containers": [container]}
+    with pytest.raises(WrongState, match=f"capability {name}"):
+        await put(ctx.store, services=[Service(id="s", spec={"name": "s", "task": task})])
+    need = TaskRequirements.of(Task(spec=task))
+    filters = applicable_filters(NODE_FILTERS, need)
+    nodes = node("old"), node("new", [name])
+    assert [pass_all(filters, need, NodeInfo(one)) for one in nodes] == [False, True]

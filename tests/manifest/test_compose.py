@@ -299,6 +299,33 @@ def test_services_that_swarm_cronjob_would_start_are_cron_jobs(
     assert cron_job.job.replicated_job.completions == completions
 
 
+@pytest.mark.parametrize(
+    ("written", "schedule", "zone"),
+    [
+        ("@every 1h30m", "@every 1h30m", ""),
+        ("@midnight", "@midnight", ""),
+        ("*/10 * * * * *", "*/10 * * * * *", ""),
+        ("0  3 * * */1", "0  3 * * */1", ""),
+        ("0 0 12 ? * MON", "0 12 * * MON", ""),
+        ("CRON_TZ=Asia/Tokyo 0 30 4 * * *", "30 4 * * *", "Asia/Tokyo"),
+        ("TZ=UTC @daily", "@daily", "UTC"),
+        ("TZ=Local @every 5s", "@every 5s", ""),
+        ("0 0 */2 * 1", "0 0 1-31/2 * 1", ""),
+        ("0 0 1 * */2", "0 0 1 * 0-6/2", ""),
+        ("0 0 1,* * 1", "0 0 * * 1", ""),
+        ("0 0 * * 1/2", "0 0 * * 1-6/2", ""),
+        ("0 0 * * 1-5/2", "0 0 * * 1-5/2", ""),
+        ("+5,,10, 0 * * *", "5,10 0 * * *", ""),
+    ],
+)
+def test_every_schedule_form_of_swarm_cronjob_keeps_its_meaning(
+    load: Load, written: str, schedule: str, zone: str
+) -> None:
+    labels = f"{{swarm.cronjob.enable: '1', swarm.cronjob.schedule: '{written}'}}"
+    (job,) = load(f"services: {{a: {{image: i, deploy: {{labels: {labels}}}}}}}").spec.cron_jobs
+    assert (job.schedule, job.time_zone) == (schedule, zone)
+
+
 def test_a_cron_job_may_run_on_every_node(load: Load) -> None:
     service = "{image: 'i:1', x-cron: '@daily', deploy: {mode: global}}"
     (cron_job,) = load(f"services: {{test: {service}}}").spec.cron_jobs

@@ -2,8 +2,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from swarmpy.core.model.durations import duration_s
 from swarmpy.manifest import scalars
-from swarmpy.manifest.units import duration_s, port_range, size_bytes
+from swarmpy.manifest.units import port_range, size_bytes
 
 
 @pytest.mark.parametrize(

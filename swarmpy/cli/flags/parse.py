@@ -16,6 +16,7 @@ from pathlib import Path
 import typer
 
 from swarmpy.cli.output.messages import warn
+from swarmpy.core.model import durations
 from swarmpy.core.scheduler.taint import EFFECTS
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest import units
@@ -72,7 +73,7 @@ def duration_s(text: str) -> float:
     """Parse a duration into seconds. A bare number means seconds."""
     if re.fullmatch(r"\d+(\.\d+)?", text):
         return float(text)
-    seconds = units.duration_s(text)
+    seconds = durations.duration_s(text)
     if seconds is None:
         raise typer.BadParameter(
             f"invalid duration {text!r}: expected a value such as 90s, 1h30m or 500ms"

@@ -8,16 +8,16 @@ Only the newest of the times that passed since the last reconcile is acted on, s
 a leader is not followed by a burst of runs. A run and the record that its time was processed are
 written in one transaction, so a leader change cannot start two runs for one time.
 
-A schedule has five fields:
+A schedule is a macro, `@every DURATION`, or five fields after an optional second 0-59:
 
     minute 0-59 | hour 0-23 | day of month 1-31 | month 1-12, JAN-DEC | day of week 0-7, SUN-SAT
 
 Field syntax and daylight saving time follow Debian's cron: a skipped time fires right after the
 gap, and a repeated time fires once. A schedule whose hour or minute field starts with `*` follows
-elapsed time.
+elapsed time. `?` is the same as `*`.
 
 Sources: Kubernetes, CronJob v1, except that a resumed cron job does not make up for missed runs;
-crontab(5); cronsim, which does the date arithmetic.
+crontab(5); robfig/cron, for seconds, `?` and `@every`; cronsim, which does the date arithmetic.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ from swarmpy.core.model.actions import (
     RemoveService,
     batch_steps,
 )
+from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.service import active_runs, is_job_finished
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, Service
@@ -55,6 +56,8 @@ MACROS = {
     "@hourly": "0 * * * *",
 }
 FIELDS = 5
+EVERY = "@every"
+INTERVAL_MAX_S = 50 * 366 * 86400
 
 _REFERENCE_TIME = datetime(2000, 1, 1, tzinfo=UTC)
 _HOUR_MS = 3600 * 1000
@@ -63,11 +66,31 @@ _SPANS_MS = (_HOUR_MS, 32 * 24 * _HOUR_MS, 366 * 24 * _HOUR_MS)
 
 
 @dataclass(frozen=True, slots=True)
+class Interval:
+    """An `@every` schedule, with the methods of `Schedule`. It counts from `origin_ms`."""
+
+    period_ms: int
+    origin_ms: int
+
+    def after(self, time_ms: int) -> int:
+        return self._at_or_before(time_ms) + self.period_ms
+
+    def newest(self, after_ms: int, until_ms: int) -> int | None:
+        time_ms = self._at_or_before(until_ms)
+        return time_ms if time_ms > max(after_ms, self.origin_ms) else None
+
+    def _at_or_before(self, time_ms: int) -> int:
+        return time_ms - (time_ms - self.origin_ms) % self.period_ms
+
+
+@dataclass(frozen=True, slots=True)
 class Schedule:
     """A schedule returned by `parse`. Times are in milliseconds since the epoch."""
 
     expression: str
+    """The five fields."""
     zone: ZoneInfo
+    seconds: tuple[int, ...] = (0,)
 
     def after(self, time_ms: int) -> int | None:
         """Return the first time after `time_ms`, or None if there is none within 50 years."""
@@ -89,30 +112,35 @@ class Schedule:
     def _times(self, after_ms: int) -> Iterator[int]:
         """Yield each time after `after_ms`, in order, once."""
         newest_ms = after_ms
-        for fire_time in CronSim(
-            self.expression, datetime.fromtimestamp(after_ms // 1000, self.zone)
-        ):
-            # Around a DST change, a time may repeat or lie before the start.
-            time_ms = int(fire_time.timestamp()) * 1000
-            if time_ms > newest_ms:
-                newest_ms = time_ms
-                yield time_ms
+        # The seconds are added here, because cronsim drops its DST rules if it is given them.
+        start = datetime.fromtimestamp(after_ms // 1000 - self.seconds[-1], self.zone)
+        for minute in CronSim(self.expression, start):
+            for second in self.seconds:
+                # Around a DST change, a time may repeat or lie before the start.
+                time_ms = (int(minute.timestamp()) + second) * 1000
+                if time_ms > newest_ms:
+                    newest_ms = time_ms
+                    yield time_ms
 
 
-def parse(schedule: str, time_zone: str) -> Schedule:
-    """Parse a schedule in an IANA time zone. An empty time zone is UTC.
+def parse(schedule: str, time_zone: str, origin_ms: int = 0) -> Schedule | Interval:
+    """Parse a schedule in an IANA time zone, or in UTC. Intervals count from `origin_ms`.
 
     Raises:
         InvalidInput: the schedule is invalid or never fires, or the time zone is unknown.
     """
-    expression = MACROS.get(schedule.strip().lower(), schedule.strip())
-    if len(expression.split()) != FIELDS:
+    zone = _zone(time_zone)
+    fields = MACROS.get(schedule.strip().lower(), schedule).replace("?", "*").split()
+    if fields and fields[0].lower() == EVERY:
+        return Interval(_interval_s(schedule) * 1000, origin_ms - origin_ms % 1000)
+    if len(fields) not in {FIELDS, FIELDS + 1}:
         raise InvalidInput(
             f"is {schedule!r}, expected five fields such as '*/5 * * * *', or one of "
-            + ", ".join(MACROS),
+            + ", ".join((*MACROS, f"{EVERY} DURATION")),
             remedy="give the minute, hour, day of month, month and day of week",
         )
-    invalid_field = _invalid_field(expression)
+    expression = " ".join(fields[-FIELDS:])
+    invalid_field = _invalid_field(" ".join(fields))
     if invalid_field.startswith("day") and not _invalid_field(_in_any_month(expression)):
         raise InvalidInput(
             f"is {schedule!r}, which never fires, expected a date that exists",
@@ -124,7 +152,25 @@ def parse(schedule: str, time_zone: str) -> Schedule:
             "with ',', ranges with '-' and steps with '/'",
             remedy=f"correct the {invalid_field}",
         )
-    return Schedule(expression, _zone(time_zone))
+    if len(fields) == FIELDS:
+        return Schedule(expression, zone)
+    seconds = CronSim(" ".join(fields), _REFERENCE_TIME).seconds
+    return Schedule(expression, zone, tuple(sorted(seconds)))
+
+
+def _interval_s(schedule: str) -> int:
+    """As in robfig/cron, an interval is rounded down to whole seconds, and is at least one."""
+    seconds = duration_s(schedule.strip()[len(EVERY) :].strip())
+    if seconds is None or seconds > INTERVAL_MAX_S:
+        raise InvalidInput(
+            f"is {schedule!r}, expected a duration of at most 50 years, such as '{EVERY} 1h30m'",
+            remedy="correct the duration",
+        )
+    return max(1, int(round(seconds, 6)))
+
+
+def _schedule_of(cron_job: CronJob) -> Schedule | Interval:
+    return parse(cron_job.spec.schedule, cron_job.spec.time_zone, cron_job.created_at_ms)
 
 
 def _invalid_field(expression: str) -> str:
@@ -171,7 +217,7 @@ def reconcile(
         return removal if all_runs else Decision((DeleteRow("cron_jobs", cron_job.id),))
     if cron_job.spec.suspend:
         return batch_steps(_prune_history(cron_job, remaining))
-    schedule = parse(cron_job.spec.schedule, cron_job.spec.time_zone)
+    schedule = _schedule_of(cron_job)
     due_ms = schedule.newest(cron_job.considered_until_ms, now_ms)
     steps = _run_steps(cron_job, remaining, due_ms, now_ms, check) if due_ms is not None else ()
     return batch_steps(
@@ -201,7 +247,7 @@ def next_ms(cron_job: CronJob, now_ms: int) -> int | None:
     """Return the next scheduled time, or None if the cron job is suspended or never fires."""
     if cron_job.spec.suspend or cron_job.removing:
         return None
-    return parse(cron_job.spec.schedule, cron_job.spec.time_zone).after(now_ms)
+    return _schedule_of(cron_job).after(now_ms)
 
 
 def _run_steps(
@@ -215,7 +261,8 @@ def _run_steps(
         return
     if running and spec.concurrency_policy == CONCURRENCY_POLICY_FORBID:
         return
-    run = new_run(cron_job, name=str(due_ms // 60_000), scheduled_at_ms=due_ms)
+    name = due_ms // 1000 if due_ms % 60_000 else due_ms // 60_000
+    run = new_run(cron_job, name=str(name), scheduled_at_ms=due_ms)
     replaced = running if spec.concurrency_policy == CONCURRENCY_POLICY_REPLACE else []
     if check is not None and (refusal := check(run, replaced)):
         yield _skip(cron_job, due_ms, refusal, quota_error=refusal)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from swarmpy.manifest.units import duration_s
+from swarmpy.core.model.durations import duration_s
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
     BALANCING_PEAK_EWMA,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.orchestrator.cron import FIELDS
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_metadata
 from swarmpy.kubernetes.decode.pod.pod import read_pod
@@ -83,7 +84,10 @@ def read_cron_job(
     )
     if section.has("startingDeadlineSeconds"):
         cron_job.starting_deadline_s = section.integer("startingDeadlineSeconds")
-    check_schedule(section, "schedule", cron_job.schedule, "")
+    if len(cron_job.schedule.split()) == FIELDS + 1:
+        section.error("schedule", "has six fields", "five", "remove the seconds or the time zone")
+    else:
+        check_schedule(section, "schedule", cron_job.schedule, "")
     check_schedule(section, "timeZone", "@daily", cron_job.time_zone)
     template = section.section("jobTemplate")
     if template is None:

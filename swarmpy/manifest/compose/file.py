@@ -12,7 +12,6 @@ from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import DeclaredFile, mentioned_names, read_declared
 from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
 from swarmpy.manifest.compose.routes import read_routes
-from swarmpy.manifest.compose.service.shared_namespaces import merge_into_pods
 from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.dependencies import (
     apply_links,
@@ -23,6 +22,7 @@ from swarmpy.manifest.compose.service.dependencies import (
 from swarmpy.manifest.compose.service.jobs import read_job
 from swarmpy.manifest.compose.service.mounts import apply_volumes_from
 from swarmpy.manifest.compose.service.service import read_service
+from swarmpy.manifest.compose.service.shared_namespaces import merge_into_pods
 from swarmpy.manifest.compose.volumes import read_volumes
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import child

@@ -76,7 +76,11 @@ def export_container(spec: ContainerSpec, short: ShortName) -> tuple[dict[str, A
         if take(rest, flag):
             keys.setdefault(key, copy(empty))
     binds = ContainerSpec(mounts=[item for item in spec.mounts if item.type == MOUNT_TYPE_BIND])
-    return keys, [*remaining_fields(rest, name), *fields_among(spec, WITHOUT_KEY, name), *fields_among(binds, frozenset({"mounts.sub_path"}), name)]
+    return keys, [
+        *remaining_fields(rest, name),
+        *fields_among(spec, WITHOUT_KEY, name),
+        *fields_among(binds, frozenset({"mounts.sub_path"}), name),
+    ]
 
 
 WITHOUT_KEY = frozenset(

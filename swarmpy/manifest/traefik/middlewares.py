@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
+from swarmpy.core.model.durations import duration_s
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.route import check_filter
 from swarmpy.manifest.traefik.labels import Labels, UnusableLabel
-from swarmpy.manifest.units import duration_s
 from swarmpy.pb.http_pb2 import (
     BasicAuth,
     HeaderChange,

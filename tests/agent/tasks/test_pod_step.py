@@ -424,3 +424,15 @@ def apply_event(pod: PodSimulator, event: str, name: str) -> None:
         case ["lose"] if container is not None:
             left = {key: one for key, one in pod.pod.containers.items() if key != name}
             pod.pod = type(pod.pod)(left)
+
+
+def test_a_container_waits_for_the_one_whose_pid_namespace_it_joins() -> None:
+    pod = simulated_pod("web", "debug", restart=ALWAYS)
+    pod.task.spec.containers[1].host.pid = "container:web"
+    pod.settle()
+    pod.exit_container("web", 1)
+    pod.exit_container("web", 1)  # the second restart is delayed
+    pod.exit_container("debug", 137)
+    assert not running(pod)
+    pod.settle(back_off_s(1))
+    assert list(running(pod)) == ["web", "debug"]

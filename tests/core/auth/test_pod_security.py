@@ -117,6 +117,8 @@ def test_only_restricted_refuses(context, text):
         {"cap_add": ["all"]},
         {"cap_add": ["cap_net_admin"]},
         {"log_driver": "syslog"},
+        {"post_start": {"privileged": True}},
+        {"pre_stop": {"privileged": True}},
         {"host": {"device_rules": ["b 8:* rmw"]}},
         {"host": {"uts": "host"}},
         {"host": {"user_namespace": "host"}},
@@ -138,6 +140,13 @@ def test_baseline_refuses_native_options_that_break_isolation(container):
 def test_restricted_needs_a_numeric_user_other_than_root(user):
     [found] = violations(ServiceSpec(task={"containers": [{"user": user}]}), "restricted")
     assert "numeric user" in found
+
+
+@pytest.mark.parametrize(("user", "is_refused"), [("root", True), ("0", True), ("5", False)])
+def test_restricted_applies_to_the_user_of_a_hook(user, is_refused):
+    container = {"user": "5", "pre_stop": {"user": user}}
+    [found] = violations(ServiceSpec(task={"containers": [container]}), "restricted")
+    assert ("user of a hook" in found) is is_refused
 
 
 @pytest.mark.parametrize(

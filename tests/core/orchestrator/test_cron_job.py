@@ -173,3 +173,16 @@ def test_reconciling_is_idempotent() -> None:
     dealt_with = CronJob(id="c1", spec=cron_job_spec(), considered_until_ms=5 * MINUTE_MS)
     run = new_run(dealt_with, name="5", scheduled_at_ms=5 * MINUTE_MS)
     assert not reconcile(dealt_with, [run], 6 * MINUTE_MS).actions
+
+
+@pytest.mark.parametrize("schedule", ["*/20 * * * * *", "@every 20s"])
+def test_runs_within_one_minute_have_different_names(schedule: str) -> None:
+    spec = cron_job_spec()
+    spec.schedule = schedule
+    cluster = cron_cluster(spec, ends=None)
+    cluster.settle(MINUTE_MS + 1000)
+    assert [run.spec.name for run in runs(cluster)] == [
+        "nightly-17",
+        "nightly-1040",
+        "nightly-1060",
+    ]

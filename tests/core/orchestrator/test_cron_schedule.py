@@ -53,8 +53,36 @@ def test_next_scheduled_times(schedule: str, zone: str, start: str, expected: li
     assert times(schedule, zone, start, len(expected)) == expected
 
 
+@pytest.mark.parametrize(
+    ("schedule", "zone", "start", "expected"),
+    [
+        ("*/20 * * * * *", "", "2026-01-01T00:00:25", ["00:00:40", "00:01:00", "00:01:20"]),
+        ("30 0 12 * * ?", "", "2026-01-01T12:00:10", ["12:00:30", "12:00:30"]),
+        ("15 30 2 * * *", BERLIN, "2026-03-28T12:00", ["01:00:15", "00:30:15"]),
+        ("@every 1m30s", "", "2026-01-01T00:00:07", ["00:01:37", "00:03:07"]),
+        ("@every 1.9s", "", "2026-01-01T00:00:07", ["00:00:08", "00:00:09"]),
+        ("@every 5ms", "", "2026-01-01T00:00:07", ["00:00:08", "00:00:09"]),
+    ],
+)
+def test_seconds_and_intervals(schedule: str, zone: str, start: str, expected: list[str]) -> None:
+    read, time_ms, found = parse(schedule, zone, origin_ms=at(start) + 400), at(start) + 400, []
+    for _ in expected:
+        time_ms = read.after(time_ms) or 0
+        found.append(f"{datetime.fromtimestamp(time_ms / 1000, UTC):%H:%M:%S}")
+    assert found == expected
+
+
 @given(
-    schedule=st.sampled_from(["*/7 * * * *", "30 2 * * *", "0,30 1-3 * * *", "0 0 1 * *"]),
+    schedule=st.sampled_from(
+        [
+            "*/7 * * * *",
+            "30 2 * * *",
+            "0,30 1-3 * * *",
+            "0 0 1 * *",
+            "10,50 30 2 * * ?",
+            "@every 90s",
+        ]
+    ),
     zone=st.sampled_from(["", BERLIN, "America/New_York", "Australia/Lord_Howe"]),
     start_ms=st.integers(at("2026-01-01T00:00"), at("2026-12-31T00:00")),
     span_ms=st.integers(0, 40 * 24 * HOUR_MS),
@@ -80,8 +108,12 @@ def test_newest_returns_the_last_time_in_the_interval(
     [
         ("", "", "expected five fields"),
         ("* * * *", "", "expected five fields"),
-        ("0 * * * * *", "", "expected five fields"),
-        ("@every 5m", "", "expected five fields"),
+        ("0 0 * * * * *", "", "expected five fields"),
+        ("60 * * * * *", "", "whose second is invalid"),
+        ("0 0 0 30 2 *", "", "which never fires"),
+        ("@every", "", "expected a duration"),
+        ("@every 5", "", "expected a duration"),
+        ("@every 9999999w", "", "at most 50 years"),
         ("61 * * * *", "", "whose minute is invalid"),
         ("* * * * funday", "", "whose day-of-week is invalid"),
         ("*/0 * * * *", "", "whose minute is invalid"),

@@ -8,13 +8,15 @@
 
 The labels are those of swarm-cronjob, which starts services in a Docker Swarm.
 
-Source: https://crazymax.dev/swarm-cronjob/usage/docker-labels/
+Sources: https://crazymax.dev/swarm-cronjob/usage/docker-labels/; robfig/cron, its cron library.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
+from swarmpy.core.orchestrator.cron import FIELDS
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.schedule import check_schedule
 from swarmpy.manifest.tree import Entry, MappingNode, Scalar
@@ -27,18 +29,23 @@ from swarmpy.pb.specs_pb2 import (
 )
 
 PREFIX = "swarm.cronjob."
+TRUE = frozenset({"1", "t", "T", "true", "True", "TRUE"})
+FALSE = frozenset({"0", "f", "F", "false", "False", "FALSE"})
+"""The spellings that swarm-cronjob accepts."""
+_ZONE_PREFIX = re.compile(r"\s*(?:CRON_)?TZ=(\S*)\s*(.*)", re.DOTALL)
 
 
 def _cron_from_labels(service: Reader) -> Reader | None:
     """Convert swarm-cronjob labels to an `x-cron` section; None if they are not enabled."""
     holder, labels = _labels(service)
-    if labels.get(f"{PREFIX}enable") != "true":
+    if not _is_true(holder, labels, "enable"):
         return None
-    schedule = labels.get(f"{PREFIX}schedule", "")
-    if len(schedule.split()) == 6:
-        schedule = schedule.removeprefix("0 ")  # seconds
-    is_skipped = labels.get(f"{PREFIX}skip-running") == "true"
-    settings = {"schedule": schedule, "concurrency": "forbid" if is_skipped else "allow"}
+    zone, schedule = _split_zone(labels.get(f"{PREFIX}schedule", ""))
+    settings = {
+        "schedule": _from_robfig(schedule),
+        "time_zone": zone,
+        "concurrency": "forbid" if _is_true(holder, labels, "skip-running") else "allow",
+    }
     place = holder.position_of("labels")
     entries = {
         key: Entry(place, Scalar(place, text, plain=False)) for key, text in settings.items()
@@ -46,10 +53,50 @@ def _cron_from_labels(service: Reader) -> Reader | None:
     return Reader(MappingNode(place, entries), holder.path_of("labels"), holder.problems)
 
 
+def _is_true(holder: Reader, labels: Mapping[str, str], name: str) -> bool:
+    text = labels.get(PREFIX + name, "false")
+    if text not in TRUE | FALSE:
+        what = f"{PREFIX}{name} is {text!r}, which counts as false; write true or false"
+        holder.problems.warn(holder.position_of("labels"), holder.path_of("labels"), what)
+    return text in TRUE
+
+
+def _split_zone(schedule: str) -> tuple[str, str]:
+    """Return the time zone of a `CRON_TZ=` or `TZ=` prefix, if any, and the rest."""
+    match = _ZONE_PREFIX.fullmatch(schedule)
+    return ("" if match[1] == "Local" else match[1], match[2]) if match else ("", schedule)
+
+
+def _from_robfig(schedule: str) -> str:
+    """Rewrite what robfig/cron reads differently than Debian's cron. Other text is unchanged."""
+    written = schedule.split()
+    if len(written) not in {FIELDS, FIELDS + 1}:
+        return schedule
+    fields = [_plain_field(field) for field in written]
+    *times, day, month, weekday = fields
+    # Its week ends on Saturday, so an open range does not reach Sunday as day 7.
+    weekday = re.sub(r"(?i)(?<![^,])([1-6]|mon|tue|wed|thu|fri|sat)/", r"\1-6/", weekday)
+    if {"*", "*/1"}.isdisjoint(
+        (day, weekday)
+    ):  # either of them must match, even if one starts with "*/"
+        day, weekday = day.replace("*", "1-31"), weekday.replace("*", "0-6")
+    fields = [*times, day, month, weekday]
+    if len(fields) > FIELDS and fields[0] == "0":
+        del fields[0]
+    return schedule if fields == written else " ".join(fields)
+
+
+def _plain_field(field: str) -> str:
+    """Return a field without `?`, signs and empty items. One that includes everything is `*`."""
+    field = re.sub(r"\+(?=[0-9])", "", field.replace("?", "*"))
+    items = [item for item in field.split(",") if item] or [field]
+    return "*" if {"*", "*/1"}.intersection(items) and field != "*/1" else ",".join(items)
+
+
 def _replicas_from_labels(service: Reader) -> int:
     """Return the tasks per run from the labels. With swarm-cronjob, `deploy.replicas` is 0."""
     text = _labels(service)[1].get(f"{PREFIX}replicas", "")
-    return int(text) if text.isdigit() else 1
+    return int(text) if re.fullmatch("[0-9]{1,9}", text) else 1
 
 
 def _labels(service: Reader) -> tuple[Reader, Mapping[str, str]]:
@@ -101,11 +148,14 @@ def read_cron_job(service: Reader, cron: Reader, spec: ServiceSpec) -> CronJobSp
     """Return the cron job that has `spec`, without its name, as its job template."""
     if service.has("ports"):
         service.error("ports", "cannot be set on a cron job", remedy="remove it")
+    zone, schedule = _split_zone(cron.text("schedule"))
+    if zone and cron.text("time_zone", zone) != zone:
+        cron.error("time_zone", f"differs from {zone} in the schedule", remedy="keep one")
     cron_job = CronJobSpec(
         name=spec.name,
         labels=spec.labels,
-        schedule=cron.text("schedule"),
-        time_zone=cron.text("time_zone"),
+        schedule=schedule,
+        time_zone=cron.text("time_zone") or zone,
         concurrency_policy=cron.choice("concurrency", POLICIES, CONCURRENCY_POLICY_ALLOW),
         suspend=cron.boolean("suspend"),
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.compose.context import Context
@@ -11,7 +12,6 @@ from swarmpy.manifest.reader import Reader, as_text, converted_text
 from swarmpy.manifest.scalars import as_integer
 from swarmpy.manifest.text_file import read_text
 from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, TypedScalar, Value
-from swarmpy.manifest.units import duration_s
 from swarmpy.pb.specs_pb2 import (
     BlockIo,
     ContainerSpec,

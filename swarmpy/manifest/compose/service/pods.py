@@ -18,10 +18,9 @@ Probes and hooks next to `containers` apply to the service's main container.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TypeAlias
 
-from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import MappingNode
 from swarmpy.pb.specs_pb2 import (
@@ -30,8 +29,6 @@ from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ON_FAILURE,
     CONTAINER_RESTART_UNSPECIFIED,
     ContainerSpec,
-    Dependency,
-    ServiceSpec,
     TaskSpec,
 )
 from swarmpy.pb.types_pb2 import (
