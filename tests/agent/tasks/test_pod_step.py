@@ -433,6 +433,6 @@ def test_a_container_waits_for_the_one_whose_pid_namespace_it_joins() -> None:
     pod.exit_container("web", 1)
     pod.exit_container("web", 1)  # the second restart is delayed
     pod.exit_container("debug", 137)
-    assert not running(pod)
+    assert list(running(pod)) == []
     pod.settle(back_off_s(1))
     assert list(running(pod)) == ["web", "debug"]
