@@ -1,4 +1,4 @@
-"""Reports what this node stores, and removes the containers and images that the leader selects."""
+"""Reports what this node stores, and removes or creates what the leader selects."""
 
 from __future__ import annotations
 
@@ -25,6 +25,8 @@ async def serve_storage_request(
     request: StorageRequest,
 ) -> StorageReport:
     """Return the report for a request. A failure is listed in it and stops no other removal."""
+    if request.inspect_paths or request.create_paths:
+        return await _serve_paths(runtime, request)
     report = StorageReport(request_id=request.id)
     if not request.remove_task_ids and not request.remove_image_ids:
         try:
@@ -54,4 +56,17 @@ async def serve_storage_request(
             else:
                 log.info("pruned", kind=kind, id=object_id)
                 removed.append(object_id)
+    return report
+
+
+async def _serve_paths(runtime: Runtime, request: StorageRequest) -> StorageReport:
+    found = await runtime.inspect_paths(list(request.inspect_paths))
+    report = StorageReport(request_id=request.id, paths=found)
+    for new in request.create_paths:
+        try:
+            await runtime.create_path(new)
+        except (SwarmPyError, OSError, ValueError) as error:
+            report.errors.append(str(error))
+        else:
+            log.info("bind_source_created", path=new.path)
     return report

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from swarmpy.client.calls import Calls
 from swarmpy.errors import NotFound, WrongState
+from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -33,6 +34,7 @@ class StackCalls(Calls):
         check_index: int = 0,
         image_digests: Mapping[str, str] | None = None,
         keep_content: Sequence[tuple[str, str]] = (),
+        bind_sources: Sequence[BindSource] = (),
     ) -> DeployStackResponse:
         """Create or update a stack atomically so that it matches `spec`.
 
@@ -40,6 +42,8 @@ class StackCalls(Calls):
         index of a plan, the stack must not have changed since that plan. `image_digests` come from
         `resolve_stack_images`; a service whose digest has changed is updated. `keep_content` lists
         the ("config" or "secret", name) of files in `spec` that keep their deployed content.
+        With the `bind_sources` of a loaded file, missing directories are created and project files
+        travel with the stack.
 
         Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput or
         StateConflict.
@@ -52,6 +56,7 @@ class StackCalls(Calls):
             check_index=check_index,
             image_digests=image_digests,
             keep_content=[ObjectName(kind=kind, name=name) for kind, name in keep_content],
+            bind_sources=bind_sources,
         )
         return await self._connection.write(lambda c: c.DeployStack, request)
 
@@ -62,10 +67,15 @@ class StackCalls(Calls):
         image_digests: Mapping[str, str] | None = None,
         keep_content: Sequence[tuple[str, str]] = (),
         check_index: int = 0,
+        bind_sources: Sequence[BindSource] = (),
     ) -> DeployStackResponse:
         """Return what `deploy` would change and where new tasks would run, without deploying."""
         request = DeployStackRequest(
-            spec=spec, dry_run=True, image_digests=image_digests, check_index=check_index
+            spec=spec,
+            dry_run=True,
+            image_digests=image_digests,
+            check_index=check_index,
+            bind_sources=bind_sources,
         )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
         response = await self._connection.read(lambda c: c.DeployStack, request)

@@ -197,7 +197,7 @@ async def _deploy(options: DevSwarm, client: Client, report: Callable[[str], Non
     variables = {"SWARMPY_PYTHON": sys.executable, **os.environ, **options.variables}
     name = re.sub(r"[^a-zA-Z0-9]+", "-", options.deploy.stem)
     loaded = load_stack([options.deploy], name=name, environment=variables)
-    deployed = await client.deploy(loaded.spec)
+    deployed = await client.deploy(loaded.spec, bind_sources=loaded.bind_sources)
     await client.wait_done(deployed, timeout_s=READY_TIMEOUT_S)
     report(f"deployed  {options.deploy} after {time.monotonic() - started_at:.1f} s")
     for service in deployed.services:

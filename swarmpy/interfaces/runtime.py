@@ -12,6 +12,7 @@ from swarmpy.core.model.file_versions import is_live, newest_id
 from swarmpy.core.model.slots import SlotId
 from swarmpy.interfaces.overlay import Bridge
 from swarmpy.interfaces.volume_data import VolumeData
+from swarmpy.pb.binds_pb2 import NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import (
     Config,
@@ -145,6 +146,17 @@ class Runtime(Protocol):
 
         Raises:
             EngineUnavailable: the engine does not respond.
+        """
+
+    async def inspect_paths(self, paths: Sequence[str]) -> Mapping[str, PathState.ValueType]:
+        """Return what a bind mount of each path would find. One that is omitted is unknown."""
+
+    async def create_path(self, new: NewPath) -> None:
+        """Create the source of a bind mount, with its parents. An existing one is not changed.
+
+        Raises:
+            OSError: it cannot be created.
+            WrongState: this runtime has no access to the paths of bind mounts.
         """
 
     async def remove_image(self, image_id: str) -> None:

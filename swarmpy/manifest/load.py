@@ -9,12 +9,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from swarmpy.core.binds.sources import workloads_of
 from swarmpy.core.container.images import ImageBuild, used_builds
+from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.validation.stack import SOURCE_MAX_BYTES
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.file import check_spec, read_stack
 from swarmpy.manifest.compose.project import read_project
+from swarmpy.manifest.compose.project_files import describe_sources
 from swarmpy.manifest.compose.sources import Scope, Sources
 from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
@@ -23,6 +26,7 @@ from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.traefik.routers import DeployedLabels
 from swarmpy.manifest.tree import Scalar, Value, child
+from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.specs_pb2 import StackSpec
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]{0,62}")
@@ -44,6 +48,8 @@ class LoadedStack:
     """From `load_stack_text`: pass this to the client as `keep_content`."""
     harmless: frozenset[str] = frozenset()
     """The `warnings` that need no action, such as the one about `version`."""
+    bind_sources: Sequence[BindSource] = ()
+    """Pass this to the client, so that missing directories are created and project files travel."""
 
 
 @contextmanager
@@ -143,14 +149,16 @@ def _load(
     _check_name(stack)
     active = frozenset(profiles) or _profiles(variables)
     context = Context(stack, sources.scopes, sources.budget, active, problems, elsewhere)
-    return _read(tree, sources, context)
+    return _read(tree, sources, context, paths[0])
 
 
 def _profiles(variables: Mapping[str, str]) -> frozenset[str]:
     return frozenset(filter(None, map(str.strip, variables.get(PROFILES_VARIABLE, "").split(","))))
 
 
-def _read(tree: Value, sources: Sources, context: Context) -> LoadedStack:
+def _read(
+    tree: Value, sources: Sources, context: Context, compose_file: Path | None = None
+) -> LoadedStack:
     problems = context.problems
     file = Reader(tree, "", problems)
     spec = read_stack(file, context)
@@ -165,7 +173,11 @@ def _read(tree: Value, sources: Sources, context: Context) -> LoadedStack:
             problems.warn(file.place, "top level", "the file's text is too large to be stored")
     warnings = list(dict.fromkeys(problems.warnings))
     builds = used_builds(context.builds, spec)
-    return LoadedStack(spec, warnings, builds, tuple(context.kept), frozenset(problems.harmless))
+    mounted = {one.source for item in workloads_of(spec).values() for one in bind_mounts(item.task)}
+    binds = describe_sources((bind for bind in context.binds if bind.path in mounted), compose_file)
+    return LoadedStack(
+        spec, warnings, builds, tuple(context.kept), frozenset(problems.harmless), binds
+    )
 
 
 def _declared_name(paths: Sequence[Path], variables: Mapping[str, str], sources: Sources) -> str:

@@ -11,6 +11,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
+from swarmpy.pb import binds_pb2 as _binds_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
 from swarmpy.pb import gossip_pb2 as _gossip_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
@@ -2288,6 +2289,7 @@ class DeployStackRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     KEEP_CONTENT_FIELD_NUMBER: _builtins.int
+    BIND_SOURCES_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2308,6 +2310,10 @@ class DeployStackRequest(_message.Message):
         check kept_content in a dry run first.
         """
 
+    @_builtins.property
+    def bind_sources(self) -> _containers.RepeatedCompositeFieldContainer[_binds_pb2.BindSource]:
+        """Without an entry, the source of a bind mount is neither created nor sent to the nodes."""
+
     def __init__(
         self,
         *,
@@ -2318,10 +2324,11 @@ class DeployStackRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         keep_content: _abc.Iterable[Global___ObjectName] | None = ...,
+        bind_sources: _abc.Iterable[_binds_pb2.BindSource] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "revision", b"revision", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "revision", b"revision", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2467,10 +2474,14 @@ class DeployStackResponse(_message.Message):
     FORECASTS_FIELD_NUMBER: _builtins.int
     KEPT_CONTENT_FIELD_NUMBER: _builtins.int
     VOLUME_NOTES_FIELD_NUMBER: _builtins.int
+    BIND_NOTES_FIELD_NUMBER: _builtins.int
+    PLANNED_BINDS_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """identifies the stack's state after the call; a dry run leaves it unchanged"""
     kept_content: _builtins.bool
     """keep_content was applied"""
+    planned_binds: _builtins.bool
+    """bind_sources was applied; an older leader ignores it"""
     @_builtins.property
     def stack(self) -> _objects_pb2.Stack: ...
     @_builtins.property
@@ -2485,6 +2496,10 @@ class DeployStackResponse(_message.Message):
     def volume_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """dry run only: where the data of its volumes will be"""
 
+    @_builtins.property
+    def bind_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """what becomes of the sources of its bind mounts"""
+
     def __init__(
         self,
         *,
@@ -2495,10 +2510,12 @@ class DeployStackResponse(_message.Message):
         forecasts: _abc.Iterable[Global___TaskForecast] | None = ...,
         kept_content: _builtins.bool = ...,
         volume_notes: _abc.Iterable[_builtins.str] | None = ...,
+        bind_notes: _abc.Iterable[_builtins.str] | None = ...,
+        planned_binds: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "changes", b"changes", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

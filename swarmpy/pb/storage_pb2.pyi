@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from swarmpy.pb import binds_pb2 as _binds_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -171,7 +172,7 @@ Global___NodeStorage: _TypeAlias = NodeStorage  # noqa: Y015
 
 @_typing.final
 class StorageRequest(_message.Message):
-    """Requests a node's storage, or else the removal of containers and images."""
+    """Requests a node's storage, the removal of containers and images, or the sources of bind mounts."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -179,6 +180,8 @@ class StorageRequest(_message.Message):
     MEASURE_FIELD_NUMBER: _builtins.int
     REMOVE_TASK_IDS_FIELD_NUMBER: _builtins.int
     REMOVE_IMAGE_IDS_FIELD_NUMBER: _builtins.int
+    INSPECT_PATHS_FIELD_NUMBER: _builtins.int
+    CREATE_PATHS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     measure: _builtins.bool
     """also determine sizes, which reads every volume and writable layer"""
@@ -188,6 +191,10 @@ class StorageRequest(_message.Message):
 
     @_builtins.property
     def remove_image_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def inspect_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def create_paths(self) -> _containers.RepeatedCompositeFieldContainer[_binds_pb2.NewPath]: ...
     def __init__(
         self,
         *,
@@ -195,10 +202,12 @@ class StorageRequest(_message.Message):
         measure: _builtins.bool = ...,
         remove_task_ids: _abc.Iterable[_builtins.str] | None = ...,
         remove_image_ids: _abc.Iterable[_builtins.str] | None = ...,
+        inspect_paths: _abc.Iterable[_builtins.str] | None = ...,
+        create_paths: _abc.Iterable[_binds_pb2.NewPath] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "measure", b"measure", "remove_image_ids", b"remove_image_ids", "remove_task_ids", b"remove_task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "measure", b"measure", "remove_image_ids", b"remove_image_ids", "remove_task_ids", b"remove_task_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -208,12 +217,33 @@ Global___StorageRequest: _TypeAlias = StorageRequest  # noqa: Y015
 class StorageReport(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class PathsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _binds_pb2.PathState.ValueType
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _binds_pb2.PathState.ValueType = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     STORAGE_FIELD_NUMBER: _builtins.int
     REMOVED_TASK_IDS_FIELD_NUMBER: _builtins.int
     REMOVED_IMAGE_IDS_FIELD_NUMBER: _builtins.int
     ERRORS_FIELD_NUMBER: _builtins.int
     INCOMPLETE_FIELD_NUMBER: _builtins.int
+    PATHS_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     incomplete: _builtins.bool
     """the time limit ended the removal early"""
@@ -227,6 +257,10 @@ class StorageReport(_message.Message):
     def removed_image_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def errors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def paths(self) -> _containers.ScalarMap[_builtins.str, _binds_pb2.PathState.ValueType]:
+        """for inspect_paths"""
+
     def __init__(
         self,
         *,
@@ -236,10 +270,11 @@ class StorageReport(_message.Message):
         removed_image_ids: _abc.Iterable[_builtins.str] | None = ...,
         errors: _abc.Iterable[_builtins.str] | None = ...,
         incomplete: _builtins.bool = ...,
+        paths: _abc.Mapping[_builtins.str, _binds_pb2.PathState.ValueType] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "incomplete", b"incomplete", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

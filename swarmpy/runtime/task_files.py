@@ -24,12 +24,20 @@ from pathlib import Path
 
 import psutil
 
-from swarmpy.core.container.projected_files import ProjectedFile, projected_files
+from swarmpy.core.container.projected_files import (
+    ProjectedFile,
+    projected_directories,
+    projected_files,
+)
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Dependencies
+from swarmpy.pb.binds_pb2 import FileTree
 from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.runtime.host_paths import write_tree
 
 DATA = "..data"
+PROJECT = "..project"
+"""Holds the project directories. They contain no links, and no other file is written in them."""
 MEMORY_FILE_SYSTEMS = frozenset({"tmpfs", "ramfs"})
 SHARED_MEMORY = Path("/dev/shm")  # noqa: S108  the tmpfs of glibc's shm_open
 
@@ -55,13 +63,15 @@ def write_files(spec: ContainerSpec, dependencies: Dependencies, root: Path) -> 
             written to disk.
     """
     files = projected_files(spec, dependencies.find, dependencies.values)
-    if any(file.secret for file in files) and not is_memory(root):
+    trees = projected_directories(spec, dependencies.find)
+    if (trees or any(file.secret for file in files)) and not is_memory(root):
         raise TaskRefused(
             f"secrets must be stored in memory, but {root} is on disk",
             remedy=f"mount a tmpfs at {SHARED_MEMORY} on this node",
         )
     single = [_write_single(root, file) for file in files if not file.directory]
-    return [*single, *_write_directories(root, files)]
+    unpacked = [_write_tree(root, index, *tree) for index, tree in enumerate(trees)]
+    return [*unpacked, *single, *_write_directories(root, files)]
 
 
 def refresh_files(spec: ContainerSpec, dependencies: Dependencies, root: Path) -> None:
@@ -108,9 +118,22 @@ def remove_trees(*trees: Path) -> None:
 
 def _below(root: Path, target: str) -> Path:
     path = Path(os.path.normpath(root / target.lstrip("/")))
-    if not path.is_relative_to(root) or path == root:
+    if not path.is_relative_to(root) or path == root or path.is_relative_to(root / PROJECT):
         raise TaskRefused(f"file target {target!r} is outside the task's directory")
     return path
+
+
+def _write_tree(root: Path, index: int, target: str, tree: FileTree) -> HostFile:
+    """Write a project directory, unless an earlier call has: a container may have mounted it."""
+    path = root / PROJECT / str(index)
+    if not path.exists():
+        root.mkdir(parents=True, exist_ok=True, mode=0o700)
+        path.parent.mkdir(exist_ok=True, mode=0o700)
+        partial = path.with_suffix(".partial")
+        remove_trees(partial)
+        write_tree(partial, tree)
+        partial.rename(path)
+    return HostFile(target, path)
 
 
 def _write_single(root: Path, file: ProjectedFile) -> HostFile:

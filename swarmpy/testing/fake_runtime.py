@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import replace
 
+from swarmpy.core.binds.sources import PROJECTS_DIRECTORY
 from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import all_containers, is_pod
@@ -18,6 +19,13 @@ from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.volumes.identity import is_removed_with
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
+from swarmpy.pb.binds_pb2 import (
+    PATH_STATE_EMPTY,
+    PATH_STATE_MISSING,
+    PATH_STATE_PRESENT,
+    NewPath,
+    PathState,
+)
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.storage_pb2 import NodeStorage, StoredImage
@@ -61,6 +69,10 @@ class FakeRuntime:
         """By id. Tests add them; the fake pulls none."""
         self.files: set[str] = set()
         """Ids of the tasks whose configs and secrets are on the host."""
+        self.paths: dict[str, PathState.ValueType] = {}
+        """Host paths that were created, or that a test has set."""
+        self.has_other_paths = True
+        """Whether all other paths exist, apart from those that a deployment would create."""
         self.pulling: dict[str, str] = {}
         self.on_start: Callable[[Task], None] = lambda _task: None
         """Called just before a container of a task starts."""
@@ -130,6 +142,17 @@ class FakeRuntime:
         for container in await self.containers():
             storage.containers.add(task_id=container.task_id, running=container.running)
         return storage
+
+    async def inspect_paths(self, paths: Sequence[str]) -> Mapping[str, PathState.ValueType]:
+        def state(path: str) -> PathState.ValueType:
+            exists = self.has_other_paths and not path.startswith(PROJECTS_DIRECTORY)
+            return self.paths.get(path, PATH_STATE_PRESENT if exists else PATH_STATE_MISSING)
+
+        return {path: state(path) for path in paths}
+
+    async def create_path(self, new: NewPath) -> None:
+        if (await self.inspect_paths([new.path]))[new.path] == PATH_STATE_MISSING:
+            self.paths[new.path] = PATH_STATE_EMPTY
 
     async def remove_image(self, image_id: str) -> None:
         self._check_available()

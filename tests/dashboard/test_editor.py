@@ -24,6 +24,7 @@ from swarmpy.manifest.load import load_stack
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.specs_pb2 import StackSpec
 from tests.dashboard.tab import open_tab
+from tests.manager.team import team
 from tests.manager.tenants import tenants
 
 SHOP = """\
@@ -84,6 +85,26 @@ async def test_an_edit_keeps_the_content_of_secrets_and_configs(tmp_path) -> Non
         ]
         with pytest.raises(StateConflict):
             await deploy(swarm.admin, SHOP, planned)
+
+
+async def test_project_files_are_exported_as_secrets_that_keep_their_content(tmp_path) -> None:
+    file = tmp_path / "shop.yaml"
+    file.write_text(
+        "services: {web: {image: web, volumes: ['./conf:/c:ro', './conf/a:/a:ro'], "
+        "deploy: {placement: {constraints: [node.role == manager]}}}}"
+    )
+    (tmp_path / "conf").mkdir()
+    (tmp_path / "conf/a").write_text("canary")
+    loaded = load_stack([file], name="shop", environment={})
+    async with team() as swarm:
+        await swarm.admin.deploy(loaded.spec, bind_sources=loaded.bind_sources)
+        found = await source_of(swarm.admin)
+        assert (found["exported"], found["missing"]) == (True, [])
+        assert "swarmpy.project-file: ./conf/a" in found["text"]
+        assert "canary" not in found["text"]
+        assert (await plan(swarm.admin, found["text"]))["changes"] == []
+        [error, _] = (await plan(swarm.admin, found["original"]))["errors"]
+        assert "swarmpy stack deploy" in error["message"]
 
 
 async def test_a_file_that_depended_on_variables_is_exported_without_changes(tmp_path) -> None:

@@ -25,6 +25,7 @@ _SCHEDULING = names("""
 _HOOK_USERS = names("post_start.user post_start.privileged pre_stop.user pre_stop.privileged")
 _NATIVE = names("""
     restart.max_delay_s environment_from.config.version environment_from.secret.version
+    mounts.node_ids
 """)
 """Only the SDK can set these."""
 

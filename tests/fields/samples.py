@@ -181,6 +181,7 @@ MOUNT_TYPES_OF = {
     "in_memory": ("ephemeral",),
     "propagation": ("bind",),
     "create": ("bind",),
+    "node_ids": ("bind",),
     "no_copy": ("volume",),
 }
 """The fields of Mount that apply only to some types."""

@@ -51,7 +51,7 @@ READ_BY = {
         platforms.architecture tolerations.key operator tolerations.value effect stay_s
         preferences.constraint preferences.weight affinity.service affinity.labels affinity.weight
         anti_affinity.service anti_affinity.labels anti_affinity.weight topology_key max_skew
-        schedule_anyway
+        schedule_anyway node_ids
     """,
     "core/orchestrator": "restart.condition delay_s max_attempts window_s max_delay_s "
     "never_preempts",

@@ -24,6 +24,7 @@ SAFE_TO_IGNORE = {
     "ClosedPort.service_id": "0.2 reports it as a published port",
     "NodeDescription.system_reserved": "0.2 lets tasks reserve all memory, as it always did",
     "NodeStatus.memory_pressure": "the node reports it again to the next leader that knows it",
+    "DeployStackRequest.bind_sources": "0.2 mounts the paths as they are, and the CLI warns",
     "ClosedPort.listener": "0.2 reports it as a published port",
     "Service.resource_defaults": "0.2 applies no LimitRange to native services, as it always did",
     "CronJob.resource_defaults": "0.2 applies no LimitRange to native cron jobs, as it always did",

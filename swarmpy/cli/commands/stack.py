@@ -98,19 +98,30 @@ def _submit(client: SyncClient, loaded: LoadedStack, flags: DeployFlags) -> Depl
     """Deploy a stack, or with `flags.dry_run` return what that would change."""
     from swarmpy.cli.stack_images import prepare_images  # noqa: PLC0415  slow to import
 
-    spec, index = loaded.spec, flags.check_index
+    spec, index, binds = loaded.spec, flags.check_index, loaded.bind_sources
     apply_mode(spec, flags.resolve_image)
     if loaded.builds or not flags.prune:  # find the errors that need no image before building
         with call_warnings.handled_by(lambda _text: None):  # the second call repeats them
-            planned = client.plan_stack(spec, check_index=index)
+            planned = client.plan_stack(spec, check_index=index, bind_sources=binds)
         if not flags.prune:
             _refuse_to_prune(planned)
     digests = prepare_images(
         client, loaded, mode=flags.resolve_image, builds=not flags.no_build, dry_run=flags.dry_run
     )
     if flags.dry_run:
-        return client.plan_stack(spec, check_index=index, image_digests=digests)
-    return client.deploy(spec, reason=flags.reason, check_index=index, image_digests=digests)
+        response = client.plan_stack(
+            spec, check_index=index, image_digests=digests, bind_sources=binds
+        )
+    else:
+        response = client.deploy(
+            spec, reason=flags.reason, check_index=index, image_digests=digests, bind_sources=binds
+        )
+    if not response.planned_binds and (names := [one.name for one in binds if one.name]):
+        render.warn(
+            f"the leader's version neither creates nor sends {', '.join(names)}, so the nodes must "
+            "have the same absolute paths as this machine; upgrade the managers"
+        )
+    return response
 
 
 @app.command("deploy")
@@ -137,6 +148,8 @@ def deploy(
         response = _submit(client, loaded, flags)
         for change in response.changes:
             render.echo(f"{change.action:9} {change.kind} {change.name}")
+        for note in response.bind_notes:
+            render.note(note)
         wait(client, response, flags)
 
 
@@ -237,7 +250,7 @@ def _show_plan(
     differs = show_changes(response.changes)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
-    for note in response.volume_notes:
+    for note in (*response.volume_notes, *response.bind_notes):
         render.echo(note)
     if differs:
         index = response.index

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from swarmpy.core.allocator.volume_reattach import can_be_reattached
+from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.task import is_unschedulable, occupies_slot
 from swarmpy.core.model.volumes import (
@@ -98,8 +99,8 @@ class VolumeAffinityResolver:
         names = (use.name for use in unbound if follows_tasks(use.declared))
         users = (service for name in names for service in self._users_of(name))
         others = (service for service in users if service.id != task.service_id)
-        found = {text for service in others for text in service.spec.task.placement.constraints}
-        return tuple(sorted(found.difference(task.spec.placement.constraints)))
+        found = {text for service in others for text in all_constraints(service.spec.task)}
+        return tuple(sorted(found.difference(all_constraints(task.spec))))
 
     def _unused_copy(self, task: Task, used: Iterable[VolumeUse]) -> str:
         """Return a node with a per-node volume of a task that has no predecessor, or ""."""

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
+from swarmpy.core.model.binds import mounts_project_directory
 from swarmpy.core.model.pod import all_containers, has_sub_paths, pid_owner
 from swarmpy.errors import WrongState
 from swarmpy.pb.join_pb2 import JoinRequest
@@ -94,6 +95,11 @@ ACME_EXTERNAL_ACCOUNT: Final = _register(
     # A manager that does not know the field would return its key to clients.
     fields=("Cluster.acme_external_account", "UpdateClusterRequest.acme_external_account"),
 )
+BIND_DIRECTORIES: Final = _register(
+    "bind-directories",
+    "look for or create the source of a bind mount",
+    fields=("Mount.node_ids",),
+)
 BOUND_VOLUMES: Final = _register(
     "bound-volumes",
     "bind a plain volume to a node, or change the scope of a volume",
@@ -149,6 +155,9 @@ ONE_OFF_TASKS: Final = _register(
     "one-off-tasks", "run a one-off task", fields=("Service.one_off", "Task.one_off")
 )
 POD_SECURITY: Final = _register("pod-security", "enforce Pod Security Standards")
+PROJECT_FILES: Final = _register_for_tasks(
+    "project-files", "mount a directory that travels with its stack", mounts_project_directory
+)
 PUSHED_IMAGES: Final = _register(
     "pushed-images",
     "push an image",

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.core.auth.pod_security import volume_violations
+from swarmpy.core.binds.tree import parse_directory
 from swarmpy.core.container.template import (
     check_template,
     expand_environment,
@@ -16,11 +17,13 @@ from swarmpy.core.container.template import (
     is_template,
     render,
 )
+from swarmpy.core.model.binds import DIRECTORY_KEY
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import hostname_of
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.errors import InvalidInput, TaskRefused
+from swarmpy.pb.binds_pb2 import FileTree
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, EnvironmentSource, SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
@@ -61,8 +64,26 @@ def projected_files(
         for kind, references in (("config", container.configs), ("secret", container.secrets))
         for reference in references
         if not (reference.optional and find(kind, reference) is None)
+        if (kind, reference.key) != ("secret", DIRECTORY_KEY)
         for file in _files(kind, reference, container, find, values)
     ]
+
+
+def projected_directories(container: ContainerSpec, find: FindSpec) -> list[tuple[str, FileTree]]:
+    """Return (target, content) of each project directory of a container.
+
+    Raises:
+        TaskRefused: its secret is missing, or does not hold a valid directory.
+    """
+    found = []
+    for reference in container.secrets:
+        if reference.key == DIRECTORY_KEY:
+            data = _parts("secret", reference, _require("secret", reference, find))[DIRECTORY_KEY]
+            try:
+                found.append((reference.target, parse_directory(data)))
+            except InvalidInput as error:
+                raise TaskRefused(f"secret {reference.name!r}: {error.message}") from error
+    return found
 
 
 def expand_task(task: Task, find: FindSpec, values: Mapping[str, str]) -> Task:

@@ -135,6 +135,7 @@ class FeasibilityCache:
             bool(requirements.pod_security),
             requirements.checks_image_user,
             requirements.capabilities,
+            requirements.binds,
         )
         if key not in self._cache:
             filters = applicable_filters(NODE_FILTERS, requirements)

@@ -198,6 +198,10 @@ def _check_mounts(mounts: Iterable[Mount], errors: ErrorList) -> None:
         if mount.create and (mount.type != MOUNT_TYPE_BIND or ":" in mount.source + mount.target):
             problem = "is only allowed on bind mounts whose paths contain no colon"
             at.reject("create", problem, "create the directory on each node instead")
+        if mount.node_ids and mount.type != MOUNT_TYPE_BIND:
+            at.reject("node_ids", "is only allowed on bind mounts", "use a placement constraint")
+        for node_id in mount.node_ids:
+            at.check_name("node_ids", node_id)
         if mount.propagation not in PROPAGATIONS:
             at.add("propagation", f"is {mount.propagation!r}", PROPAGATION_CHOICES, "correct it")
     errors.check_unique("mounts", targets)

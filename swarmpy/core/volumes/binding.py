@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from swarmpy.core.model.actions import Action, BindVolume
+from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import node_name, volume_event
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import REPLICATED_JOB, desired_replicas, mode_of
@@ -113,7 +114,7 @@ def choose(users: VolumeUsers, nodes: Collection[Node]) -> Choice:
         for service in users.replicated_writers():
             return Choice(VOLUME_BINDING_PER_NODE, f"{service.spec.name} has several replicas")
         return Choice(VOLUME_BINDING_UNSPECIFIED)
-    if reason := _sharing_obstacle(users.services, nodes):
+    if reason := sharing_obstacle(users.services, nodes):
         return Choice(VOLUME_BINDING_PER_NODE, reason)
     if len(users.node_ids()) > 1:
         return Choice(VOLUME_BINDING_PER_NODE, "its tasks already use it on several nodes")
@@ -265,7 +266,7 @@ def _concurrency(service: Service) -> int | None:
     return min(job.completions, job.parallelism or job.completions)
 
 
-def _sharing_obstacle(services: Sequence[Service], nodes: Collection[Node]) -> str:
+def sharing_obstacle(services: Sequence[Service], nodes: Collection[Node]) -> str:
     """Return why the tasks of these services cannot all run on one node, or ""."""
     ports: Counter[tuple[int, int]] = Counter()
     allowed: set[str] | None = None
@@ -275,8 +276,8 @@ def _sharing_obstacle(services: Sequence[Service], nodes: Collection[Node]) -> s
             return f"{service.spec.name} needs several nodes"
         ports.update(dict.fromkeys(host_ports(service.spec.endpoint.ports), count))
         # A service that matches no node is waiting for one, which may suit the others too.
-        if placement.constraints and (
-            matching := {node.id for node in nodes if matches(placement.constraints, node)}
+        if (constraints := all_constraints(service.spec.task)) and (
+            matching := {node.id for node in nodes if matches(constraints, node)}
         ):
             allowed = matching if allowed is None else allowed & matching
     if allowed == set():

@@ -160,7 +160,10 @@ async def plan(client: Client, params: Params) -> Json:
         return {"errors": _located(error.message.splitlines())}
     images = await client.resolve_stack_images(loaded.spec, only_changed=True)
     planned = await client.plan_stack(
-        loaded.spec, image_digests=images.digests, keep_content=loaded.kept
+        loaded.spec,
+        image_digests=images.digests,
+        keep_content=loaded.kept,
+        bind_sources=loaded.bind_sources,
     )
     unresolved = [f"cannot look up {image}: {error}" for image, error in images.errors.items()]
     return {
@@ -204,6 +207,7 @@ async def deploy(client: Client, params: Params) -> Json:
         check_index=int(index),
         image_digests=digests,
         keep_content=loaded.kept,
+        bind_sources=loaded.bind_sources,
     )
     return {"message": f"Deploying {name}"}
 

@@ -43,10 +43,11 @@ def control_handlers(
     return [
         *(handler(ctx) for handler in (Clusters, Tokens, Services, Rollouts, CronJobs, Tasks)),
         *(handler(ctx) for handler in (Configs, Secrets, Registries, Networks, LoadBalancers)),
-        *(handler(ctx) for handler in (Volumes, Stacks, Images, FileLabels)),
+        *(handler(ctx) for handler in (Volumes, Images, FileLabels)),
         *(handler(ctx) for handler in (Objects, KubernetesObjects, Accounts, PortForward)),
         *(handler(ctx) for handler in (Explain, Rebalance, Watch, Events, HealthSummary)),
         *(handler(ctx, leader_state) for handler in (Nodes, Logs, Exec, Usage, Routes)),
+        Stacks(ctx, lambda: leader_state().storage),
         Storage(ctx, leader_state),
         PushedImages(ctx, leader_state),
         VolumeArchives(ctx, leader_state),

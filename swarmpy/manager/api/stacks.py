@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
+from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.binds.plan import BindPlan, without_node_ids
+from swarmpy.core.binds.sources import sources_of
 from swarmpy.core.container.images import NO_DIGESTS, validate_digests
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
@@ -34,6 +37,8 @@ from swarmpy.manager.api.volumes import (
     remove_declared_volumes,
     remove_stack_volumes,
 )
+from swarmpy.manager.auth.pod_security import enforced_level
+from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries import stack_revisions
@@ -47,6 +52,7 @@ from swarmpy.manager.queries.stack_state import (
     current_state,
     deployment_pruning,
 )
+from swarmpy.manager.volumes.binds import create_paths, inspect_and_plan
 from swarmpy.manager.volumes.plain import planned_volumes
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
@@ -184,6 +190,16 @@ class StackChanges:
         return plan(spec, stack_id, current, self.ctx.ids.new_id, pruning.accepts)
 
 
+def _requested(view: View, request: DeployStackRequest) -> tuple[StackSpec, dict[str, str]]:
+    """Return the spec and the image digests of a request, or of the revision that it names."""
+    digests = dict(request.image_digests)
+    validate_digests(digests)
+    if not request.revision:
+        return request.spec, digests
+    spec, recorded = stack_revisions.find(view, request.spec.name, request.revision)
+    return spec, {**recorded, **digests}
+
+
 def _with_deployed_content(view: View, spec: StackSpec, kept: Sequence[ObjectName]) -> StackSpec:
     """Return a copy of `spec` whose `kept` configs and secrets have their newest stored content.
 
@@ -315,8 +331,12 @@ def _check_ports(view: View, planned: StackPlan) -> None:
 
 
 class Stacks:
-    def __init__(self, ctx: ManagerContext) -> None:
+    def __init__(
+        self, ctx: ManagerContext, broker: Callable[[], StorageBroker] | None = None
+    ) -> None:
+        """Without the leader's `broker`, no node is asked, and bind mounts stay as they are."""
         self._ctx = ctx
+        self._broker = broker
 
     async def deploy_stack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Make the stack match a manifest or an earlier revision.
@@ -326,20 +346,18 @@ class Stacks:
         Raises:
             StateConflict: the stack has changed since the index of the request's plan.
         """
+        binds, check_index = await self._plan_binds(request)
 
         def decide(tx: Transaction) -> DeployStackResponse:
-            spec, digests = request.spec, dict(request.image_digests)
-            validate_digests(digests)
-            if request.revision:
-                spec, recorded = stack_revisions.find(tx.view, spec.name, request.revision)
-                digests = {**recorded, **digests}
+            spec, digests = _requested(tx.view, request)
+            spec = spec if binds is None else binds.spec
             if request.keep_content:
                 spec = _with_deployed_content(tx.view, spec, request.keep_content)
             validate_stack(spec)
             changes = StackChanges(self._ctx, tx, request.reason)
             stack = changes.ensure_stack(spec.name)
             index = stack_revisions.index(tx.view, stack.id)
-            _check_index(spec.name, index, request.check_index)
+            _check_index(spec.name, index, check_index)
             with tx.stacks.edit(stack.id) as edited:
                 edited.source = spec.source
             is_rollback = bool(request.revision) and stack_revisions.has_succeeded(
@@ -349,7 +367,10 @@ class Stacks:
             previous = revisions[-1].spec if revisions else StackSpec()
             pruning = deployment_pruning(tx.view, stack.id, spec, previous)
             planned = changes.apply(spec, stack.id, pruning, digests, is_rollback=is_rollback)
-            stack_revisions.record(self._ctx, tx, stack, spec, planned, request.reason)
+            recorded = spec if binds is None else without_node_ids(spec)
+            stack_revisions.record(self._ctx, tx, stack, recorded, planned, request.reason)
+            for text in () if binds is None else binds.warnings:
+                warn(text)
             notes = planned_volumes(tx, spec)
             for note in notes:
                 if note.is_warning and not request.dry_run:
@@ -362,10 +383,15 @@ class Stacks:
                 forecasts=forecasts,
                 volume_notes=[note.text for note in notes if note.text and request.dry_run],
                 kept_content=bool(request.keep_content),
+                bind_notes=() if binds is None else binds.notes,
+                planned_binds=True,
             )
 
         if request.dry_run:
             return await self._ctx.dry_run(decide)
+        if binds is not None and binds.create and self._broker is not None:
+            await self._ctx.dry_run(decide)  # a deployment that is refused creates nothing
+            await create_paths(self._ctx.store.view, self._broker(), binds)
         response = await self._ctx.write(decide)
         view = self._ctx.store.view
         stack = view.stacks.resolve(request.spec.name)
@@ -377,6 +403,25 @@ class Stacks:
             if not (row.removing or row.cron_job_id or row.standalone)
         )
         return response
+
+    async def _plan_binds(self, request: DeployStackRequest) -> tuple[BindPlan | None, int]:
+        """Return the plan for a stack's bind mounts if it has any, and the index to check."""
+        may_have_binds = request.revision or sources_of(request.spec, request.bind_sources)
+        if self._broker is None or not may_have_binds:
+            return None, request.check_index
+        view = await self._ctx.read()
+        spec, _ = _requested(view, request)
+        if not sources_of(spec, request.bind_sources):
+            return None, request.check_index
+        validate_stack(spec)
+        stack = next(iter(view.stacks.by("name", spec.name)), Stack())
+        index = stack_revisions.index(view, stack.id)
+        level = enforced_level(view, stack, is_administrator=caller_may(view, EVERYTHING))
+        binds = await inspect_and_plan(
+            self._ctx, self._broker(), spec, request.bind_sources, allows_host_paths=not level
+        )
+        # A concurrent deployment may have created the same directories on another node.
+        return binds, request.check_index or (index if binds.create else 0)
 
     def _forecast(
         self, tx: Transaction, planned: StackPlan, notes: Sequence[VolumeNote]

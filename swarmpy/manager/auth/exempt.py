@@ -112,6 +112,12 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Checked on the namespace object, in admission.py and pod_security.py.": {
         "StackSpec": "name labels",
     },
+    "Becomes a secret or a host path in the stack, which is admitted like a direct write.": {
+        "DeployStackRequest": "bind_sources",
+        "BindSource": "path name create content error compose_file",
+        "FileTree": "entries",
+        "FileTreeEntry": "path directory mode uid gid data",
+    },
     "Names something on the node. Checked by the Pod Security Standards (core/auth).": {
         "ContainerSpec": "user cap_add cap_drop devices log_driver log_options run_as_non_root",
         "HostOptions": (
@@ -125,6 +131,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Names nodes or their resources, which belong to no namespace and are open to all.": {
         "Placement": "constraints spread",
+        "Mount": "node_ids",
         "ReattachVolumeRequest": "node",
         "BackupVolumeRequest": "node",
         "RestoreVolumeFrame": "node",

@@ -31,6 +31,7 @@ from swarmpy.pb.objects_pb2 import CronJob, Network, Service, Stack, Volume
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
 from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.view import View
 
 Workload: TypeAlias = Service | CronJob
 Checked: TypeAlias = Workload | Volume | Network
@@ -102,9 +103,14 @@ def _namespace(cluster: Cluster, row: Checked) -> Stack:
 
 def _enforced(cluster: Cluster, row: Checked, *, is_administrator: bool) -> str:
     """Return the level that applies to the caller for an object, or "" for privileged."""
-    level = level_of(_namespace(cluster, row).labels, ENFORCE_LABEL)
+    return enforced_level(cluster.view, _namespace(cluster, row), is_administrator=is_administrator)
+
+
+def enforced_level(view: View, namespace: Stack, *, is_administrator: bool) -> str:
+    """Return the level that applies to the caller in a namespace, or "" for privileged."""
+    level = level_of(namespace.labels, ENFORCE_LABEL)
     if not level and not is_administrator:
-        level = cluster.view.cluster.spec.default_pod_security
+        level = view.cluster.spec.default_pod_security
     return "" if level == PRIVILEGED else level
 
 

@@ -22,6 +22,7 @@ from swarmpy.manager.brokers.fan_out import FanOut
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
+from swarmpy.pb.binds_pb2 import NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.storage_pb2 import (
@@ -38,6 +39,8 @@ from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 
 TIMEOUT_S = 13.0
 """A prune takes two rounds, which must fit into a client's deadline of 30 s."""
+PATHS_TIMEOUT_S = 8.0
+"""A deployment takes two rounds and a write, which must fit into the same deadline."""
 CLEANUP_INTERVAL_S = 60.0
 CLEANUP_TIMEOUT_S = 120.0
 """No client waits for the periodic clean-up. The more images an engine has, the longer it takes to
@@ -99,6 +102,22 @@ class StorageBroker:
             result.errors.extend(listed[node.id].errors)
             results.append(result)
         return results
+
+    async def inspect_paths(
+        self, nodes: Sequence[Node], paths: Sequence[str]
+    ) -> dict[str, Mapping[str, PathState.ValueType]]:
+        """Return the state of each path by node id. Nodes that do not respond are omitted."""
+        request = StorageRequest(inspect_paths=paths)
+        wanted = {node.id: request for node in nodes if node.status.state != NODE_STATE_DOWN}
+        reports = await self._send(wanted, PATHS_TIMEOUT_S)
+        return {key: dict(report.paths) for key, report in reports.items() if not report.errors}
+
+    async def create_paths(
+        self, paths: Mapping[str, Sequence[NewPath]]
+    ) -> dict[str, StorageReport]:
+        """Have each node create its paths, and return their reports."""
+        requests = {key: StorageRequest(create_paths=new) for key, new in paths.items()}
+        return await self._send(requests, PATHS_TIMEOUT_S)
 
     async def _remove_expired(self) -> bool:
         """Run one round. Return whether a node made progress but ran out of time."""

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.compose.project_files import WrittenBind
 from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
@@ -45,6 +46,7 @@ class Context:
     elsewhere: DeployedLabels = tuple
     builds: list[ImageBuild] = field(default_factory=list)
     """Images to build before the stack is deployed."""
+    binds: list[WrittenBind] = field(default_factory=list)
     inline_secrets: list[str] = field(default_factory=list)
     """Secrets whose content is written in the Compose file."""
     deployed: Mapping[str, Collection[str]] | None = None

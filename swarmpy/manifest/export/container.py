@@ -79,7 +79,7 @@ def export_container(spec: ContainerSpec, short: ShortName) -> tuple[dict[str, A
     return keys, [
         *remaining_fields(rest, name),
         *fields_among(spec, WITHOUT_KEY, name),
-        *fields_among(binds, frozenset({"mounts.sub_path"}), name),
+        *fields_among(binds, frozenset({"mounts.sub_path", "mounts.node_ids"}), name),
     ]
 
 

@@ -190,6 +190,7 @@ class Engine:
         socket.
         """
         self.url = engine_url(docker_host)
+        self.is_local = self.url.startswith("unix://")
         self.calls = ThreadPoolExecutor(MAX_CONCURRENT_CALLS, "docker-call")
         self.removals = ThreadPoolExecutor(MAX_CONCURRENT_REMOVALS, "docker-remove")
         self.pulls = ThreadPoolExecutor(MAX_CONCURRENT_PULLS, "docker-pull")

@@ -25,6 +25,7 @@ from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.slots import SlotId
 from swarmpy.errors import EngineUnavailable, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
+from swarmpy.pb.binds_pb2 import NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.storage_pb2 import NodeStorage
@@ -50,6 +51,7 @@ from swarmpy.runtime.docker.volumes import (
     stored_volumes,
     volume_identity,
 )
+from swarmpy.runtime.host_paths import PathInspector, create_path
 from swarmpy.runtime.host_resources import host_generic_resources
 from swarmpy.runtime.volume_data.local import LocalVolumeData
 
@@ -83,6 +85,7 @@ class DockerRuntime:
         self.image_store = DockerImageStore(self._engine)
         self._events = EventWatch(self._engine, node_id, clock)
         self._sampler = UsageSampler(self._engine, self._containers)
+        self._paths = PathInspector()
         self._exits = ExitCauses(self._engine, clock)
         self.volume_data = LocalVolumeData(EngineVolumeDirectories(self._engine, node_id), clock)
 
@@ -133,6 +136,14 @@ class DockerRuntime:
 
     async def storage(self, *, measure: bool) -> NodeStorage:
         return await self._storage.inventory(measure=measure)
+
+    async def inspect_paths(self, paths: Sequence[str]) -> Mapping[str, PathState.ValueType]:
+        return await self._paths.inspect(paths) if self._engine.is_local else {}
+
+    async def create_path(self, new: NewPath) -> None:
+        if not self._engine.is_local:
+            raise WrongState(f"the Docker Engine at {self._engine.url} is not on a local socket")
+        await asyncio.to_thread(create_path, new)
 
     async def remove_image(self, image_id: str) -> None:
         await self._storage.remove_image(image_id)

@@ -99,7 +99,7 @@ class EngineVolumeDirectories:
 
     def _require_local(self, spec: VolumeSpec) -> None:
         reason = nonlocal_data_reason(spec)
-        if not reason and not self._engine.url.startswith("unix://"):
+        if not reason and not self._engine.is_local:
             reason = f"the Docker Engine at {self._engine.url} is not on a local socket"
         if reason:
             raise WrongState(

@@ -30,6 +30,7 @@ from swarmpy.core.model.volumes import engine_name, mounted_volumes
 from swarmpy.core.volumes.identity import is_removed_with
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
+from swarmpy.pb.binds_pb2 import NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.storage_pb2 import FileSystemUsage, NodeStorage
@@ -201,6 +202,13 @@ class ProcessRuntime:
             storage.volumes.count = len(volumes)
             storage.volumes.size_bytes = await asyncio.to_thread(tree_bytes, *volumes)
         return storage
+
+    async def inspect_paths(self, paths: Sequence[str]) -> Mapping[str, PathState.ValueType]:
+        """Return nothing; a process has no bind mounts."""
+        return {}
+
+    async def create_path(self, new: NewPath) -> None:
+        raise WrongState(f"cannot create {new.path}: the process runtime has no bind mounts")
 
     async def remove_image(self, image_id: str) -> None:
         """Do nothing, because there are no images."""

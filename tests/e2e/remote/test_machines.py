@@ -51,6 +51,20 @@ with connect(sys.argv[1], origin=origin, proxy=None) as socket:
     print(next(message for message in socket if '"id"' in message))
 """
 PAGE = "built on the laptop\n"
+BLOG = {
+    "compose.yaml": """
+services:
+  app:
+    image: swarmpy/hello:1
+    command: /app/run
+    stop_grace_period: 0s
+    volumes: ["./bin:/app:ro", "./app.conf:/etc/app.conf", "./data:/data", "$UPLOADS:/uploads"]
+volumes: {blog_uploads: {external: true}}
+""",
+    "bin/run": "#!/bin/sh\n(stat -c %a $0; cat /etc/app.conf /uploads/*) >/data/seen; sleep 999\n",
+    "app.conf": "settings\n",
+    "uploads/a": "photo\n",
+}
 
 
 @dataclass(frozen=True)
@@ -150,6 +164,28 @@ def test_three_commands_end_in_a_site_that_answers_on_every_host(site):
     assert site.context()["managers"] == ["ssh://root@h1", f"ssh://{SUDO_USER}@h2"]
     assert f"[h2]   Installing SwarmPy {__version__} into /opt/swarmpy" in site.setup_output
     assert "SWMPY-" not in site.setup_output
+
+
+def test_project_files_travel_and_a_data_directory_is_created_on_one_host(site):
+    laptop, data = site.laptop, "/var/lib/swarmpy-projects/blog/data"
+    laptop.host.exec("mkdir", "-p", "/var/tmp/blog/bin", "/var/tmp/blog/uploads")
+    for name, text in BLOG.items():
+        ssh_hosts.write(laptop.host, f"/var/tmp/blog/{name}", text)
+    laptop.host.exec("chmod", "750", "/var/tmp/blog/bin/run")
+    deploy = ("stack", "deploy", "-c", "/var/tmp/blog/compose.yaml", "blog")
+
+    refused = laptop.swarmpy(*deploy, code=2, UPLOADS="./uploads").stderr
+    [upload] = re.findall(r"upload it to a volume: (.*); then", refused)
+    path = f"PATH={os.path.dirname(SWARMPY)}:$PATH"  # noqa: PTH120
+    finish(laptop.start(program=("sh", "-c", f"{path}; {upload}")))
+    notes = laptop.swarmpy(*deploy, UPLOADS="blog_uploads").stderr
+
+    [holder] = [host for host in site.hosts if host.exec("ls", data, check=False) == "seen\n"]
+    assert f"./data is created at {data} on {holder.name}" in notes
+    assert holder.exec("cat", f"{data}/seen") == "750\nsettings\nphoto\n"
+    laptop.swarmpy("stack", "rm", "blog")
+    laptop.swarmpy("volume", "rm", "blog_uploads")
+    assert holder.exec("ls", data) == "seen\n"
 
 
 def test_repeating_the_commands_changes_nothing(site):

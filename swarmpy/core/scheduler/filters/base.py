@@ -14,6 +14,7 @@ from typing import ClassVar
 from swarmpy.core.auth.pod_security import checks_image_user
 from swarmpy.core.cluster.capabilities import Capability, capabilities_for
 from swarmpy.core.container.devices import plugins_of
+from swarmpy.core.model.binds import BindLocation, bind_locations
 from swarmpy.core.model.requests import reservations_of
 from swarmpy.core.scheduler.affinity import AffinityTerm, SkewRule, affinity_terms, skew_rules
 from swarmpy.core.scheduler.node_info import HostPort, NodeInfo, host_ports
@@ -50,6 +51,7 @@ class TaskRequirements:
     checks_image_user: bool = False
     """The node must verify that the image's user is not root."""
     capabilities: frozenset[Capability] = frozenset()
+    binds: tuple[BindLocation, ...] = ()
     group_topology: GroupTopology | None = field(default=None, compare=False)
 
     @property
@@ -90,6 +92,7 @@ class TaskRequirements:
             task.pod_security,
             checks_image_user(task),
             capabilities_for(task.spec),
+            bind_locations(task.spec),
         )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
+from swarmpy.core.scheduler.filters.binds import BindSources
 from swarmpy.core.scheduler.filters.node import (
     Capabilities,
     Constraints,
@@ -30,6 +31,7 @@ NODE_FILTERS: tuple[Filter, ...] = (
     Ready(),
     Nominations(),
     Constraints(),
+    BindSources(),
     Taints(),
     Platforms(),
     Plugins(),

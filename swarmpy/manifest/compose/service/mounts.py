@@ -10,6 +10,7 @@ from graphlib import CycleError, TopologicalSorter
 from swarmpy.core.validation.container import PROPAGATIONS
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import read_mode
+from swarmpy.manifest.compose.project_files import WrittenBind
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.text_file import from_system
@@ -50,7 +51,7 @@ def read_mounts(service: Reader, volumes: Mapping[str, str], context: Context) -
 
     `volumes` maps the volume names of the file to their swarm-wide names.
     """
-    by_target: dict[str, tuple[Mount, SourcePosition, str]] = {}
+    by_target: dict[str, tuple[Mount, Value, str]] = {}
     for path, item in service.items("volumes"):
         if isinstance(item, MappingNode):
             mount: Mount | None = _long(Reader(item, path, service.problems))
@@ -63,9 +64,13 @@ def read_mounts(service: Reader, volumes: Mapping[str, str], context: Context) -
         is_respelled = target in by_target and by_target[target][0].target != mount.target
         if is_respelled or ".." in mount.target.split("/"):
             mount.target = target
-        by_target[target] = mount, item.place, path
-    for mount, place, path in by_target.values():
-        _resolve(mount, place, path, volumes, context)
+        by_target[target] = mount, item, path
+    for mount, item, path in by_target.values():
+        text = mount.source
+        _resolve(mount, item.place, path, volumes, context)
+        if mount.type == MOUNT_TYPE_BIND:
+            creates = mount.create or not isinstance(item, MappingNode)
+            context.binds.append(WrittenBind(mount.source, text, creates))
     tmpfs = {_normalized(text.partition(":")[0]): text for text in service.string_or_list("tmpfs")}
     mounts = [mount for mount, _, _ in by_target.values()]
     return mounts + [_tmpfs(text, service) for text in tmpfs.values()]
@@ -209,7 +214,14 @@ def _resolve(
         elif mount.source.startswith("/"):
             mount.source = posixpath.normpath(mount.source)
         else:
-            add(place, path, f"source {mount.source!r}", "an absolute path on the node")
+            remedy = "to mount the project's files, use swarmpy stack deploy"
+            add(
+                place,
+                path,
+                f"source {mount.source!r}",
+                "an absolute path on the node",
+                remedy=remedy,
+            )
     elif mount.type == MOUNT_TYPE_VOLUME and mount.source:
         if mount.source in volumes:
             mount.source = volumes[mount.source]

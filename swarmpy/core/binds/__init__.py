@@ -1,0 +1,1 @@
+"""Decides what becomes of the sources of a stack's bind mounts."""

@@ -1,0 +1,79 @@
+"""What is known about a stack's bind sources before a deployment."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from swarmpy.core.model.binds import bind_mounts
+from swarmpy.core.model.events import node_name
+from swarmpy.core.scheduler.constraint import matches
+from swarmpy.pb.binds_pb2 import (
+    PATH_STATE_EMPTY,
+    PATH_STATE_MISSING,
+    PATH_STATE_PRESENT,
+    PATH_STATE_UNKNOWN,
+    PathState,
+)
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
+from swarmpy.pb.types_pb2 import Mount
+
+NAMES_MAX = 5
+
+
+@dataclass(frozen=True, slots=True)
+class BindState:
+    nodes: Mapping[str, Node]
+    """The nodes that run containers, by id."""
+    paths: Mapping[str, Mapping[str, PathState.ValueType]]
+    """Node id -> the state of each path. A node that did not respond is absent."""
+    deployed: Mapping[str, TaskSpec]
+    """The stack's current services and cron jobs, by name."""
+    started: Collection[str]
+    """The sources that a task of the stack has started with."""
+    allows_host_paths: bool = True
+    """False under a Pod Security Standard. No node is asked about its paths then."""
+
+    def eligible(self, workload: ServiceSpec) -> set[str]:
+        """Return the nodes that match the constraints. A drained or down node may have data."""
+        constraints = workload.task.placement.constraints
+        return {key for key, node in self.nodes.items() if matches(constraints, node)}
+
+    def holders(self, path: str) -> set[str]:
+        return self._with(path, PATH_STATE_EMPTY, PATH_STATE_PRESENT)
+
+    def with_data(self, path: str) -> set[str]:
+        return self._with(path, PATH_STATE_PRESENT)
+
+    def lacking(self, path: str) -> set[str]:
+        return self._with(path, PATH_STATE_MISSING)
+
+    def unable(self, path: str) -> set[str]:
+        """Return the nodes that cannot tell, such as those of an older version."""
+        return self._with(path, PATH_STATE_UNKNOWN)
+
+    def silent(self) -> set[str]:
+        return self.nodes.keys() - self.paths.keys()
+
+    def mounts_in_use(self, workload: str = "") -> Iterator[Mount]:
+        """Yield the deployed bind mounts whose source has existed, of one workload or of all."""
+        for name, spec in sorted(self.deployed.items()):
+            if workload in {"", name}:
+                mounts = bind_mounts(spec)
+                yield from (one for one in mounts if one.node_ids or one.source in self.started)
+
+    def has_existed(self, path: str) -> bool:
+        return path in self.started or any(one.source == path for one in self.mounts_in_use())
+
+    def names(self, node_ids: Iterable[str]) -> str:
+        names = sorted(node_name(self.nodes.get(key), key) for key in node_ids)
+        more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
+        return ", ".join(names[:NAMES_MAX]) + more
+
+    def _with(self, path: str, *states: PathState.ValueType) -> set[str]:
+        return {
+            key
+            for key, paths in self.paths.items()
+            if key in self.nodes and paths.get(path, PATH_STATE_UNKNOWN) in states
+        }

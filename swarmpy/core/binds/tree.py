@@ -1,0 +1,66 @@
+"""File trees: the form in which a project's files and directories travel to the nodes."""
+
+from __future__ import annotations
+
+import posixpath
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from swarmpy.core.validation.files import DATA_MAX_BYTES, KEYS_MAX
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.binds_pb2 import FileTree
+
+TREE_MAX_BYTES: Final = DATA_MAX_BYTES
+ENTRIES_MAX: Final = KEYS_MAX
+DEPTH_MAX: Final = 64
+PATH_MAX_BYTES: Final = 2048
+ID_MAX: Final = (1 << 32) - 2
+PLACEHOLDERS: Final = frozenset({".gitkeep", ".keep", ".gitignore", ".DS_Store"})
+"""A directory with only such files counts as empty."""
+
+
+def is_directory(tree: FileTree) -> bool:
+    return bool(tree.entries) and tree.entries[0].directory
+
+
+def has_content(tree: FileTree) -> bool:
+    """Return False for an empty file, and for a directory that has no files but placeholders."""
+    if not is_directory(tree):
+        return any(entry.data for entry in tree.entries)
+    files = (entry for entry in tree.entries if not entry.directory)
+    return any(posixpath.basename(entry.path) not in PLACEHOLDERS for entry in files)
+
+
+def check_tree(tree: FileTree) -> None:
+    """Raise InvalidInput unless writing the entries in order stays inside the tree's root."""
+    if len(tree.entries) > ENTRIES_MAX + 1:
+        raise InvalidInput(f"file tree has more than {ENTRIES_MAX} entries")
+    is_parent: dict[str, bool] = {}
+    for entry in tree.entries:
+        parts = entry.path.split("/")
+        if is_parent:
+            is_plain = {"", ".", ".."}.isdisjoint(parts) and "\0" not in entry.path
+            is_plain &= (
+                len(parts[-1].encode()) <= 255 and len(entry.path.encode()) <= PATH_MAX_BYTES
+            )
+            is_valid = is_plain and is_parent.get("/".join(parts[:-1]), False)
+        else:
+            is_valid = not entry.path
+        if not is_valid or entry.path in is_parent or len(parts) > DEPTH_MAX:
+            raise InvalidInput(f"file tree has the invalid path {entry.path!r}")
+        if entry.mode > 0o777 or max(entry.uid, entry.gid) > ID_MAX:
+            raise InvalidInput(f"file tree has an invalid mode or owner for {entry.path!r}")
+        is_parent[entry.path] = entry.directory
+
+
+def parse_directory(data: bytes) -> FileTree:
+    """Return the directory that a secret holds. Raises InvalidInput."""
+    try:
+        tree = FileTree.FromString(data)
+    except DecodeError:
+        raise InvalidInput("file tree cannot be decoded") from None
+    check_tree(tree)
+    if not is_directory(tree):
+        raise InvalidInput("file tree is not a directory")
+    return tree

@@ -1,0 +1,37 @@
+"""The filter for bind mounts whose source only some nodes have."""
+
+from __future__ import annotations
+
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
+from swarmpy.core.scheduler.node_info import NodeInfo
+
+
+class BindSources(Filter):
+    """The node had the sources of the task's bind mounts when its stack was deployed."""
+
+    name = "bind mount"
+
+    def applies(self, requirements: TaskRequirements) -> bool:
+        return bool(requirements.binds)
+
+    def passes(self, requirements: TaskRequirements, info: NodeInfo) -> bool:
+        return not _elsewhere(requirements, info)
+
+    def describe(self, requirements: TaskRequirements) -> str:
+        return f"the node that has {' and '.join(bind.source for bind in requirements.binds)}"
+
+    def explain(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        missing = _elsewhere(requirements, info)
+        found = f"{missing} is on another node" if missing else "it is that node"
+        return f"needs {self.describe(requirements)}; {found}"
+
+    def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
+        return (
+            f"copy {_elsewhere(requirements, info)} to {info.name}, constrain the service to that "
+            "node, and deploy the stack again"
+        )
+
+
+def _elsewhere(requirements: TaskRequirements, info: NodeInfo) -> str:
+    """Return a source that the node lacks, or ""."""
+    return next((bind.source for bind in requirements.binds if info.id not in bind.node_ids), "")

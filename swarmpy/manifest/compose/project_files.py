@@ -1,0 +1,149 @@
+"""Describes the sources of a project's bind mounts, with the content of those that can travel.
+
+Only the leader knows whether a node has a path. What prevents travelling is therefore part of the
+description, and becomes an error only if no node has the path.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from swarmpy.core.binds.tree import DEPTH_MAX, ENTRIES_MAX, TREE_MAX_BYTES, has_content
+from swarmpy.core.validation.stack import STACK_MAX_BYTES
+from swarmpy.manifest.problems import printable
+from swarmpy.manifest.text_file import STDIN, from_system, is_unicode, system_path
+from swarmpy.pb.binds_pb2 import BindSource, FileTree
+
+TOTAL_MAX_BYTES = STACK_MAX_BYTES // 2
+TOO_LARGE = f"is larger than {TREE_MAX_BYTES >> 20} MiB"
+
+
+@dataclass(frozen=True, slots=True)
+class WrittenBind:
+    """The source of a bind mount in a Compose file."""
+
+    path: str
+    text: str
+    """As it is written."""
+    create: bool
+
+
+class _CannotTravelError(Exception):
+    """Its text completes the sentence "it ..."."""
+
+
+def describe_sources(binds: Iterable[WrittenBind], compose_file: Path | None) -> list[BindSource]:
+    """Return one description for each path. Without a Compose file, nothing is read."""
+    sources: dict[str, BindSource] = {}
+    room_bytes = TOTAL_MAX_BYTES
+    # If a path is also written as an absolute one, that is its meaning.
+    for bind in sorted(binds, key=lambda bind: not bind.text.startswith("/")):
+        if bind.path not in sources:
+            source = sources[bind.path] = BindSource(path=bind.path)
+            if compose_file is not None:
+                _describe(source, bind.text, compose_file)
+            if source.content.ByteSize() > room_bytes:
+                source.ClearField("content")
+                source.error = f"exceeds the {TOTAL_MAX_BYTES >> 20} MiB for all project files"
+            room_bytes -= source.content.ByteSize()
+        sources[bind.path].create |= bind.create and not _is_file(bind.path, compose_file)
+    return list(sources.values())
+
+
+def _is_file(path: str, compose_file: Path | None) -> bool:
+    local = system_path(path)
+    return compose_file is not None and os.path.exists(local) and not os.path.isdir(local)  # noqa: PTH110, PTH112
+
+
+def _describe(source: BindSource, text: str, compose_file: Path) -> None:
+    file = Path(os.path.normpath(compose_file.absolute()))
+    root, path = file.parent, system_path(source.path)
+    is_inside = path.is_relative_to(root)
+    is_absolute = text.startswith("/")
+    # As with ${PWD}/site.conf, an absolute path can name a file of the project.
+    if is_absolute and (not is_inside or root == root.parent or compose_file == STDIN):
+        return
+    try:
+        content = _read(path, root) if is_inside else _read_outside(path)
+    except _CannotTravelError as error:
+        if is_absolute:
+            return
+        source.error = printable(str(error))
+    else:
+        if is_absolute and not has_content(content):
+            return
+        source.content.CopyFrom(content)
+    relative = from_system(os.path.relpath(path, root))
+    if is_inside:
+        source.name = "." if relative == "." else f"./{relative}"
+    else:
+        source.name = os.path.normpath(text) if text.startswith("~") else relative
+    if compose_file != STDIN and is_unicode(name := from_system(str(file))):
+        source.compose_file = name
+
+
+def _read_outside(path: Path) -> FileTree:
+    """Return an empty tree for an absent path or an empty directory. Nothing else is read."""
+    try:
+        is_empty = not any(path.iterdir())
+    except (FileNotFoundError, ValueError):
+        is_empty = True
+    except OSError:
+        is_empty = False
+    if not is_empty:
+        raise _CannotTravelError("is outside the project's directory")
+    return FileTree()
+
+
+def _read(path: Path, root: Path) -> FileTree:
+    """Return the tree at a path, with each link replaced by its target; empty if it is absent."""
+    tree, real_root = FileTree(), Path(os.path.realpath(root))
+    waiting, size_bytes = [""], 0
+    for name in waiting:
+        entry = path / system_path(name)
+        subject = f"contains {name}, which " if name else ""
+        try:
+            if not Path(os.path.realpath(entry)).is_relative_to(real_root):
+                raise _CannotTravelError(f"{subject}is a link that leaves the project")
+            status = entry.stat()
+            children = _children(entry, name) if stat.S_ISDIR(status.st_mode) else None
+            data = b"" if children is not None else _data(entry, status, subject)
+        except (FileNotFoundError, NotADirectoryError, ValueError):
+            continue  # also a dangling link, such as an editor's lock file
+        except OSError as error:
+            raise _CannotTravelError(f"{subject}cannot be read: {error.strerror}") from None
+        added = tree.entries.add(
+            path=name, directory=children is not None, mode=status.st_mode & 0o777, data=data
+        )
+        added.uid, added.gid = status.st_uid, status.st_gid
+        waiting += children or ()
+        size_bytes += len(data)
+        if len(waiting) > ENTRIES_MAX + 1:
+            raise _CannotTravelError(f"has more than {ENTRIES_MAX} entries")
+        if size_bytes > TREE_MAX_BYTES:
+            raise _CannotTravelError(TOO_LARGE)
+    if len(tree.entries) > 1 and tree.ByteSize() > TREE_MAX_BYTES:
+        raise _CannotTravelError(TOO_LARGE)
+    return tree
+
+
+def _children(directory: Path, name: str) -> list[str]:
+    children = sorted(from_system(child.name) for child in directory.iterdir())
+    if not all(map(is_unicode, children)):
+        raise _CannotTravelError("contains a file name that is not UTF-8")
+    if children and name.count("/") + 1 >= DEPTH_MAX:
+        raise _CannotTravelError(f"has more than {DEPTH_MAX} levels")
+    return [f"{name}/{child}" if name else child for child in children]
+
+
+def _data(path: Path, status: os.stat_result, subject: str) -> bytes:
+    if not stat.S_ISREG(status.st_mode):
+        raise _CannotTravelError(f"{subject}is a socket, a pipe or a device")
+    if status.st_size > TREE_MAX_BYTES:
+        raise _CannotTravelError(TOO_LARGE)
+    with path.open("rb") as file:
+        return file.read(TREE_MAX_BYTES + 1)
