@@ -51,6 +51,11 @@ class LoadedStack:
     bind_sources: Sequence[BindSource] = ()
     """Pass this to the client, so that missing directories are created and project files travel."""
 
+    @property
+    def important_warnings(self) -> list[str]:
+        """The `warnings` that are not harmless."""
+        return [warning for warning in self.warnings if warning not in self.harmless]
+
 
 @contextmanager
 def _gc_paused() -> Iterator[None]:

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from swarmpy.core.container.probe import HEALTH_RETRIES
 from swarmpy.pb.types_pb2 import ExecAction, HealthCheck, Probe
 
 INTERVAL_S = 30.0
 TIMEOUT_S = 30.0
-RETRIES = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ def schedule_of(check: HealthCheck) -> Schedule | None:
         argv=command,
         interval_s=interval_s,
         timeout_s=check.timeout_s or TIMEOUT_S,
-        retries=check.retries or RETRIES,
+        retries=check.retries or HEALTH_RETRIES,
         start_period_s=check.start_period_s,
         start_interval_s=check.start_interval_s or interval_s,
     )

@@ -78,15 +78,27 @@ def load_compose_files(
     from swarmpy.manifest.load import load_stack  # noqa: PLC0415
 
     paths = [path for given in files or () for path in _split_paths(given)]
-    paths = paths or [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
     loaded = load_stack(
-        paths,
+        paths or _default_paths(),
         name=name,
         environment=os.environ,
         profiles=profiles or [],
         elsewhere=_labels_of_services,
     )
-    for warning in loaded.warnings:
-        if verbose or warning not in loaded.harmless:
-            render.warn(warning)
+    for warning in loaded.warnings if verbose else loaded.important_warnings:
+        render.warn(warning)
     return loaded
+
+
+def _default_paths() -> list[Path]:
+    """Return the default file, and warn about the other files that Compose would read."""
+    paths = [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
+    overrides = [path.with_suffix(f".override{path.suffix}") for path in map(Path, DEFAULT_FILES)]
+    if os.environ.get("COMPOSE_FILE"):
+        render.warn("COMPOSE_FILE is not read, unlike in Docker Compose; pass each file with -c")
+    elif paths and (override := next(filter(Path.is_file, overrides), None)):
+        render.warn(
+            f"{override} is not read, unlike in Docker Compose; pass each file with -c: "
+            f"-c {paths[0]} -c {override}"
+        )
+    return paths

@@ -16,6 +16,8 @@ PERIOD_S = 10.0
 TIMEOUT_S = 1.0
 SUCCESS_THRESHOLD = 1
 FAILURE_THRESHOLD = 3
+HEALTH_RETRIES = 3
+"""The default `retries` of a Docker health check."""
 
 
 class ProbeKind(StrEnum):

@@ -1,6 +1,7 @@
 """Resolves a DNS name to the services or tasks that it refers to, and parses reverse names.
 
     web  web.STACK  STACK_web  ALIAS          a service
+    STACK-web-1                               the same, by Docker Compose's container name
     tasks.web  (or any form above)            its ready tasks
     db-0  db-0.db  10-128-0-7.web             a single task
     web.STACK.svc.DOMAIN  db-0.db.STACK.svc.DOMAIN  10-128-0-7.STACK.pod.DOMAIN
@@ -88,6 +89,7 @@ def resolve_name(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | No
             _services(zone, name.removeprefix(TASKS), scope), has_prefix=name.startswith(TASKS)
         )
         or _task_of_service(zone, name, scope)
+        or _of_services(_by_compose_name(zone, name, scope))
     )
 
 
@@ -172,6 +174,14 @@ def _task_of_service(zone: Zone, name: str, scope: ClientScope) -> ResolvedName 
     return None
 
 
+def _by_compose_name(zone: Zone, name: str, scope: ClientScope) -> list[ServiceEndpoints]:
+    """Resolve STACK-SERVICE-1, which is Docker Compose's name for a service's first container."""
+    if not name.endswith("-1"):
+        return []
+    splits = _splits(name.removesuffix("-1"), "-")
+    return next(filter(None, (zone.in_namespace(rest, stack, scope) for stack, rest in splits)), [])
+
+
 def _tasks_named(
     label: str, services: Iterable[ServiceEndpoints]
 ) -> list[tuple[ServiceEndpoints, ServiceMember]]:
@@ -184,12 +194,12 @@ def _tasks_named(
     ]
 
 
-def _splits(name: str) -> Iterator[tuple[str, str]]:
-    """Yield the parts before and after each dot, from left to right."""
-    index = name.find(".")
+def _splits(name: str, separator: str = ".") -> Iterator[tuple[str, str]]:
+    """Yield the parts before and after each separator, from left to right."""
+    index = name.find(separator)
     while index >= 0:
         yield name[:index], name[index + 1 :]
-        index = name.find(".", index + 1)
+        index = name.find(separator, index + 1)
 
 
 def _prefer_balancers(services: Iterable[ServiceEndpoints]) -> tuple[ServiceEndpoints, ...]:

@@ -168,7 +168,7 @@ async def plan(client: Client, params: Params) -> Json:
     unresolved = [f"cannot look up {image}: {error}" for image, error in images.errors.items()]
     return {
         "errors": [],
-        "warnings": _located([*loaded.warnings, *unresolved]),
+        "warnings": _located([*loaded.important_warnings, *unresolved]),
         "index": str(planned.index),  # too large for a JavaScript number
         "digests": dict(images.digests),
         "changes": [

@@ -18,7 +18,8 @@ def compose_problems(rendered: Rendered) -> list[str]:
         _write(Path(scratch), rendered.files | dict.fromkeys(rendered.secrets.values(), b"value"))
         for path in rendered.stacks.values():
             try:
-                problems += load_stack([Path(scratch, path)], name=None, environment={}).warnings
+                loaded = load_stack([Path(scratch, path)], name=None, environment={})
+                problems += loaded.important_warnings
             except InvalidInput as error:
                 problems += [f"fix before deploying: {line}" for line in error.message.split("\n")]
     return [text.replace(f"{scratch}/", "") for text in problems]

@@ -9,6 +9,7 @@ from typing import TypeVar
 from swarmpy.core.validation.stack import stack_errors
 from swarmpy.core.validation.update import check_canaries_in_file
 from swarmpy.manifest.compose.context import Context
+from swarmpy.manifest.compose.differences import Project, Service, warn_of_differences
 from swarmpy.manifest.compose.files import DeclaredFile, mentioned_names, read_declared
 from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
 from swarmpy.manifest.compose.routes import read_routes
@@ -142,6 +143,8 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         del specs[name], sections[name]
     default_awaited_restart_policy(specs, sections)
     check_addresses(specs, networks, sections)
+    services = {name: Service(name, spec, sections[name]) for name, spec in specs.items()}
+    warn_of_differences(Project(context.stack, services, networks, declarations))
     joined = merge_into_pods(specs, sections, context)
     cron_jobs = [job for name, (_, job) in loaded.items() if job is not None and name in specs]
     cron_names = {cron_job.name for cron_job in cron_jobs}

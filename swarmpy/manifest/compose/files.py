@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
+import stat
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 
@@ -34,6 +35,8 @@ class DeclaredFile:
     """None if it is external or could not be read."""
     entries: Mapping[str, bytes] = field(default_factory=dict)
     template: bool = False
+    source_mode: int = 0
+    """The permissions of the file that it was read from, if any."""
 
 
 def mentioned_names(services: Iterable[Reader]) -> set[str]:
@@ -72,8 +75,20 @@ def read_declared(
         template = section.choice("template_driver", {"golang": True}, default=False)
         labels = section.string_map("labels")
         section.done(dict.fromkeys(("driver", "driver_opts"), "use file, content or environment"))
-        found[name] = DeclaredFile(stored, labels, data, entries, template)
+        mode = _source_mode(section, context) if data else 0
+        found[name] = DeclaredFile(stored, labels, data, entries, template, mode)
     return found
+
+
+def _source_mode(section: Reader, context: Context) -> int:
+    if context.is_text_only or not section.has("file"):
+        return 0
+    try:
+        return stat.S_IMODE(
+            context.path(section.text("file"), section.position_of("file")).stat().st_mode
+        )
+    except (OSError, ValueError):
+        return 0
 
 
 def _keeps_content(section: Reader, kind: str, stored: str, context: Context) -> bool:

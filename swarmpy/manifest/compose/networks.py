@@ -17,10 +17,8 @@ DEFAULT = "default"
 HOST = "host"
 BRIDGE = "bridge"
 DRIVERS = {BRIDGE: BRIDGE, "overlay": "overlay", "host": HOST}
-IGNORED_POOL_KEYS = dict.fromkeys(
-    ("gateway", "ip_range", "aux_addresses"), "the swarm allocates network addresses"
-)
-IGNORED_IPAM_KEYS = dict.fromkeys(("driver", "options"), "the swarm allocates network addresses")
+OWN_IPAM = "the swarm allocates network addresses"
+OWN_GATEWAY = "the gateway is the subnet's second-to-last address; use that one to reach the node"
 IGNORED_ATTACHMENT_KEYS = {
     **dict.fromkeys(
         ("ipv6_address", "link_local_ips"),
@@ -109,8 +107,10 @@ def _read_subnets(network: Reader, spec: NetworkSpec) -> None:
             pool.error("subnet", "too many subnets", "at most one IPv4 and one IPv6 subnet")
         elif subnet:
             setattr(spec, field, subnet)
-        pool.warn_ignored(IGNORED_POOL_KEYS)
-    ipam.warn_ignored(IGNORED_IPAM_KEYS)
+        pool.warn_ignored({"gateway": OWN_GATEWAY})
+        pool.warn_ignored(dict.fromkeys(("ip_range", "aux_addresses"), OWN_IPAM), harmless=True)
+    is_default = ipam.text("driver", "default") == "default"
+    ipam.warn_ignored(dict.fromkeys(("driver", "options"), OWN_IPAM), harmless=is_default)
     ipam.done()
 
 

@@ -16,6 +16,7 @@ from swarmpy.core.container.template import is_template
 from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.scalars import as_boolean
+from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.tree import Scalar
 from swarmpy.pb.specs_pb2 import (
     VOLUME_RETENTION_DELETE,
@@ -47,7 +48,7 @@ def read_volumes(file: Reader, context: Context) -> tuple[dict[str, str], list[V
         elif is_template(stored):
             _check_templated(volume)
         else:
-            specs.append(_read_volume(volume, stored))
+            specs.append(_with_absolute_device(_read_volume(volume, stored), volume, context))
         volume.done()
     return names, specs
 
@@ -66,6 +67,16 @@ def _read_volume(volume: Reader, stored: str) -> VolumeSpec:
         spec.per_node = spec.scope == VOLUME_SCOPE_NODE and extension.has("scope")
         _read_retention(extension, spec)
         extension.done()
+    return spec
+
+
+def _with_absolute_device(spec: VolumeSpec, volume: Reader, context: Context) -> VolumeSpec:
+    """Resolve the relative `device` of a bind volume. Compose does so if the driver is named."""
+    device, place = spec.options.get("device", ""), volume.position_of("driver_opts")
+    is_bind = volume.text("driver") == "local" and spec.options.get("o") == "bind"
+    is_relative = is_bind and device and not device.startswith("/")
+    if is_relative and not context.refuses_files(place, volume.path_of("driver_opts")):
+        spec.options["device"] = from_system(str(context.path(device, place)))
     return spec
 
 

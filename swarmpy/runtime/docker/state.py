@@ -6,6 +6,7 @@ import asyncio
 import json
 from typing import Any
 
+from swarmpy.core.container.probe import HEALTH_RETRIES
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.errors import EngineUnavailable
@@ -15,7 +16,7 @@ from swarmpy.runtime.docker.anonymous_volumes.records import anonymous_mounts
 from swarmpy.runtime.docker.client import open_stream
 from swarmpy.runtime.docker.config import DIGEST_LABEL, IMAGE_LABEL, PORTS_LABEL, TASK_LABEL
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
-from swarmpy.runtime.health import RETRIES, schedule_of
+from swarmpy.runtime.health import schedule_of
 
 SAMPLE_TIMEOUT_S = 10.0
 """An engine samples once a second."""
@@ -126,7 +127,7 @@ def _health(state: dict[str, Any], config: dict[str, Any]) -> tuple[bool | None,
     if (check.get("Test") or ["NONE"])[0] == "NONE":
         return None, False
     health = state.get("Health") or {}
-    failed = health.get("FailingStreak", 0) >= (check.get("Retries") or RETRIES)
+    failed = health.get("FailingStreak", 0) >= (check.get("Retries") or HEALTH_RETRIES)
     healthy = bool(state["Running"]) and health.get("Status") == "healthy"
     return healthy, health.get("Status") == "unhealthy" and failed
 

@@ -85,3 +85,17 @@ def test_harmless_warnings_are_printed_only_with_verbose(
         assert key not in quiet
     assert "web.command:" in quiet
     assert "web.command:" in verbose
+
+
+def test_files_that_only_compose_would_read_are_reported(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("COMPOSE_FILE", raising=False)
+    Path("compose.yaml").write_text("services: {web: {image: 'web:2'}}")
+    assert run("stack", "plan", "shop").stderr == ""
+    Path("compose.override.yml").touch()
+    assert "-c compose.yaml -c compose.override.yml" in run("stack", "plan", "shop").stderr
+    monkeypatch.setenv("COMPOSE_FILE", "other.yaml")
+    assert "COMPOSE_FILE is not read" in run("stack", "plan", "shop").stderr
+    assert run("stack", "plan", "-c", "compose.yaml", "shop").stderr == ""

@@ -24,6 +24,10 @@ CONDITIONS = {
     "service_completed_successfully": DEPENDENCY_CONDITION_COMPLETED,
 }
 
+NO_RESTART = (
+    "a service is not restarted when a dependency is updated; "
+    "run swarmpy service update --force if it cannot reconnect"
+)
 EXTERNAL_HINT = "for a service of another stack, use x-swarmpy: {depends_on: {STACK_SERVICE: {}}}"
 
 
@@ -41,13 +45,11 @@ def read_dependencies(
         for name, section in service.sections("depends_on"):
             condition = section.choice("condition", CONDITIONS, DEPENDENCY_CONDITION_STARTED)
             is_required = section.boolean("required", default=True)
-            section.warn_ignored(
-                {"restart": "a service is not restarted when a dependency is updated"}
-            )
+            section.warn_ignored({"restart": NO_RESTART}, harmless=not section.boolean("restart"))
             section.done()
             if is_required or name in services:
                 found[name] = Dependency(condition=condition)
-    for name in read_links(service):
+    for name, _ in read_links(service):
         found.setdefault(name, Dependency())
     for name, item in found.items():
         item.service = context.stored_name(name)
@@ -68,10 +70,10 @@ def _external_dependencies(service: Reader) -> list[Dependency]:
     return found
 
 
-def read_links(service: Reader) -> dict[str, str]:
-    """Return service -> alias for `links: [db, "db:database"]`."""
+def read_links(service: Reader) -> list[tuple[str, str]]:
+    """Return (service, alias) for each item of `links: [db, "db:database"]`."""
     pairs = (text.partition(":") for text in service.texts("links"))
-    return {name: alias or name for name, _, alias in pairs}
+    return [(name, alias or name) for name, _, alias in pairs]
 
 
 def default_awaited_restart_policy(
@@ -94,13 +96,15 @@ def default_awaited_restart_policy(
             spec.task.restart.condition = RESTART_CONDITION_NONE
 
 
-def apply_links(specs: Mapping[str, ServiceSpec], links: Mapping[str, Mapping[str, str]]) -> None:
+def apply_links(
+    specs: Mapping[str, ServiceSpec], links: Mapping[str, Iterable[tuple[str, str]]]
+) -> None:
     """Add each link's alias to the linked service, on the networks that both share.
 
     Both mappings are keyed by the names in the file.
     """
     for name, linked in links.items():
-        for other, alias in linked.items():
+        for other, alias in linked:
             if alias == other or other not in specs:
                 continue
             own = {item.network for item in specs[name].task.networks}

@@ -115,7 +115,9 @@ def apply_volumes_from(
                 if _normalized(mount.target) not in targets:
                     targets.add(_normalized(mount.target))
                     mounts.append(mount)
-                    mounts[-1].read_only |= is_read_only
+                    # The engine refuses a read-only anonymous volume.
+                    is_anonymous = mount.type == MOUNT_TYPE_VOLUME and not mount.source
+                    mounts[-1].read_only |= is_read_only and not is_anonymous
 
 
 def _tmpfs(text: str, service: Reader) -> Mount:

@@ -1,0 +1,392 @@
+"""Warns about the parts of a project that run differently than under `docker compose up`.
+
+Each check finds the services that meet one row of "Differences at run time" in
+docs/reference/compose.md. A key that is merely ignored is reported by the module that reads it.
+"""
+
+from __future__ import annotations
+
+import re
+import stat
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from ipaddress import IPv4Network
+from typing import NamedTuple
+
+from swarmpy.core.container.docker_socket import is_engine_socket
+from swarmpy.core.container.probe import HEALTH_RETRIES
+from swarmpy.core.model.requests import has_gpus
+from swarmpy.core.network.overlay import gateway_of
+from swarmpy.manifest.compose.files import DeclaredFile
+from swarmpy.manifest.compose.service.container import Declarations
+from swarmpy.manifest.compose.service.dependencies import CONDITIONS, read_links
+from swarmpy.manifest.reader import EXTENSION, Reader
+from swarmpy.manifest.tree import MappingNode
+from swarmpy.pb.specs_pb2 import (
+    DEPENDENCY_CONDITION_HEALTHY,
+    DEPENDENCY_CONDITION_STARTED,
+    ContainerSpec,
+    NetworkSpec,
+    ServiceSpec,
+)
+from swarmpy.pb.types_pb2 import (
+    MOUNT_TYPE_VOLUME,
+    RESTART_CONDITION_NONE,
+    FileReference,
+)
+
+SWARM_KEYS = ("mode", "placement", "labels", "update_config", "rollback_config", "endpoint_mode")
+"""The keys of `deploy` that only a swarm acts on."""
+SHORT_START_S = 30.0
+"""Many programs need longer than this to start."""
+LONG_INTERVAL_S = 60.0
+_WORD = re.compile(r"[\w.-]+")
+
+
+class Finding(NamedTuple):
+    key: str
+    """The service's key that the warning points at."""
+    message: str
+    harmless: bool = False
+
+
+@dataclass(frozen=True)
+class Service:
+    name: str
+    spec: ServiceSpec
+    section: Reader
+
+    @property
+    def container(self) -> ContainerSpec:
+        return self.spec.task.containers[0]
+
+    @cached_property
+    def networks(self) -> set[str]:
+        return {attachment.network for attachment in self.spec.task.networks}
+
+    @cached_property
+    def words(self) -> dict[str, str]:
+        """Each word of the settings that can hold a host's name or address -> its key."""
+        container = self.container
+        texts = {
+            "entrypoint": container.command,
+            "command": container.args,
+            "healthcheck": container.health_check.test,
+            "extra_hosts": container.extra_hosts,
+            "dns": container.dns.servers,
+            "environment": sorted(container.environment.values()),
+        }
+        return {
+            word: key
+            for key, items in texts.items()
+            for text in items
+            for word in _WORD.findall(text)
+        }
+
+
+@dataclass(frozen=True)
+class Project:
+    stack: str
+    services: Mapping[str, Service]
+    networks: Sequence[NetworkSpec]
+    declarations: Declarations
+
+    @cached_property
+    def is_for_swarm(self) -> bool:
+        """Whether the author wrote the file for a swarm, and so expects Swarm's behavior."""
+        return any(
+            EXTENSION in section.entries()
+            or (
+                isinstance(deploy := section.value("deploy"), MappingNode)
+                and not deploy.entries.keys().isdisjoint(SWARM_KEYS)
+            )
+            for section in (service.section for service in self.services.values())
+        )
+
+    @cached_property
+    def awaited_healthy(self) -> set[str]:
+        """The swarm-wide names of the services that another one needs to be healthy."""
+        return {
+            dependency.service
+            for service in self.services.values()
+            for dependency in service.spec.depends_on
+            if dependency.condition == DEPENDENCY_CONDITION_HEALTHY
+        }
+
+    @cached_property
+    def name_owners(self) -> dict[tuple[str, str], set[str]]:
+        """(network, DNS name) -> the services that have this name or alias there."""
+        owners: dict[tuple[str, str], set[str]] = {}
+        for service in self.services.values():
+            for attachment in service.spec.task.networks:
+                for name in (service.name, *attachment.aliases):
+                    owners.setdefault((attachment.network, name), set()).add(service.name)
+        return owners
+
+    @cached_property
+    def moved_gateways(self) -> dict[str, str]:
+        """Each subnet's first address, which is the gateway under Compose -> the gateway here."""
+        assigned = {
+            attachment.address
+            for service in self.services.values()
+            for attachment in service.spec.task.networks
+        }
+        firsts = {}
+        for network in self.networks:
+            with suppress(ValueError, IndexError):  # stack validation reports an invalid subnet
+                firsts[str(IPv4Network(network.subnet)[1])] = gateway_of(network.subnet)
+        return {first: gateway for first, gateway in firsts.items() if first not in assigned}
+
+    @cached_property
+    def network_names(self) -> set[str]:
+        return set(self.declarations.networks.values())
+
+    @cached_property
+    def gpu_users(self) -> list[str]:
+        return [name for name, service in self.services.items() if has_gpus(service.spec.task)]
+
+    @cached_property
+    def files(self) -> dict[tuple[str, str], DeclaredFile]:
+        """("configs" or "secrets", swarm-wide name) -> its declaration."""
+        kinds = {"configs": self.declarations.configs, "secrets": self.declarations.secrets}
+        return {(kind, item.name): item for kind, items in kinds.items() for item in items.values()}
+
+
+def _health_check(service: Service, project: Project) -> Iterator[Finding]:
+    check = service.container.health_check
+    if project.is_for_swarm or not check.ListFields() or check.test[:1] == ["NONE"]:
+        return
+    if check.interval_s > LONG_INTERVAL_S and not check.start_period_s:
+        yield Finding(
+            "healthcheck",
+            f"the service gets no traffic until the first check, after {check.interval_s:g}s; "
+            "set start_period, during which checks run every 5s",
+        )
+    allowed_s = check.start_period_s + check.interval_s * (check.retries or HEALTH_RETRIES)
+    # If a service waits for the check, Compose fails too when it does not pass in time.
+    is_tight = check.interval_s and allowed_s <= SHORT_START_S
+    is_tight = is_tight and service.spec.name not in project.awaited_healthy
+    within = f" within {allowed_s:g}s of its start" if is_tight else ""
+    yield Finding(
+        "healthcheck",
+        f"a container that does not pass it{within} gets no traffic and is replaced, where Compose "
+        "leaves it running; set start_period to the longest time that a start can take",
+        harmless=not is_tight,
+    )
+
+
+def _writable_layer(service: Service, project: Project) -> Iterator[Finding]:
+    container = service.container
+    restarts = service.spec.task.restart.condition != RESTART_CONDITION_NONE
+    has_state = container.read_only or container.mounts
+    if service.section.has("restart") and restarts and not has_state and not project.is_for_swarm:
+        yield Finding(
+            "restart",
+            "a restart creates a new container, without the files that the old one wrote; "
+            "keep them in a volume",
+            harmless=True,
+        )
+
+
+def _finished_service(service: Service, project: Project) -> Iterator[Finding]:
+    is_final = service.spec.task.restart.condition == RESTART_CONDITION_NONE
+    if is_final and service.section.has("restart") and not project.is_for_swarm:
+        yield Finding(
+            "restart",
+            "once it has completed, deploying it unchanged does not run it again; "
+            f"run swarmpy service update --force {service.spec.name}",
+            harmless=True,
+        )
+
+
+def _optional_dependencies(service: Service, project: Project) -> Iterator[Finding]:
+    if not isinstance(service.section.value("depends_on"), MappingNode):
+        return
+    for name, entry in service.section.sections("depends_on"):
+        can_fail = CONDITIONS.get(entry.text("condition")) not in {
+            None,
+            DEPENDENCY_CONDITION_STARTED,
+        }
+        if can_fail and name in project.services and not entry.boolean("required", default=True):
+            yield Finding(
+                "depends_on",
+                f"{service.name} does not start if {name} fails, despite required: false; "
+                "remove the dependency if it may fail",
+            )
+
+
+def _shared_network_namespace(service: Service, project: Project) -> Iterator[Finding]:
+    kind, _, name = service.section.text("network_mode").partition(":")
+    host = project.services.get(name) if kind == "service" else None
+    if host is None:
+        return
+    if any(
+        entry.service == host.spec.name and entry.condition != DEPENDENCY_CONDITION_STARTED
+        for entry in service.spec.depends_on
+    ):
+        yield Finding(
+            "depends_on",
+            f"{service.name} starts together with {name}, whose network it shares, and does not "
+            "wait for the condition; make its command wait",
+        )
+    if service.section.has("restart") and (
+        service.spec.task.restart.condition == RESTART_CONDITION_NONE
+    ):
+        yield Finding(
+            "restart",
+            f"{service.name} is restarted whenever it exits, because it shares the network of "
+            f"{name}; end its command with sleep infinity",
+        )
+
+
+def _ambiguous_links(service: Service, project: Project) -> Iterator[Finding]:
+    for name, alias in read_links(service.section):
+        owners = (project.name_owners.get((network, alias), ()) for network in service.networks)
+        if others := sorted(set().union(*owners) - {name}):
+            yield Finding(
+                "links",
+                f"{alias!r} also names {others[0]}, because a link's alias applies to the whole "
+                "network; give each link its own alias",
+            )
+
+
+def _generated_names(service: Service, project: Project) -> Iterator[Finding]:
+    for word, key in service.words.items():
+        name, _, number = word.removeprefix(f"{project.stack}-").rpartition("-")
+        other = project.services.get(name) if word.startswith(f"{project.stack}-") else None
+        if other and number.isdecimal() and other.spec.replicated.replicas > 1:
+            yield Finding(
+                key,
+                f"{word!r} does not name a single replica; set hostname: "
+                f"{project.stack}-{name}-{{{{.Task.Slot}}}} on {name}",
+            )
+        name, _, network = word.rpartition(".")
+        if name in project.services and "_" in network and network in project.network_names:
+            yield Finding(key, f"{word!r} does not resolve; use the service's name alone")
+
+
+def _virtual_ip(service: Service, project: Project) -> Iterator[Finding]:
+    if service.spec.replicated.replicas > 1 and not project.is_for_swarm:
+        yield Finding(
+            "scale" if service.section.has("scale") else "deploy",
+            f"the name {service.name} resolves to one virtual IP instead of every replica; "
+            f"to list them, use tasks.{service.name}",
+            harmless=True,
+        )
+
+
+def _gateway_address(service: Service, project: Project) -> Iterator[Finding]:
+    for word, key in service.words.items():
+        if gateway := project.moved_gateways.get(word):
+            yield Finding(
+                key, f"{word} is not the network's gateway here; use {gateway} to reach the node"
+            )
+
+
+def _nested_engine(service: Service, _project: Project) -> Iterator[Finding]:
+    is_dind = "dind" in re.split("[^a-z]", service.container.image)
+    if is_dind and service.networks and "--mtu" not in service.words:
+        yield Finding(
+            "image",
+            "the network's MTU is lower than the 1500 that a nested engine assumes, so downloads "
+            "in its containers can stall; add --mtu=1350 to its command",
+        )
+
+
+def _docker_socket(service: Service, project: Project) -> Iterator[Finding]:
+    sources = (mount.source for mount in service.container.mounts)
+    if any(map(is_engine_socket, sources)) and not project.is_for_swarm:
+        yield Finding(
+            "volumes",
+            "the Docker socket shows only this node's containers, with Swarm's names and "
+            "labels instead of Compose's, and the swarm replaces any that a tool stops; "
+            "use the tool's Swarm mode",
+        )
+
+
+def _volumes_from(service: Service, project: Project) -> Iterator[Finding]:
+    for text in service.section.texts("volumes_from"):
+        if other := project.services.get(text.partition(":")[0]):
+            mounts = other.container.mounts
+            has_anonymous = any(one.type == MOUNT_TYPE_VOLUME and not one.source for one in mounts)
+            yield Finding(
+                "volumes_from",
+                f"the anonymous volumes of {other.name}, including each VOLUME of its image, are "
+                "not shared; mount a named volume there",
+                harmless=bool(mounts) and not has_anonymous,
+            )
+
+
+def _file_modes(service: Service, project: Project) -> Iterator[Finding]:
+    container = service.container
+    for kind, references in (("configs", container.configs), ("secrets", container.secrets)):
+        for reference in references:
+            declared = project.files.get((kind, reference.name))
+            if declared and (mode := _needed_mode(declared, reference)):
+                yield Finding(
+                    kind,
+                    f"{reference.target} belongs to root with mode 0444, not {mode:04o} as its "
+                    "source file; set mode, and uid if the container does not run as root",
+                )
+
+
+def _needed_mode(declared: DeclaredFile, reference: FileReference) -> int:
+    """Return the source file's mode if a program depends on it and the reference sets none."""
+    mode, data = declared.source_mode, declared.data or b""
+    if reference.mode or reference.no_permissions:
+        return 0
+    is_program = mode & stat.S_IXUSR and data.startswith((b"#!", b"\x7fELF"))
+    is_private = not mode & stat.S_IROTH and (
+        b"PRIVATE KEY-----" in data or re.search("key.?file|pgpass", reference.target.lower())
+    )
+    return mode if is_program or is_private else 0
+
+
+def _shared_gpus(service: Service, project: Project) -> Iterator[Finding]:
+    if project.gpu_users[1:2] == [service.name] and not project.is_for_swarm:
+        yield Finding(
+            "gpus" if service.section.has("gpus") else "deploy",
+            f"GPUs are reserved for one task, so {service.name} cannot share those of "
+            f"{project.gpu_users[0]}; to share them, use runtime: nvidia instead",
+        )
+
+
+def _memory_reservation(service: Service, _project: Project) -> Iterator[Finding]:
+    if service.section.has("mem_reservation"):
+        yield Finding(
+            "mem_reservation",
+            "is not a soft limit: the task waits for a node with that much unreserved memory; "
+            "lower it if the task stays pending",
+            harmless=True,
+        )
+
+
+CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
+    _health_check,
+    _writable_layer,
+    _finished_service,
+    _optional_dependencies,
+    _shared_network_namespace,
+    _ambiguous_links,
+    _generated_names,
+    _virtual_ip,
+    _gateway_address,
+    _nested_engine,
+    _docker_socket,
+    _volumes_from,
+    _file_modes,
+    _shared_gpus,
+    _memory_reservation,
+)
+
+
+def warn_of_differences(project: Project) -> None:
+    """Record a warning for each difference that a service meets."""
+    for service in project.services.values():
+        section = service.section
+        for check in CHECKS:
+            for key, message, harmless in check(service, project):
+                place, path = section.position_of(key), section.path_of(key)
+                section.problems.warn(place, path, message, harmless=harmless)
