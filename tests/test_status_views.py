@@ -8,11 +8,13 @@ import pytest
 from swarmpy.cli.flags.base import ListFlags
 from swarmpy.cli.output.services import show_services
 from swarmpy.client.cache import ObjectCache
-from swarmpy.client.progress import service_progress
+from swarmpy.client.progress import progress_of, service_progress
 from swarmpy.client.streams import Changes
 from swarmpy.core.model.service import is_job
 from swarmpy.core.scheduler.explain import ExplainInput, explain_service
 from swarmpy.core.stack.outcome import evaluate_outcome
+from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.status.service import ServiceLookup, service_status
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.status import replicas_of, service_badge
 from swarmpy.dockerapi.swarm.service_view import with_task_counts
@@ -263,3 +265,20 @@ def test_kubernetes_api(case):
     else:
         counts = ReplicaCounts.of(view, case.service)
         assert (counts.ready, counts.desired) == (case.kubernetes or (ready, desired))
+
+
+@pytest.mark.parametrize(
+    ("state", "has_hint"), [(t.TASK_STATE_COMPLETE, True), (t.TASK_STATE_FAILED, False)]
+)
+def test_every_view_gives_the_hint_for_a_command_that_should_run_once(state, has_hint):
+    row = replicated(1)
+    restarted = b.task(of=row, on="n1", state=t.TASK_STATE_STARTING)
+    restarted.previous.CopyFrom(o.PreviousAttempt(task_id="t", restarts=3, state=state))
+    replicas = Replicas(row, [restarted], {})
+    [problem] = service_status(row, ServiceLookup({}.get, lambda _: replicas), NOW).problems
+    texts = (
+        problem.remedy,
+        explain_service(row, ExplainInput(NODES, [row], [restarted], NOW)).summary,
+        progress_of(replicas, since_version=0, asked_spec_version=1).hint,
+    )
+    assert ['restart: "no"' in text for text in texts] == [has_hint] * 3

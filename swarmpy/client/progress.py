@@ -100,6 +100,8 @@ class ServiceProgress:
     """Whether tasks of an earlier version are still there."""
     failing_task_id: str = field(default="", compare=False)
     """The task whose logs best explain a failure or delay; empty once it has converged."""
+    hint: str = field(default="", compare=False)
+    """Advice if its tasks exit with code 0 and are restarted."""
 
     @property
     def counted(self) -> str:
@@ -207,6 +209,7 @@ def progress_of(
         if done
         else wait.failed_task_id or failing_task_id(replicas.all_tasks, asked_spec_version),
         is_job=is_job(service),
+        hint=replicas.run_once_hint,
     )
 
 

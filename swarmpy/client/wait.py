@@ -279,14 +279,16 @@ def _raise_if_failed(progress: Progress) -> None:
         if service.rollout == ROLLOUT_STATE_PAUSED:
             raise Unhealthy(
                 f"the update of {service.name} is paused: {service.rollout_message}",
-                remedy=f"continue with swarmpy service resume {service.name}, revert with swarmpy "
+                remedy=service.hint
+                or f"continue with swarmpy service resume {service.name}, revert with swarmpy "
                 f"service rollback {service.name}, or update to a working spec",
                 fields=_task_field(service),
             )
         if service.failing:
             raise Unhealthy(
                 f"{service.name} is unhealthy: {service.failing}",
-                remedy=f"see swarmpy service ps {service.name} for each attempt, and swarmpy "
+                remedy=service.hint
+                or f"see swarmpy service ps {service.name} for each attempt, and swarmpy "
                 f"service logs {service.name} for the output",
                 fields=_task_field(service),
             )
@@ -321,7 +323,8 @@ def _wait_error(progress: Progress | None, limits: Limits) -> SwarmPyError:
     return TimedOut(
         f"timed out after {limits.timeout_s:g} s with {progress.running} of "
         f"{progress.wanted} tasks running{_first_pending_task(lagging)}",
-        remedy="the operation continues in the background; check with swarmpy service ps "
+        remedy=lagging.hint
+        or "the operation continues in the background; check with swarmpy service ps "
         f"{lagging.name}, or wait longer with --timeout",
         fields=_task_field(lagging),
     )

@@ -6,9 +6,6 @@ COMPLETION_INDEX = "$(JOB_COMPLETION_INDEX)"
 """A job pod's completion index in a variable. Files use a template that reads the variable."""
 
 
-ESCAPED_BRACES = '{{"{{"}}'
-
-
 FIELDS = {
     "metadata.name": "{{.Task.Hostname}}",
     "metadata.uid": "{{.Task.ID}}",
@@ -27,13 +24,3 @@ FIELDS = {
     "status.podIPs": "{{.Task.Address}}",
 }
 """Field path -> the template that the pod's node expands."""
-
-
-def escape_template(text: str) -> str:
-    """Escape text so that template expansion leaves it unchanged."""
-    return text.replace("{{", ESCAPED_BRACES)
-
-
-def unescape_template(text: str) -> str:
-    """Reverse `escape_template`."""
-    return text.replace(ESCAPED_BRACES, "{{")

@@ -13,7 +13,8 @@ from swarmpy.core.binds.sources import workloads_of
 from swarmpy.core.container.images import ImageBuild, used_builds
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.validation.stack import SOURCE_MAX_BYTES
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, InvalidManifest
+from swarmpy.manifest.characters import name_characters
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.file import check_spec, read_stack
 from swarmpy.manifest.compose.project import read_project
@@ -69,6 +70,16 @@ def _gc_paused() -> Iterator[None]:
             gc.enable()
 
 
+@contextmanager
+def _naming_characters(sources: Sources) -> Iterator[None]:
+    """Add the invisible and look-alike characters of the project's files to its errors."""
+    try:
+        yield
+    except InvalidManifest as error:
+        message = name_characters(error.message, sources.texts)
+        raise InvalidManifest(message, remedy=error.remedy, fields=error.fields) from None
+
+
 def load_stack(
     paths: Sequence[Path],
     *,
@@ -90,8 +101,9 @@ def load_stack(
     """
     if not paths:
         raise InvalidInput("no Compose file was given", remedy="-c FILE")
-    with _gc_paused():
-        return _load(paths, name, environment, profiles, elsewhere)
+    sources = Sources(Problems())
+    with _gc_paused(), _naming_characters(sources):
+        return _load(paths, name, environment, profiles, elsewhere, sources)
 
 
 def load_stack_text(
@@ -114,18 +126,21 @@ def load_stack_text(
     sources = Sources(problems, text)
     fixed: dict[str, str] = {NAME_VARIABLE: name}
     values: dict[str, str] = {}
-    load_dotenv(variables, VARIABLES_NAME, values, fixed, problems=problems, budget=sources.budget)
-    tree = read_project([Path(TEXT_NAME)], Scope(Path(), layered(fixed, values)), sources)
-    context = Context(
-        name,
-        sources.scopes,
-        sources.budget,
-        _profiles(values),
-        problems,
-        elsewhere,
-        deployed=deployed,
-    )
-    return _read(tree, sources, context)
+    with _naming_characters(sources):
+        load_dotenv(
+            variables, VARIABLES_NAME, values, fixed, problems=problems, budget=sources.budget
+        )
+        tree = read_project([Path(TEXT_NAME)], Scope(Path(), layered(fixed, values)), sources)
+        context = Context(
+            name,
+            sources.scopes,
+            sources.budget,
+            _profiles(values),
+            problems,
+            elsewhere,
+            deployed=deployed,
+        )
+        return _read(tree, sources, context)
 
 
 def _check_name(stack: str) -> None:
@@ -142,10 +157,9 @@ def _load(
     environment: Mapping[str, str],
     profiles: Collection[str],
     elsewhere: DeployedLabels,
+    sources: Sources,
 ) -> LoadedStack:
-    directory = paths[0].absolute().parent
-    problems = Problems()
-    sources = Sources(problems)
+    directory, problems = paths[0].absolute().parent, sources.problems
     decoded = {key: from_system(value) for key, value in environment.items()}
     variables = sources.with_default_env_file(directory, decoded)
     stack = name or variables.get(NAME_VARIABLE) or _declared_name(paths, variables, sources)
@@ -158,7 +172,8 @@ def _load(
 
 
 def _profiles(variables: Mapping[str, str]) -> frozenset[str]:
-    return frozenset(filter(None, map(str.strip, variables.get(PROFILES_VARIABLE, "").split(","))))
+    """As in Compose, the profile with the empty name is active if the variable is not set."""
+    return frozenset(map(str.strip, variables.get(PROFILES_VARIABLE, "").split(",")))
 
 
 def _read(

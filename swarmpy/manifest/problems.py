@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from itertools import islice
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.characters import name_characters
 from swarmpy.manifest.tree import SourcePosition
 
 ERRORS_SHOWN = 50
@@ -36,6 +37,10 @@ def printable(message: str) -> str:
     if message.isprintable():
         return message
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in message)
+
+
+def _line(place: SourcePosition, path: str, message: str) -> str:
+    return name_characters(printable(f"{place} {path}: {message}"))
 
 
 class Problems:
@@ -71,7 +76,7 @@ class Problems:
         )
 
     def _add_error(self, place: SourcePosition, path: str, message: str) -> None:
-        self._errors.add((place, printable(f"{place} {path}: {message}")))
+        self._errors.add((place, _line(place, path, message)))
         if len(self._errors) >= ERRORS_MAX:
             self.raise_if_any()
 
@@ -79,7 +84,7 @@ class Problems:
         self, place: SourcePosition, path: str, message: str, *, harmless: bool = False
     ) -> None:
         """Record a warning. It is `harmless` if the stack still runs as its author meant."""
-        self.warnings.append(printable(f"{place} {path}: {message}"))
+        self.warnings.append(_line(place, path, message))
         if harmless or self._tolerated_because:
             self.harmless.add(self.warnings[-1])
 

@@ -122,7 +122,17 @@ class Reader:
             key, "a number of tasks or a percentage such as 25%", units.budget, Budget()
         )
 
-    def choice(self, key: str, choices: Mapping[str, T], default: T) -> T:
+    def choice(
+        self,
+        key: str,
+        choices: Mapping[str, T],
+        default: T,
+        refused: Mapping[str, str] | None = None,
+    ) -> T:
+        """Return the choice that the value names. `refused` maps unsupported ones to a remedy."""
+        if refused and isinstance(value := self.value(key), Scalar) and value.text in refused:
+            self.error(key, f"{value.text!r} is not supported", remedy=refused[value.text])
+            return default
         return self.scalar(key, "one of " + ", ".join(filter(None, choices)), choices.get, default)
 
     def scalar(self, key: str, expected: str, parse: Callable[[str], T | None], default: T) -> T:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import errno
 import os
 import sys
 from pathlib import Path
@@ -12,6 +13,11 @@ from swarmpy.manifest.limits import INPUT_MAX_BYTES
 from swarmpy.manifest.problems import printable
 
 STDIN = Path("-")
+_REMEDIES = {
+    errno.ENOENT: "create it, or correct the path",
+    errno.EISDIR: "name a file; a directory needs a bind mount",
+    errno.EACCES: "make it readable",
+}
 _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF32_LE, "UTF-32"),  # before UTF-16, whose mark is a prefix of this one
     (codecs.BOM_UTF32_BE, "UTF-32"),
@@ -67,7 +73,8 @@ def read_bytes(path: Path, limit: int = INPUT_MAX_BYTES, name: str = "") -> byte
             with path.open("rb") as file:
                 data = file.read(limit + 1)
     except OSError as error:
-        raise InvalidManifest(f"{name}: {error.strerror}") from None
+        remedy = _REMEDIES.get(error.errno or 0, "")
+        raise InvalidManifest(f"{name}: {error.strerror}", remedy=remedy) from None
     except ValueError:
         raise InvalidManifest(f"{name}: invalid file name") from None
     if len(data) > limit:

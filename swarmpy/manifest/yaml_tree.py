@@ -15,6 +15,7 @@ from typing import Any
 import yaml
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.characters import name_characters
 from swarmpy.manifest.json_text import json_as_yaml
 from swarmpy.manifest.limits import INPUT_MAX_BYTES, WRITTEN_VALUES_MAX, ExpansionBudget
 from swarmpy.manifest.problems import REMEDY, Problems, printable
@@ -92,7 +93,8 @@ def read_documents(
         )
         problem = error.problem or error.context or "invalid YAML"
         what = _explain(problem, text[mark.index :][:1] if mark else "")
-        raise InvalidManifest(printable(f"{place}: {what}"), remedy=REMEDY) from None
+        message = name_characters(printable(f"{place}: {what}"), {file: text})
+        raise InvalidManifest(message, remedy=REMEDY) from None
     except yaml.reader.ReaderError as error:
         before = text.encode()[: error.position].decode(errors="ignore")
         place = SourcePosition(file, before.count("\n") + 1, len(before) - before.rfind("\n"))

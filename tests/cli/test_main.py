@@ -133,3 +133,12 @@ def test_output_is_utf8_under_an_ascii_locale(
     returncode, printed = run_under("C")
     assert (returncode, "größe".encode() in printed) == (code, True), printed
     assert (returncode, printed) == run_under("C.UTF-8")
+
+
+@pytest.mark.parametrize(
+    "args",
+    [("service", "inspect", "web\u200b"), ("service", "ls", "\u200b")],
+    ids=["name", "usage"],
+)
+def test_an_error_names_an_invisible_character(run: Run, args: tuple[str, ...]) -> None:
+    assert "U+200B (zero width space), remove it" in run(*args).stderr

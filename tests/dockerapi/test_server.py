@@ -7,6 +7,7 @@ import contextlib
 import json
 import socket
 from dataclasses import dataclass, field
+from urllib.parse import quote
 
 import pytest
 
@@ -250,6 +251,36 @@ async def test_the_networks_of_a_docker_swarm_on_the_same_engine_are_hidden(worl
         ("bridge", "local"),
         ("front", "swarm"),
     ]
+
+
+@pytest.mark.parametrize(
+    ("target", "status"),
+    [
+        ("own?scope=local", 200), ("own?scope=global", 404), ("own?scope=swarm", 404),
+        ("front?scope=swarm", 200), ("front?scope=local", 404), ("front?verbose=true", 200),
+        ("own?verbose=maybe", 400),
+    ],
+)  # fmt: skip
+async def test_inspecting_a_network_honors_its_parameters(world, target, status):
+    world.responses["/networks/own"] = {"Name": "own", "Scope": "local"}
+    assert (await world.call("GET", f"/networks/{target}"))[0] == status
+
+
+@pytest.mark.parametrize(
+    ("filters", "expected"),
+    [
+        ({"name": ["^front$"]}, ["front"]), ({"name": ["ron"]}, ["front"]),
+        ({"name": ["^ron"]}, []),
+        ({"name": ["("]}, []), ({"id": ["1$"]}, ["front"]), ({"scope": ["local"]}, []),
+        ({"type": ["builtin"]}, []), ({"type": ["other"]}, 400), ({"dangling": ["maybe"]}, 400),
+        ({"dangling": ["0", "1"]}, 400),
+    ],
+    ids=str,
+)  # fmt: skip
+async def test_the_filters_of_swarm_networks_work_as_in_docker(world, filters, expected):
+    world.responses["/networks"] = []
+    status, body = await world.call("GET", f"/networks?filters={quote(json.dumps(filters))}")
+    assert ([item["Name"] for item in body] if status == 200 else status) == expected
 
 
 async def test_the_node_is_described_while_the_engine_is_down(world):

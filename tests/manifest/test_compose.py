@@ -148,7 +148,6 @@ def test_a_whole_service_is_read(load: Load) -> None:
         ("image: x, deploy: {replicas: many}", "replicas: found 'many', expected a whole number"),
         ("image: x, deploy: {replicas: -1}", "-1 is too small"),
         ("image: x, deploy: {endpoint_mode: both}", "endpoint_mode: found 'both', expected one of"),
-        ("image: x, deploy: {mode: global, replicas: 2}", "cannot be set in mode global"),
         ("image: x, build: {dockerfil: x}", "did you mean 'dockerfile'?"),
         ("image: x, volumes: ['nowhere:/x']", "volume 'nowhere' is not declared"),
         ("image: x, networks: [nowhere]", "network 'nowhere' is not declared"),

@@ -27,7 +27,7 @@ AWAIT_DB = "depends_on: {db: {condition: service_healthy}}"
 
 
 class Example(NamedTuple):
-    """Each case is the keys of the services web and db, separated by " | "."""
+    """Each case is the keys of the services web and db, and more services, separated by " | "."""
 
     important: list[str]
     verbose: list[str]
@@ -52,6 +52,17 @@ EXAMPLES = {
     "`restart`, without a volume": Example(
         [], ["restart: always"], ["restart: always, volumes: [data:/data]", "restart: 'no'"]
     ),
+    "No `restart`, in a service with a name such as `migrate` or `db-init`": Example(
+        [f" |  | {name}: *image" for name in ("migrate", "db-init", "createbuckets")],
+        [],
+        [
+            " |  | minitest: *image",
+            " |  | migrate: {<<: *image, restart: always}",
+            " |  | migrate: {<<: *image, x-cron: '@daily'}",
+            " |  | setup: {<<: *image, ports: ['80:80']}",
+            "depends_on: {seed: {condition: service_completed_successfully}} |  | seed: *image",
+        ],
+    ),
     '`restart: "no"`': Example([], ["restart: 'no'"], ["restart: always"]),
     "`depends_on` with `required: false`": Example(
         ["depends_on: {db: {condition: service_healthy, required: false}}"],
@@ -71,7 +82,9 @@ EXAMPLES = {
         ["network_mode: 'service:db', depends_on: [db]", AWAIT_DB],
     ),
     '`network_mode: service:NAME` with `restart: "no"`': Example(
-        ["network_mode: 'service:db', restart: 'no'"], [], ["network_mode: 'service:db'"]
+        ["network_mode: 'service:db', restart: 'no'", "pid: 'service:db', restart: 'no'"],
+        [],
+        ["network_mode: 'service:db'"],
     ),
     "A `links` alias that also names another service": Example(
         ["links: ['db:peer'], networks: {default: {aliases: [peer]}}", "links: ['db:web']"],
@@ -124,9 +137,9 @@ def load(directory: Path, case: str) -> LoadedStack:
     for name, (mode, text) in FILES.items():
         (directory / name).write_text(text)
         (directory / name).chmod(mode)
-    web, _, db = case.partition(" | ")
+    web, db, others, *_ = *case.split(" | "), "", ""
     path = directory / "compose.yaml"
-    services = f"web: {{<<: &image {{image: app}}, {web}}}, db: {{<<: *image, {db}}}"
+    services = f"web: {{<<: &image {{image: app}}, {web}}}, db: {{<<: *image, {db}}}, {others}"
     path.write_text(f"services: {{{services}}}{DECLARATIONS}")
     return load_stack([path], name="shop", environment={})
 

@@ -51,7 +51,7 @@ def test_networks(tmp_path: Path, network: str, spec: NetworkSpec) -> None:
 @pytest.mark.parametrize(
     ("network", "fault"),
     [
-        ("{driver: macvlan}", "expected one of bridge, overlay, host"),
+        ("{driver: weave}", "expected one of bridge, overlay, host"),
         ("{driver: overlay, x-swarmpy: {scope: node}}", "scope: node conflicts with driver overl"),
         ("{driver_opts: {encrypted: maybe}}", "driver_opts.encrypted: found 'maybe'"),
     ],

@@ -188,6 +188,25 @@ def test_services_of_inactive_profiles_are_skipped(
     assert [one.name.removeprefix("shop_") for one in stack.services] == names
 
 
+@pytest.mark.parametrize(
+    ("options", "is_deployed"),
+    [
+        ({}, True),
+        ({"environment": {"COMPOSE_PROFILES": ""}}, True),
+        ({"environment": {"COMPOSE_PROFILES": "a,"}}, True),
+        ({"environment": {"COMPOSE_PROFILES": "a"}}, False),
+        ({"profiles": ["a"]}, False),
+        ({"profiles": [""]}, True),
+    ],
+    ids=str,
+)
+def test_the_empty_profile_is_active_unless_others_are_chosen(
+    tmp_path: Path, options: dict[str, Any], is_deployed: bool
+) -> None:
+    text = "services: {web: {image: a}, search: {image: a, profiles: ['', search]}}"
+    assert len(load(tmp_path, {"stack.yaml": text}, **options).services) == 1 + is_deployed
+
+
 def test_a_dependency_on_an_inactive_service_names_its_profile(tmp_path: Path) -> None:
     text = PROFILES.replace("{image: hello:1}", "{image: hello:1, depends_on: [debug]}")
     with pytest.raises(InvalidManifest, match="requires profile debug or all, add --profile debug"):

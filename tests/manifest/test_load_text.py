@@ -42,6 +42,8 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("    volumes: ['./present:/x']", "expected an absolute path on the node"),
         ("    volumes: ['~/x:/x']", "expected an absolute path on the node"),
         ("    command: echo ${CANARY}", "4:14 services.web.command: variable CANARY is not set"),
+        ("    environment: [CANARY]", "CANARY is not set, set CANARY under Variables"),
+        ("    environment: {CANARY: null}", "CANARY is not set, set CANARY under Variables"),
         ("include: [other.yaml]", "include[0]: files on the server"),
         ("configs: {new: {file: present}}", "configs.new.file: files and variables of the server"),
         ("secrets: {new: {environment: CANARY}}", "secrets.new.environment: files and variables"),
@@ -62,8 +64,23 @@ def test_keys_that_need_the_host_are_located_errors(rest: str, error: str) -> No
 
 
 def test_variables_take_their_defaults_and_are_never_inherited() -> None:
-    [service] = load(WEB + "    environment: {CANARY: null, A: '${CANARY:-default}'}").spec.services
+    [service] = load(WEB + "    environment: {A: '${CANARY:-default}'}").spec.services
     assert service.task.containers[0].environment == {"A": "default"}
+
+
+def test_a_name_without_a_value_is_taken_from_the_variables() -> None:
+    text = WEB + "    environment: [A]"
+    [service] = load_stack_text(text, name="shop", deployed={}, variables="A=1").spec.services
+    assert service.task.containers[0].environment == {"A": "1"}
+
+
+def test_a_service_or_job_that_a_profile_leaves_out_causes_a_warning() -> None:
+    job = "{image: a, profiles: [x], triggers: {manual: true}}"
+    loaded = load(f"{WEB}  db: {{image: a, profiles: [x]}}\njobs: {{j: {job}}}")
+    assert [line.partition(" ")[2] for line in loaded.warnings if "not deployed" in line] == [
+        f"{path}: is not deployed, add x to COMPOSE_PROFILES under Variables"
+        for path in ("services.db", "jobs.j")
+    ]
 
 
 def test_deployed_configs_and_secrets_keep_their_content() -> None:

@@ -68,6 +68,8 @@ def _wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
     last = _redraw(client, snapshots) if render.is_live() else _print_lines(snapshots)
     _report_canaries(last)
     render.echo(f"✔ {_summary(last)}")
+    for hint in filter(None, (service.hint for service in last.services)):
+        render.warn(hint)
     _warn_about_closed_ports(client, last)
 
 

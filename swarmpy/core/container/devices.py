@@ -28,6 +28,8 @@ def plugin_name(kind: str, driver: str) -> str:
 
 GPU = "gpu"
 """The name of both the device capability and the generic resource."""
+CDI = "cdi"
+"""The driver that identifies devices only by name and rejects a count."""
 ALL = 1 << 40
 """A count that stands for all devices of a kind, and reserves them exclusively."""
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from math import ceil, floor
 
+from swarmpy.core.model.task import is_terminated
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -30,7 +31,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.pb.types_pb2 import RESTART_CONDITION_ANY, Budget
+from swarmpy.pb.types_pb2 import RESTART_CONDITION_ANY, TASK_STATE_COMPLETE, Budget
 
 NO_STACK = "default"
 """The namespace of services that belong to no stack."""
@@ -198,6 +199,17 @@ def may_complete(service: Service, task: Task) -> bool:
     """Return whether exit code 0 completes this task, as opposed to causing a restart."""
     runs_once = is_job(service) or is_bare(service)
     return runs_once or task.spec.restart.condition != RESTART_CONDITION_ANY
+
+
+def run_once_hint(service: Service, task: Task) -> str:
+    """Return the advice for a task that is, or replaces one that was, restarted after code 0."""
+    state = task.status.state if is_terminated(task) else task.previous.state
+    if state != TASK_STATE_COMPLETE or may_complete(service, task) or task.spec.HasField("pod"):
+        return ""
+    return (
+        f"{service.spec.name} is restarted even after exit code 0; to run it once, set "
+        'restart: "no" (--restart-condition none)'
+    )
 
 
 SETTLED_ROLLOUT_STATES = frozenset(

@@ -30,7 +30,7 @@ from math import ceil, log2
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
 from swarmpy.core.model.job_status import retry_blocked_reason
-from swarmpy.core.model.service import is_bare, may_complete
+from swarmpy.core.model.service import is_bare, may_complete, run_once_hint
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import (
     awaits_restart,
@@ -164,7 +164,14 @@ def _decide_restart(
         SetDesiredState(task.id, TASK_STATE_SHUTDOWN),
         CreateTask(hold_for_predecessors(replacement, terminated.slot_tasks)),
         _restart_event(task, wait_ms, failures),
+        *_run_once_event(service, task),
     )
+
+
+def _run_once_event(service: Service, task: Task) -> Iterator[Action]:
+    """Yield the advice for the first of a slot's consecutive exits with code 0."""
+    if task.previous.state != TASK_STATE_COMPLETE and (hint := run_once_hint(service, task)):
+        yield events.task_event(task, "CompletedTaskRestarted", hint, warning=True)
 
 
 def _as_previous_attempt(terminated: _TerminatedTask, wait_ms: int) -> PreviousAttempt:

@@ -52,6 +52,10 @@ class Pattern:
         """Return whether the pattern matches the whole value."""
         return self._compiled.fullmatch(value) is not None
 
+    def search(self, value: bytes) -> bool:
+        """Return whether the pattern matches any part of the value."""
+        return self._compiled.search(value) is not None
+
     def substitute(self, value: bytes, replacement: bytes) -> bytes | None:
         """Replace every match, expanding group references. Return None if nothing matches."""
         result, end = b"", -1

@@ -22,6 +22,7 @@ from swarmpy.core.model.service import (
     is_bare,
     is_skipped,
     is_stateful,
+    run_once_hint,
     update_pause_reason,
 )
 from swarmpy.core.model.slots import slot_key
@@ -190,7 +191,12 @@ class ExplainInput:
 def explain_task(task: Task, state: ExplainInput) -> Explanation:
     """Explain the state of one task."""
     explained = _explain(task, _ClusterView(state))
-    return Explanation(summary=f"{task_name(task)} {explained.summary}", tasks=[explained])
+    hint = "".join(_hint(one, [task]) for one in state.services if one.id == task.service_id)
+    return Explanation(summary=f"{task_name(task)} {explained.summary}{hint}", tasks=[explained])
+
+
+def _hint(service: Service, tasks: Iterable[Task]) -> str:
+    return next((f"; {hint}" for task in tasks if (hint := run_once_hint(service, task))), "")
 
 
 def explain_service(service: Service, state: ExplainInput) -> Explanation:
@@ -209,6 +215,7 @@ def explain_service(service: Service, state: ExplainInput) -> Explanation:
         summary += f"; {wait.failure}" if wait.failure else ""
     if service.volume_error:
         summary += f"; {service.volume_error}"
+    summary += _hint(service, kept)
     return Explanation(summary=summary, tasks=tasks)
 
 

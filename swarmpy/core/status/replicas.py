@@ -27,6 +27,7 @@ from swarmpy.core.model.service import (
     may_complete,
     mode_of,
     recorded_job_status,
+    run_once_hint,
     runs_to_completion,
 )
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key, slots_of
@@ -257,6 +258,11 @@ class Replicas:
             if slot.holders
             for task in [max(reversed(slot.holders), key=is_live)]
         ]
+
+    @property
+    def run_once_hint(self) -> str:
+        """The advice if a replica was last restarted because it exited with code 0, or ""."""
+        return next(filter(None, (run_once_hint(self.service, task) for task in self.tasks)), "")
 
     def state_of(self, task: Task) -> ReplicaState:
         return replica_state(self.service, task, self.nodes.get(task.node_id))

@@ -20,6 +20,7 @@ from swarmpy.dockerapi.engine.proxy import engine_json, pass_through
 from swarmpy.dockerapi.errors import DockerError, to_docker_error
 from swarmpy.dockerapi.request_body import parse_object, read_body, value_of
 from swarmpy.dockerapi.swarm import networks as swarm
+from swarmpy.dockerapi.swarm.exchange import strict_boolean
 from swarmpy.dockerapi.swarm.network_view import network_resource
 from swarmpy.dockerapi.swarm.snapshot import Snapshot
 from swarmpy.dockerapi.target import Version
@@ -50,11 +51,15 @@ async def _known_here(context: Context) -> Snapshot:
 async def inspect(request: Request) -> Response:
     context, version = context_of(request), request.state.api_version
     name, scope = request.path_params["name"], request.query_params.get("scope", "")
-    if scope != "swarm" and (local := await find_local(context, name, version)) is not None:
+    is_verbose = strict_boolean(request.query_params.get("verbose") or "false", "verbose")
+    local = None if scope == "swarm" else await find_local(context, name, version)
+    if local is not None and scope in {"", local["Scope"]}:
         return JSONResponse(local)
     found = await _find_in_swarm(context, name, version) if scope in {"", "swarm"} else None
     if found is None:
         raise DockerError(404, f"network {name} not found")
+    if is_verbose and context.node.is_manager():
+        found["Services"] = await swarm.services_on(context.client, found["Id"])
     if await context.access.is_allowed():
         with contextlib.suppress(DockerError):  # no container on this node uses it
             path = f"/networks/{network_name(found['Id'])}"

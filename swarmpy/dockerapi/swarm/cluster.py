@@ -32,6 +32,7 @@ from swarmpy.pb.specs_pb2 import ClusterSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 
 NAME = "default"
+NO_TOKEN = "NOT-A-TOKEN:run-swarmpy-token-create"  # noqa: S105
 DATA_PATH_PORT = 7948
 DEFAULT_HEARTBEAT_S = 2.0
 DEFAULT_CERTIFICATE_TTL_S = 90 * 86400.0
@@ -86,9 +87,14 @@ def cluster_info(cluster: Cluster) -> Json:
 
 
 async def inspect_swarm(request: Request) -> Response:
-    """Join tokens are stored hashed, so there are none to return."""
+    """Join tokens are stored hashed, so each is replaced by the command that creates one.
+
+    `docker swarm join-token` cannot be refused: `docker swarm update` sends the same request.
+    """
     cluster = await client_of(request).cluster()
-    return respond({**cluster_info(cluster), "JoinTokens": {"Worker": "", "Manager": ""}})
+    return respond(
+        {**cluster_info(cluster), "JoinTokens": dict.fromkeys(("Worker", "Manager"), NO_TOKEN)}
+    )
 
 
 async def update_swarm(request: Request) -> Response:

@@ -6,6 +6,7 @@ import asyncio
 import json
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, Protocol, TypeVar
@@ -14,10 +15,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from swarmpy.client.client import Client
+from swarmpy.core.routes.pattern import Pattern
 from swarmpy.dockerapi.engine.filters import filters_of
 from swarmpy.dockerapi.errors import OUT_OF_SEQUENCE, DockerError
 from swarmpy.dockerapi.request_body import parse_object, read_body
 from swarmpy.dockerapi.swarm.schema import Json
+from swarmpy.errors import InvalidInput
 
 YIELD_EVERY = 200
 """Objects that are encoded between two turns of the event loop."""
@@ -48,6 +51,13 @@ async def body_of(request: Request) -> Json:
 def flag(request: Request, name: str) -> bool:
     text = request.query_params.get(name, "").strip().lower()
     return text not in {"", "0", "no", "false", "none"}
+
+
+def strict_boolean(text: str, name: str) -> bool:
+    """Parse one of the few parameters and filters in which Docker refuses other words."""
+    if text.lower() not in {"1", "t", "true", "0", "f", "false"}:
+        raise DockerError(400, f"invalid value for {name}: {text!r}, expected true or false")
+    return text.lower() in {"1", "t", "true"}
 
 
 def version_of(request: Request, kind: str) -> int:
@@ -96,6 +106,14 @@ class Filters:
     def allows_prefix(self, key: str, value: str) -> bool:
         prefixes = self[key]
         return not prefixes or value.lower().startswith(tuple(map(str.lower, prefixes)))
+
+    def allows_pattern(self, key: str, value: str) -> bool:
+        """Search with regular expressions. As in Docker, an invalid one matches nothing."""
+        for text in self[key]:
+            with suppress(InvalidInput):
+                if Pattern(text).search(value.encode()):
+                    return True
+        return not self[key]
 
     def allows_labels(self, labels: Mapping[str, str], key: str = "label") -> bool:
         terms = (term.partition("=") for term in self[key])

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
 
 from swarmpy.client.client import Client
 from swarmpy.core.allocator.addresses import RESERVED
 from swarmpy.core.model.references import networks_of
-from swarmpy.core.model.task import is_live
+from swarmpy.core.model.task import is_live, is_ready
 from swarmpy.core.validation.stack import validate_network
 from swarmpy.dockerapi.errors import DockerError, rpc_error
-from swarmpy.dockerapi.swarm.exchange import Filters, find
+from swarmpy.dockerapi.swarm.exchange import Filters, find, strict_boolean
 from swarmpy.dockerapi.swarm.network_view import network_resource, network_to_native
 from swarmpy.dockerapi.swarm.schema import NETWORK_SPEC, Json, decode
 from swarmpy.dockerapi.swarm.snapshot import (
@@ -25,8 +25,9 @@ from swarmpy.dockerapi.swarm.snapshot import (
 )
 from swarmpy.dockerapi.swarm.to_native import DEFAULT_BRIDGE
 from swarmpy.errors import AlreadyExists, InUse, NotFound
-from swarmpy.pb.objects_pb2 import Network
+from swarmpy.pb.objects_pb2 import Network, NetworkAddress
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec
+from swarmpy.runtime.docker.config import container_name
 
 HOST = "host"
 PREDEFINED = (HOST, DEFAULT_BRIDGE)
@@ -45,7 +46,11 @@ async def list_networks(
 
 def select_networks(snapshot: Snapshot, filters: Mapping[str, Sequence[str]]) -> list[Json]:
     wanted = Filters(filters, FILTERS)
-    dangling = {text in {"1", "true"} for text in wanted["dangling"]}
+    dangling = {strict_boolean(text, "filter 'dangling'") for text in wanted["dangling"]}
+    if len(dangling) > 1:
+        raise DockerError(400, 'got more than one value for filter key "dangling"')
+    for kind in set(wanted["type"]) - {"builtin", "custom"}:
+        raise DockerError(400, f"invalid filter: 'type'='{kind}'")
     used = networks_of(row.spec for row in snapshot.rows("services"))
     resources = (
         network_resource(row, snapshot)
@@ -60,8 +65,8 @@ def select_networks(snapshot: Snapshot, filters: Mapping[str, Sequence[str]]) ->
         and wanted.allows("type", "custom")
         and wanted.allows("driver", resource["Driver"])
         and wanted.allows_labels(resource["Labels"] or {})
-        and any(part in resource["Name"] for part in wanted["name"] or [""])
-        and wanted.allows_prefix("id", resource["Id"])
+        and wanted.allows_pattern("name", resource["Name"])
+        and wanted.allows_pattern("id", resource["Id"])
     ]
 
 
@@ -80,6 +85,30 @@ async def inspect_network(client: Client, name_or_id: str, api_version: tuple[in
     if api_version >= STATUS_VERSION and network.subnet:
         resource["Status"] = {"IPAM": {"Subnets": {network.subnet: await _usage(client, network)}}}
     return resource
+
+
+async def services_on(client: Client, network_id: str) -> Json:
+    """Return the `Services` of a verbose inspection: the addresses of services and ready tasks."""
+    snapshot = await read(client, "services", "tasks")
+    found: Json = {}
+    for task in filter(is_ready, snapshot.rows("tasks")):
+        service = snapshot.tables["services"].get(task.service_id)
+        if service is None or not (address := _address_on(network_id, task.addresses)):
+            continue
+        ports = [
+            f"Target: {port.target}, Publish: {port.published}"
+            for port in service.spec.endpoint.ports
+        ]
+        virtual = _address_on(network_id, service.virtual_addresses)
+        entry = found.setdefault(service.spec.name, {"VIP": virtual, "Ports": ports, "Tasks": []})
+        name = container_name(task)
+        entry["Tasks"].append({"Name": name, "EndpointID": task.id, "EndpointIP": address})
+    return found
+
+
+def _address_on(network_id: str, addresses: Iterable[NetworkAddress]) -> str:
+    own = (item.address.partition("/")[0] for item in addresses if item.network_id == network_id)
+    return next(own, "")
 
 
 async def _usage(client: Client, network: Network) -> Json:

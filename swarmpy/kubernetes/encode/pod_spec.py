@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from swarmpy.core.container.devices import GPU
+from swarmpy.core.container.template import unescape_template
 from swarmpy.core.model.pod import all_containers, start_order
 from swarmpy.core.model.pod_identity import HASH_LETTERS, template_hash
 from swarmpy.core.model.protocol import format_protocol
@@ -24,7 +25,7 @@ from swarmpy.kubernetes.encode.metadata import (
     omit_empty,
     sorted_by_key,
 )
-from swarmpy.kubernetes.pod_fields import FIELDS, unescape_template
+from swarmpy.kubernetes.pod_fields import FIELDS
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,

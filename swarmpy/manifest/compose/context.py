@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -64,6 +64,13 @@ class Context:
         if self.is_text_only:
             self.problems.add(place, path, NO_FILES, remedy=NO_FILES_REMEDY)
         return self.is_text_only
+
+    def how_to_activate(self, profiles: Iterable[str]) -> str:
+        """Return the remedy for a service whose profiles are not active."""
+        name = max(profiles, key=bool) or '""'
+        if self.is_text_only:
+            return f"add {name} to COMPOSE_PROFILES under Variables"
+        return f"add --profile {name}"
 
     def stored_name(self, name: str) -> str:
         """Return the swarm-wide name of the stack's object `name`."""

@@ -22,6 +22,8 @@ from swarmpy.core.network.overlay import gateway_of
 from swarmpy.manifest.compose.files import DeclaredFile
 from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.dependencies import CONDITIONS, read_links
+from swarmpy.manifest.compose.service.deploy import JOB_MODES
+from swarmpy.manifest.compose.service.shared_namespaces import joined_services
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.tree import MappingNode
 from swarmpy.pb.specs_pb2 import (
@@ -43,6 +45,10 @@ SHORT_START_S = 30.0
 """Many programs need longer than this to start."""
 LONG_INTERVAL_S = 60.0
 _WORD = re.compile(r"[\w.-]+")
+_ONE_SHOT_NAME = re.compile(
+    r"(?i)(?<![a-z])(?:(?:db)?migrat(?:e|or|ions?)|seed(?:er)?|init(?:db|ializer?)?|setup|bootstrap"
+    r"|fixtures|flyway|liquibase|collectstatic|create(?:_?buckets?|db)?)(?![a-z])"
+)
 
 
 class Finding(NamedTuple):
@@ -201,6 +207,20 @@ def _finished_service(service: Service, project: Project) -> Iterator[Finding]:
         )
 
 
+def _one_shot_service(service: Service, _project: Project) -> Iterator[Finding]:
+    """Whether a command ends is known only at run time, so this goes by the service's name."""
+    spec, deploy = service.spec, service.section.section("deploy")
+    has_policy = service.section.has("restart") or (deploy and deploy.has("restart_policy"))
+    runs_once = spec.task.restart.condition == RESTART_CONDITION_NONE
+    is_job = spec.WhichOneof("mode") in JOB_MODES
+    is_server = spec.endpoint.ports or service.container.health_check.test
+    if _ONE_SHOT_NAME.search(service.name) and not (has_policy or runs_once or is_job or is_server):
+        yield Finding(
+            "restart",
+            f'{service.name} is restarted even after exit code 0; set restart: "no" to run it once',
+        )
+
+
 def _optional_dependencies(service: Service, project: Project) -> Iterator[Finding]:
     if not isinstance(service.section.value("depends_on"), MappingNode):
         return
@@ -218,8 +238,8 @@ def _optional_dependencies(service: Service, project: Project) -> Iterator[Findi
 
 
 def _shared_network_namespace(service: Service, project: Project) -> Iterator[Finding]:
-    kind, _, name = service.section.text("network_mode").partition(":")
-    host = project.services.get(name) if kind == "service" else None
+    name = next(iter(joined_services(service.section).values()), "")
+    host = project.services.get(name)
     if host is None:
         return
     if any(
@@ -367,6 +387,7 @@ CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
     _health_check,
     _writable_layer,
     _finished_service,
+    _one_shot_service,
     _optional_dependencies,
     _shared_network_namespace,
     _ambiguous_links,

@@ -27,7 +27,14 @@ from swarmpy.manifest.compose.service.shared_namespaces import merge_into_pods
 from swarmpy.manifest.compose.volumes import read_volumes
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import child
-from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, StackSpec
+from swarmpy.pb.specs_pb2 import (
+    ConfigSpec,
+    CronJobSpec,
+    NetworkSpec,
+    SecretSpec,
+    ServiceSpec,
+    StackSpec,
+)
 
 COMPOSE_KEYS = {
     "args": "command",
@@ -54,6 +61,12 @@ COMPOSE_KEYS = {
     "update": "deploy",
 }
 """Spec field -> its Compose key, where the names differ."""
+RESOURCE_KEYS = {
+    "limits.memory_bytes": "mem_limit",
+    "limits.nano_cpus": "cpus",
+    "reservations.memory_bytes": "mem_reservation",
+}
+"""Spec field -> the key that sets it outside `deploy`."""
 _VALIDATION_ERROR = re.compile(r"(\w+)\[(.+?)\]((?:\.[\w.\[\]]+)?): (.*)")
 
 
@@ -87,8 +100,9 @@ def _record(
     key = ""
     place, path = section.position_of(name), section.path_of(name)
     item = section.section(name)
-    for field in re.findall(r"[a-z_]+", fields) if item else ():
-        key = COMPOSE_KEYS.get(field, field)
+    short_keys = [short for ending, short in RESOURCE_KEYS.items() if fields.endswith(ending)]
+    for field in (*short_keys, *re.findall(r"[a-z_]+", fields)) if item else ():
+        key = field if field in short_keys else COMPOSE_KEYS.get(field, field)
         if item and key in item.entries():
             place, path = item.position_of(key), item.path_of(key)
             break
@@ -139,7 +153,8 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
             loaded[name] = read_service(name, item, declarations, context)
     specs = {name: spec for name, (spec, _) in loaded.items()}
     _connect(specs, sections, context)
-    for name in inactive:
+    for name, profiles in inactive.items():
+        _warn_inactive(sections[name], profiles, context)
         del specs[name], sections[name]
     default_awaited_restart_policy(specs, sections)
     check_addresses(specs, networks, sections)
@@ -148,10 +163,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     joined = merge_into_pods(specs, sections, context)
     cron_jobs = [job for name, (_, job) in loaded.items() if job is not None and name in specs]
     cron_names = {cron_job.name for cron_job in cron_jobs}
-    for name, job in file.sections("jobs"):
-        profiles = job.texts("profiles")
-        found = read_job(name, job, declarations, context)
-        cron_jobs += found if not profiles or _is_active(profiles, context) else []
+    cron_jobs += _read_jobs(file, declarations, context)
     if not specs and not cron_jobs and context.problems.is_clean:
         file.error("services", "is empty", "at least one service")
     check_dependencies(specs.values(), cron_names, inactive, sections, context)
@@ -168,6 +180,19 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         secrets=_file_specs(SecretSpec, declarations.secrets),
         routes=routes,
     )
+
+
+def _read_jobs(file: Reader, declarations: Declarations, context: Context) -> list[CronJobSpec]:
+    """Return the cron jobs of the top-level `jobs` that have no profile or an active one."""
+    cron_jobs: list[CronJobSpec] = []
+    for name, job in file.sections("jobs"):
+        profiles = job.texts("profiles")
+        found = read_job(name, job, declarations, context)
+        if not profiles or _is_active(profiles, context):
+            cron_jobs += found
+        else:
+            _warn_inactive(job, profiles, context)
+    return cron_jobs
 
 
 def _is_version_1(file: Reader) -> bool:
@@ -189,6 +214,13 @@ def _connect(
 
 def _is_active(profiles: list[str], context: Context) -> bool:
     return not context.profiles.isdisjoint((*profiles, "*"))
+
+
+def _warn_inactive(section: Reader, profiles: list[str], context: Context) -> None:
+    """A single text has no `.env` file, which may be what activates a profile for its author."""
+    if context.is_text_only:
+        what = f"is not deployed, {context.how_to_activate(profiles)}"
+        section.problems.warn(section.position_of("profiles"), section.path, what)
 
 
 def _file_specs(kind: type[S], declared: Mapping[str, DeclaredFile]) -> list[S]:

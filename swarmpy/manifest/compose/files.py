@@ -154,7 +154,8 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
     else:
         try:
             if key == "environment":
-                raise InvalidManifest(f"variable {text} is not set")  # noqa: TRY301
+                remedy = "export it, or set it in .env"
+                raise InvalidManifest(f"variable {text} is not set", remedy=remedy)  # noqa: TRY301
             data = read_bytes(context.path(text, place), CONTENT_MAX_BYTES, text)
         except InvalidManifest as error:
             with section.problems.tolerate("" if is_used else "no service uses it"):
@@ -227,6 +228,8 @@ def read_references(
             reference = FileReference(name=as_text(item, path, service.problems) or "")
         target = reference.target or reference.name
         reference.target = target if target.startswith("/") else root + target
+        if ".." in target.split("/"):
+            reference.target = posixpath.normpath(reference.target)
         by_target[posixpath.normpath(reference.target)] = path, item, reference
     references = []
     for path, item, reference in by_target.values():
@@ -244,8 +247,8 @@ def _long_reference(section: Reader) -> FileReference:
     reference = FileReference(
         name=section.text("source"),
         target=section.text("target"),
-        uid=section.integer("uid", most=ID_MAX),
-        gid=section.integer("gid", most=ID_MAX),
+        uid=_owner(section, "uid"),
+        gid=_owner(section, "gid"),
         mode=mode or 0,
         no_permissions=mode == 0,
     )
@@ -256,6 +259,16 @@ def _long_reference(section: Reader) -> FileReference:
         extension.done()
     section.done()
     return reference
+
+
+def _owner(section: Reader, key: str) -> int:
+    """Return a `uid` or `gid`. Like Compose, this does not look up a name in the image."""
+    name = section.text(key)
+    if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_.-]*", name):
+        return section.integer(key, most=ID_MAX) if name else 0
+    if name != "root":
+        section.warn_ignored({key: f"the file belongs to root; write the numeric ID of {name}"})
+    return 0
 
 
 def read_mode(section: Reader) -> int | None:

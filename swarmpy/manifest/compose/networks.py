@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Address, IPv4Network
 
 from swarmpy.core.network.overlay import MTU_OPTION, gateway_of
+from swarmpy.core.validation.errors import NAME
 from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.compose.service.host import USE_A_POD
 from swarmpy.manifest.problems import suggest_name
@@ -16,9 +17,17 @@ from swarmpy.pb.specs_pb2 import NetworkAttachment, NetworkSpec, ServiceSpec
 DEFAULT = "default"
 HOST = "host"
 BRIDGE = "bridge"
+MODES = (HOST, "none", BRIDGE)
 DRIVERS = {BRIDGE: BRIDGE, "overlay": "overlay", "host": HOST}
 OWN_IPAM = "the swarm allocates network addresses"
 OWN_GATEWAY = "the gateway is the subnet's second-to-last address; use that one to reach the node"
+REFUSED_DRIVERS = {
+    **dict.fromkeys(
+        ("macvlan", "ipvlan"), "use network_mode: host or published ports to be on the node's LAN"
+    ),
+    **dict.fromkeys(("none", "null"), "use network_mode: none, or internal: true"),
+    **dict.fromkeys(("nat", "l2bridge", "transparent"), "remove it: it is for Windows"),
+}
 IGNORED_ATTACHMENT_KEYS = {
     **dict.fromkeys(
         ("ipv6_address", "link_local_ips"),
@@ -67,7 +76,7 @@ def read_networks(file: Reader, context: Context) -> tuple[dict[str, str], list[
 
 def _read_driver(network: Reader) -> str:
     """Return the driver. `bridge` in a single-host file means a network for all containers."""
-    driver = network.choice("driver", DRIVERS, "")
+    driver = network.choice("driver", DRIVERS, "", REFUSED_DRIVERS)
     extension = network.section(EXTENSION)
     if extension is not None:
         is_node_scoped = extension.choice("scope", {"node": True, "swarm": False}, default=False)
@@ -104,7 +113,7 @@ def _read_subnets(network: Reader, spec: NetworkSpec) -> None:
         subnet = pool.text("subnet")
         field = "ipv6_subnet" if ":" in subnet else "subnet"
         if getattr(spec, field) and subnet:
-            pool.error("subnet", "too many subnets", "at most one IPv4 and one IPv6 subnet")
+            pool.warn_ignored({"subnet": "a network uses only its first subnet of each IP version"})
         elif subnet:
             setattr(spec, field, subnet)
         pool.warn_ignored({"gateway": OWN_GATEWAY})
@@ -201,5 +210,9 @@ def _read_network_mode(
         case "container":
             service.error("network_mode", f"{mode!r} refers to another container", remedy=USE_A_POD)
         case _:
-            service.error("network_mode", f"found {mode!r}", "host, none or bridge")
+            remedy = "" if mode in {*names, *names.values()} else suggest_name(mode, MODES)
+            if NAME.fullmatch(mode) and not remedy:  # the name of a network, which may be external
+                return [NetworkAttachment(network=names.get(mode, mode))]
+            expected = f"{', '.join(MODES)} or the name of a network"
+            service.error("network_mode", f"found {mode!r}", expected, remedy)
     return []

@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from itertools import count, islice
 
-from swarmpy.core.container.devices import GPU
+from swarmpy.core.container.devices import CDI, GPU
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.runtime.docker.client import Engine
@@ -22,8 +22,6 @@ from swarmpy.runtime.docker.pods import CONTAINER_LABEL
 
 GPUS_LABEL = "swarmpy.gpus"
 """The indexes of a container's GPUs, such as "0,2"."""
-CDI_DRIVER = "cdi"
-"""The driver that identifies devices only by name and rejects a count."""
 
 IDLE = {"created", "exited", "dead"}
 
@@ -101,4 +99,4 @@ def _is_for_gpus(request: Json) -> bool:
 
 
 def _is_counted(request: Json) -> bool:
-    return _is_for_gpus(request) and request["Count"] > 0 and request["Driver"] != CDI_DRIVER
+    return _is_for_gpus(request) and request["Count"] > 0 and request["Driver"] != CDI

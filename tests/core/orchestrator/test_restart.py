@@ -72,10 +72,10 @@ def delay_of(decision: Decision) -> int | None:
 
 
 ENDS = [
-    # state, condition, job: restarted, event reason
+    # state, condition, job: restarted, event reasons
     (TASK_STATE_FAILED, RESTART_CONDITION_ANY, False, True, "TaskFailed"),
     (TASK_STATE_REJECTED, RESTART_CONDITION_ANY, False, True, "TaskFailed"),
-    (TASK_STATE_COMPLETE, RESTART_CONDITION_ANY, False, True, "TaskEnded"),
+    (TASK_STATE_COMPLETE, RESTART_CONDITION_ANY, False, True, "TaskEnded CompletedTaskRestarted"),
     (TASK_STATE_FAILED, RESTART_CONDITION_ON_FAILURE, False, True, "TaskFailed"),
     (TASK_STATE_COMPLETE, RESTART_CONDITION_ON_FAILURE, False, False, None),
     (TASK_STATE_FAILED, RESTART_CONDITION_NONE, False, False, "RestartGivenUp"),
@@ -103,7 +103,7 @@ def test_the_condition_decides_whether_an_ended_task_is_replaced(
     desired = [a.state for a in pick(decision, SetDesiredState)]
     assert desired == [TASK_STATE_SHUTDOWN if restarted else TASK_STATE_COMPLETE]
     reasons = [a.event.reason for a in pick(decision, RecordEvent)]
-    assert reasons == ([reason] if reason else [])
+    assert reasons == (reason or "").split()
 
 
 def test_a_rejected_task_is_replaced_only_after_its_delay() -> None:

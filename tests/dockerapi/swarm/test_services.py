@@ -5,7 +5,7 @@ import json
 
 import yaml
 
-from swarmpy.dockerapi.swarm.networks import create_network, remove_network
+from swarmpy.dockerapi.swarm.networks import create_network, remove_network, services_on
 from tests.dockerapi.swarm.api import Docker, service, simulated
 from tests.kubernetes.apiserver.simulated import APPS, manifests
 from tests.manager.tenants import tenants
@@ -301,3 +301,23 @@ async def test_repeated_listings_show_every_change(docker, api):
     [row] = await docker.get("/services", status=1)
     assert container_of(row["Spec"])["Image"] == "hello:2"
     assert row["ServiceStatus"]["RunningTasks"] == 1
+
+
+@simulated
+async def test_a_verbose_inspection_lists_the_services_of_a_network(docker, api):
+    network = await create_network(api.client, {"Name": "back", "Driver": "overlay"})
+    await docker.create(service(task={"Networks": [{"Target": "back"}]}))
+    await docker.create(service("other"))
+    await api.swarm.run_for(10)
+    [(name, found)] = (await services_on(api.client, network["Id"])).items()
+    [virtual] = (await docker.get("/services/web"))["Endpoint"]["VirtualIPs"]
+    [task] = await docker.get("/tasks", filters={"service": ["web"]})
+    [address] = task["NetworksAttachments"][0]["Addresses"]
+    assert (name, found["VIP"]) == ("web", virtual["Addr"].partition("/")[0])
+    assert [one["EndpointIP"] for one in found["Tasks"]] == [address.partition("/")[0]]
+
+
+@simulated
+async def test_a_join_token_is_replaced_by_the_command_that_creates_one(docker, api):
+    tokens = (await docker.get("/swarm"))["JoinTokens"]
+    assert tokens == dict.fromkeys(("Worker", "Manager"), "NOT-A-TOKEN:run-swarmpy-token-create")

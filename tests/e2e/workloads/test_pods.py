@@ -192,3 +192,34 @@ def test_crash_loop_backoff_is_reported_while_crashing(swarm: LocalSwarm, stack:
     assert "CrashLoopBackOff" in swarm.must("service", "ps", f"{stack}_web")
     (task,) = swarm.rows("service", "ps", f"{stack}_web")
     assert swarm.must("task", "logs", "--raw", task["id"]) == "tried\ntried\n"
+
+
+SIDE_BY_SIDE = """
+services:
+  web:
+    image: swarmpy/hello:1
+    entrypoint: [sh, -c, "echo shared >/dev/shm/note; echo part >/part/file; exec sleep 987"]
+    user: "1000"
+    ipc: shareable
+    stop_grace_period: 0s
+    volumes: [{type: volume, source: data, target: /part, volume: {subpath: a/b}}]
+    post_start: [{command: [sh, -c, "id -u >/part/hook"], user: root}]
+  debug:
+    image: swarmpy/hello:1
+    entrypoint: [sleep, "600"]
+    ipc: service:web
+    pid: service:web
+    stop_grace_period: 0s
+    volumes: [data:/whole]
+volumes: {data: {}}
+"""
+
+
+def test_services_share_namespaces_and_a_sub_path_in_a_pod_called_joined(
+    swarm: LocalSwarm, stack: str
+) -> None:
+    deploy(swarm, stack, SIDE_BY_SIDE)
+    (task,) = swarm.tasks(f"{stack}_web")
+    script = "cat /dev/shm/note /whole/a/b/file /whole/a/b/hook; tr '\\0' ' ' </proc/1/cmdline"
+    output = swarm.must("task", "exec", "-c", "debug", task["id"], "--", "sh", "-c", script)
+    assert output.split() == ["shared", "part", "0", "sleep", "987"]

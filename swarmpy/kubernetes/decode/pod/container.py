@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from swarmpy.core.container.template import escape_template
 from swarmpy.core.model.protocol import PROTOCOLS as PROTOCOLS_BY_NAME
 from swarmpy.kubernetes.decode.pod.downward_api import read_field
 from swarmpy.kubernetes.decode.pod.probes import read_hooks, read_probes
@@ -13,7 +14,7 @@ from swarmpy.kubernetes.decode.pod.scope import PodScope, read_reference
 from swarmpy.kubernetes.decode.pod.security import read_security
 from swarmpy.kubernetes.decode.pod.volume_mount import read_mounts
 from swarmpy.kubernetes.decode.pod.volumes import Mounter
-from swarmpy.kubernetes.pod_fields import COMPLETION_INDEX, escape_template
+from swarmpy.kubernetes.pod_fields import COMPLETION_INDEX
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec, EnvironmentSource
 from swarmpy.pb.types_pb2 import (

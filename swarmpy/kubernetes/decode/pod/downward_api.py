@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.container.template import escape_template
 from swarmpy.core.model.pod_identity import (
     JOB_PREFIX,
     POD_INDEX_LABEL,
@@ -11,7 +12,6 @@ from swarmpy.core.model.pod_identity import (
 from swarmpy.kubernetes.decode.pod.scope import PodScope
 from swarmpy.kubernetes.pod_fields import (
     FIELDS,
-    escape_template,
 )
 from swarmpy.manifest.reader import Reader
 

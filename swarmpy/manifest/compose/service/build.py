@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import DeclaredFile
-from swarmpy.manifest.compose.service.host import read_extra_hosts
+from swarmpy.manifest.compose.service.host import read_extra_hosts, read_ulimits
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.tree import MappingNode
 
@@ -29,10 +29,7 @@ LIST_OPTIONS = {
     "tags": "tag",
 }
 MAPPING_OPTIONS = {"args": "build-arg", "labels": "label", "additional_contexts": "build-context"}
-REFUSED = {
-    "privileged": "use entitlements: [security.insecure]",
-    "ulimits": "configure them in the engine's builder",
-}
+INSECURE = "security.insecure"
 
 
 def read_build(
@@ -61,7 +58,7 @@ def read_build(
         dockerfile = build.text("dockerfile_inline")
         build_context, place = build.text("context", "."), build.position_of("context")
         place = place if build.has("context") else service.place
-        build.done(REFUSED)
+        build.done()
     if "://" not in build_context and not build_context.startswith("git@"):
         path = context.path(build_context, place)
         if "file" in options:
@@ -95,6 +92,9 @@ def _options(build: Reader, context: Context) -> dict[str, tuple[str, ...]]:
     options["platform"] = [",".join(build.texts("platforms"))] if build.has("platforms") else []
     options["file"] = [build.text("dockerfile")] if build.has("dockerfile") else []
     options["add-host"] = read_extra_hosts(build)
+    options["ulimit"] = [f"{item.name}={item.soft}:{item.hard}" for item in read_ulimits(build)]
+    if build.boolean("privileged") and INSECURE not in options["allow"]:
+        options["allow"].append(INSECURE)
     for key in ("provenance", "sbom"):
         options[key] = [build.text(key)] if build.has(key) else []
     found = {option: tuple(values) for option, values in options.items() if values}

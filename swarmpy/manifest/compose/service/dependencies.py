@@ -137,7 +137,7 @@ def check_dependencies(
                 what = (
                     f"service {short_name!r} requires profile {' or '.join(inactive[short_name])}"
                 )
-                remedy = f"add --profile {inactive[short_name][0]}"
+                remedy = context.how_to_activate(inactive[short_name])
                 section.error("depends_on", what, remedy=remedy)
             elif other not in graph:
                 what = f"service {short_name!r} is not in this file"

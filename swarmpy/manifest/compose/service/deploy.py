@@ -143,7 +143,7 @@ def _read_mode(deploy: Reader, spec: ServiceSpec, scale: int) -> None:
     replicas = deploy.integer("replicas", scale)
     mode = deploy.choice("mode", MODES, "replicated")
     if deploy.has("replicas") and mode.startswith("global"):
-        deploy.error("replicas", f"cannot be set in mode {mode}", remedy="remove one of them")
+        deploy.warn_ignored({"replicas": f"mode {mode} runs one task on each node"})
     match mode:
         case "replicated":
             spec.replicated.CopyFrom(ReplicatedMode(replicas=replicas))

@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
+from swarmpy.core.container.template import escape_template, is_foreign_template
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.characters import describe_characters
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.dotenv import layered, load_dotenv, read_raw
 from swarmpy.manifest.reader import Reader, as_text
@@ -16,18 +18,32 @@ from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, Value, chil
 def read_environment(service: Reader, context: Context) -> dict[str, str]:
     """Return the variables of `env_file`, overridden by those of `environment`.
 
-    A name without a value is inherited from the project's variables, or left unset.
+    A name without a value is inherited from the project's variables, or left unset. Braces that are
+    not a template of the swarm stay literal, as in Compose.
     """
     variables = context.variables(service.position_of("environment"))
     declared = {
         name: variables.get(name) if value is None else value
         for name, value in service.pairs("environment").items()
     }
+    place, path = service.position_of("environment"), service.path_of("environment")
+    for name, value in declared.items():
+        if describe_characters(name):
+            service.problems.warn(place, path, f"the name {name!r} may be mistyped")
+        if value is None and context.is_text_only:  # the user's shell is not available
+            remedy = f"set {name} under Variables, give it a value, or remove it"
+            service.error("environment", f"variable {name} is not set", remedy=remedy)
     defined = {name: value for name, value in declared.items() if value is not None}
     outer = layered(context.variables(service.position_of("env_file")), defined)
     from_files = _read_files(service, "env_file", outer, context)
     inherited = {name: value for name, value in from_files.items() if name not in declared}
-    return _only_unicode(inherited | defined, service, "environment")
+    found = _only_unicode(inherited, service, "env_file") | _only_unicode(
+        defined, service, "environment"
+    )
+    return {
+        name: escape_template(value) if is_foreign_template(value) else value
+        for name, value in found.items()
+    }
 
 
 def read_labels(service: Reader, context: Context) -> dict[str, str]:
@@ -62,7 +78,7 @@ def _read_files(
             _read_file(item, path, values, dict(values) if outer is None else outer, context)
         except InvalidManifest as error:
             context.budget.charge(item.place)  # stops loading if this is what was exceeded
-            service.problems.add(item.place, path, error.message)
+            service.problems.add(item.place, path, error.message, remedy=error.remedy)
     return values
 
 

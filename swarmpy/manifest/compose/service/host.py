@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 
+from swarmpy.core.container.devices import CDI
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.errors import InvalidManifest
@@ -24,6 +26,8 @@ from swarmpy.pb.specs_pb2 import (
 
 ALL = -1
 INT64_MAX = (1 << 63) - 1
+_CDI_NAME = re.compile(r"[A-Za-z][\w.-]*/[\w.-]+=[\w.:-]+?(?=$|:[A-Za-z][\w.-]*/|:[rwm]+$)")
+"""A name of the Container Device Interface, such as nvidia.com/gpu=all, without a target."""
 
 
 def unique(texts: Iterable[str]) -> list[str]:
@@ -32,7 +36,12 @@ def unique(texts: Iterable[str]) -> list[str]:
 
 
 def read_devices(service: Reader) -> list[str]:
-    """Return `devices` as "SOURCE[:TARGET[:rwm]]", keeping the last one for each target."""
+    """Return the paths in `devices` as "SOURCE[:TARGET[:rwm]]"."""
+    return [text for text in _devices(service) if not _CDI_NAME.match(text)]
+
+
+def _devices(service: Reader) -> list[str]:
+    """Return all `devices` in the short syntax, keeping the last one for each target."""
     by_target = {}
     for path, item in service.items("devices"):
         if isinstance(item, MappingNode):
@@ -70,7 +79,7 @@ def read_limit_bytes(section: Reader, key: str, unlimited: int = 0) -> int:
 
 
 def read_device_requests(service: Reader) -> list[DeviceRequest]:
-    """Return the requests of `gpus` and `deploy.resources.reservations.devices`."""
+    """Return the requests of `gpus`, `deploy.resources.reservations.devices` and CDI names."""
     requests = [_request(section, ["gpu"]) for section in _gpus(service)]
     if isinstance(service.value("gpus"), Scalar):
         if service.text("gpus") != "all":
@@ -82,6 +91,8 @@ def read_device_requests(service: Reader) -> list[DeviceRequest]:
     if reservations:
         for path, item in reservations.items("devices"):
             requests.append(_request(Reader(item, path, service.problems), []))
+    if names := [match[0] for text in _devices(service) if (match := _CDI_NAME.match(text))]:
+        requests.append(DeviceRequest(driver=CDI, device_ids=names, capabilities=[CDI]))
     return requests
 
 
@@ -137,7 +148,7 @@ def read_host(service: Reader, context: Context) -> HostOptions:
         privileged=service.boolean("privileged"),
         security_options=_security(service, context),
         sysctls=service.string_map("sysctls"),
-        ulimits=_ulimits(service),
+        ulimits=read_ulimits(service),
         groups=_groups(service),
         ipc=_namespace(service, "ipc"),
         pid=_namespace(service, "pid"),
@@ -216,7 +227,7 @@ def _security(service: Reader, context: Context) -> list[str]:
             try:
                 content = read_text(context.path(profile, item.place), profile)
             except InvalidManifest as error:
-                service.problems.add(item.place, path, error.message)
+                service.problems.add(item.place, path, error.message, remedy=error.remedy)
             else:
                 context.budget.charge(item.place, characters=len(content))
                 text = "seccomp=" + content.removeprefix("\ufeff").replace("\r\n", "\n")
@@ -224,7 +235,7 @@ def _security(service: Reader, context: Context) -> list[str]:
     return options
 
 
-def _ulimits(service: Reader) -> list[Ulimit]:
+def read_ulimits(service: Reader) -> list[Ulimit]:
     section = service.section("ulimits")
     found = []
     for name in section.names() if section else ():

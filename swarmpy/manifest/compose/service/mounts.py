@@ -31,6 +31,12 @@ TYPES = {
     "tmpfs": MOUNT_TYPE_TMPFS,
     "ephemeral": MOUNT_TYPE_EPHEMERAL,
 }
+REFUSED_TYPES = {
+    "cluster": "use a volume with a driver, or with driver_opts for NFS",
+    "image": "copy its files into the service's own image",
+    "npipe": "use a bind mount of a Unix socket: nodes run Linux",
+}
+API_SOCKET = "/var/run/docker.sock"
 SHORT_SYNTAX = "[SOURCE:]TARGET[:ro|rw]"
 DESKTOP_OPTIONS = ("cached", "consistent", "delegated")
 IGNORED_OPTIONS = {
@@ -73,6 +79,11 @@ def read_mounts(service: Reader, volumes: Mapping[str, str], context: Context) -
             context.binds.append(WrittenBind(mount.source, text, creates))
     tmpfs = {_normalized(text.partition(":")[0]): text for text in service.string_or_list("tmpfs")}
     mounts = [mount for mount, _, _ in by_target.values()]
+    if service.boolean("use_api_socket") and API_SOCKET not in by_target:
+        mounts.append(Mount(type=MOUNT_TYPE_BIND, source=API_SOCKET, target=API_SOCKET))
+        what = f"mounts {API_SOCKET} but not your registry logins; pass those as a secret"
+        place, path = service.position_of("use_api_socket"), service.path_of("use_api_socket")
+        service.problems.warn(place, path, what)
     return mounts + [_tmpfs(text, service) for text in tmpfs.values()]
 
 
@@ -150,8 +161,10 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
     parts = text.split(":")
     options = parts.pop().split(",") if len(parts) == 3 else []
     is_path = any(option.startswith("/") for option in options)  # as in C:/data:/data
-    if len(parts) > 2 or is_path or not all(parts) or re.match(r"[A-Za-z]:\\", text):
-        service.problems.add(item.place, path, f"found {text!r}", SHORT_SYNTAX)
+    if len(parts) > 2 or is_path or not all(parts) or re.search(r"(?:^|:)[A-Za-z]:\\", text):
+        is_windows = re.search(r"(?:^|:)[A-Za-z]:[\\/]", text)
+        remedy = "use a Linux path or a named volume: nodes run Linux" if is_windows else ""
+        service.problems.add(item.place, path, f"found {text!r}", SHORT_SYNTAX, remedy)
         return None
     for option in sorted(set(options) & IGNORED_OPTIONS.keys()):
         what = f"{option!r} has no effect: {IGNORED_OPTIONS[option]}"
@@ -174,7 +187,7 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
 
 def _long(volume: Reader) -> Mount:
     mount = Mount(
-        type=volume.choice("type", TYPES, MOUNT_TYPE_VOLUME),
+        type=volume.choice("type", TYPES, MOUNT_TYPE_VOLUME, REFUSED_TYPES),
         source=volume.text("source"),
         target=volume.text("target"),
         read_only=volume.boolean("read_only"),
@@ -197,7 +210,7 @@ def _long(volume: Reader) -> Mount:
         mount.sub_path = "" if sub_path == "." else sub_path
         named.done()
     volume.warn_ignored({"consistency": IGNORED_OPTIONS["consistent"]}, harmless=True)
-    volume.done({"image": "copy its files into the service's own image"})
+    volume.done({"image": REFUSED_TYPES["image"]})
     return mount
 
 

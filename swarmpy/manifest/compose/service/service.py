@@ -25,8 +25,7 @@ REFUSED = {
     "external_links": "join an external network that the other container is on",
     "models": "run the model as a service, and pass its address in environment",
     "provider": "create the resource with the provider's own tool, and declare it as external",
-    "umask": "remove it: the engine has no such option",
-    "use_api_socket": "mount /var/run/docker.sock, if the service may have root access to its node",
+    "umask": "set it in the command: sh -c 'umask 027 && exec PROGRAM'",
 }
 IGNORED = {
     "container_name": "tasks are named after their service and slot",

@@ -66,13 +66,16 @@ def merge_into_pods(
     return {name: specs[host] for name, host in host_of.items()}
 
 
-def _targets(service: Reader, specs: Mapping[str, ServiceSpec]) -> dict[str, str]:
+def joined_services(service: Reader) -> dict[str, str]:
     """Return each of KEYS that names a service -> that service."""
+    keys = (key for key in KEYS if service.text(key).startswith(SERVICE_PREFIX))
+    return {key: service.text(key).removeprefix(SERVICE_PREFIX) for key in keys}
+
+
+def _targets(service: Reader, specs: Mapping[str, ServiceSpec]) -> dict[str, str]:
+    """Return the `joined_services` that are deployed, and report the others."""
     found = {}
-    for key in KEYS:
-        if not service.text(key).startswith(SERVICE_PREFIX):
-            continue
-        name = service.text(key).removeprefix(SERVICE_PREFIX)
+    for key, name in joined_services(service).items():
         if name in specs:
             found[key] = name
         else:
