@@ -287,6 +287,7 @@ class Runtime(Protocol):
         *,
         user: str = "",
         privileged: bool = False,
+        kill_on_close: bool = False,
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run `argv` in the container and yield its output; the last item has the exit code.
 
@@ -296,6 +297,9 @@ class Runtime(Protocol):
         With an empty `argv`, attach to the container's main process and replay its output from the
         start. The container's spec then decides whether there is a terminal. A container that was
         created but not started can be attached to; the first item then has `awaits_start`.
+
+        With `kill_on_close`, a command that is abandoned before it exits is killed, together with
+        the processes that it has started.
 
         Raises:
             WrongState: the container is not running.

@@ -362,8 +362,9 @@ class FakeRuntime:
         *,
         user: str = "",
         privileged: bool = False,
+        kill_on_close: bool = False,
     ) -> AsyncGenerator[ExecOutput, None]:
-        del tty, user, privileged
+        del tty, user, privileged, kill_on_close
         self._check_available()
         now = self._clock.monotonic()
         fake = self._lookup(task_id, container)

@@ -85,6 +85,7 @@ async def _exec(runtime: Runtime, target: Target, action: Probe | Hook) -> str:
         container=target.container.name,
         user=hook.user,
         privileged=hook.privileged,
+        kill_on_close=isinstance(action, Probe),  # a hook may have started the application
     )
     async with aclosing(running) as outputs:
         async for output in outputs:

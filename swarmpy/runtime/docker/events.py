@@ -2,6 +2,8 @@
 
 An event only triggers an inspection, which is the source of truth. Events lost during an engine
 restart therefore cause only a delay: all waiters are woken when the stream reconnects.
+
+The stream also reports health checks that the engine has killed, whose children are then killed.
 """
 
 from __future__ import annotations
@@ -11,6 +13,7 @@ import contextlib
 import json
 import threading
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import structlog
@@ -19,13 +22,17 @@ from docker.errors import DockerException
 from docker.types import CancellableStream
 from requests.exceptions import RequestException
 
+from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Clock
 from swarmpy.runtime.docker.client import Engine
-from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL
+from swarmpy.runtime.docker.config import NANOSECONDS, NODE_LABEL, TASK_LABEL
+from swarmpy.runtime.docker.exec import kill_health_check_children
 
 log = structlog.get_logger()
 
-EVENT_TYPES = ["start", "die", "destroy", "health_status"]
+EVENT_TYPES = ["start", "die", "destroy", "health_status", "exec_start", "exec_die"]
+KILLED_EXIT_CODES = ("126", "127", "137", "143")
+"""What the engine reports for a health check that it has killed, depending on its version."""
 BACK_OFF_MIN_S = 0.1
 BACK_OFF_MAX_S = 5.0
 OVERLAP_S = 2
@@ -45,6 +52,8 @@ class EventWatch:
         self._thread: threading.Thread | None = None
         self._stream: CancellableStream[Any] | None = None
         self._closed = threading.Event()
+        self._exec_starts_s: dict[str, float] = {}
+        """When each running exec began, by its id. Only the thread uses it."""
 
     @contextlib.contextmanager
     def changes(self, task_id: str) -> Iterator[asyncio.Event]:
@@ -91,15 +100,31 @@ class EventWatch:
                 if self._closed.is_set():  # close() has not seen this one
                     self._close_stream()
                 back_off_s = BACK_OFF_MIN_S
+                self._exec_starts_s.clear()
                 self._notify(None)
                 for event in _decoded(self._stream):
-                    self._notify(event["Actor"]["Attributes"].get(TASK_LABEL, ""))
+                    self._handle(event)
                 reason = "the event stream ended"
             except (DockerException, RequestException, OSError, ValueError) as error:
                 reason = str(error)
             if not self._closed.wait(back_off_s):
                 log.warning("engine_events_lost", node=self._node_id, error=reason)
                 back_off_s = min(BACK_OFF_MAX_S, 2 * back_off_s)
+
+    def _handle(self, event: dict[str, Any]) -> None:
+        attributes = event["Actor"]["Attributes"]
+        if not (exec_id := attributes.get("execID")):
+            self._notify(attributes.get(TASK_LABEL, ""))
+            return
+        now_s = event["timeNano"] / NANOSECONDS
+        if event["Action"] != "exec_die":
+            self._exec_starts_s[exec_id] = now_s
+            return
+        ran_s = now_s - self._exec_starts_s.pop(exec_id, now_s)
+        if attributes.get("exitCode") in KILLED_EXIT_CODES:
+            work = partial(kill_health_check_children, exec_id=exec_id, ran_s=ran_s)
+            with contextlib.suppress(EngineUnavailable):  # the node is shutting down
+                self._engine.submit(self._engine.calls, "end a health check", work)
 
     def _open(self, client: APIClient) -> CancellableStream[Any]:
         return client.events(

@@ -1,4 +1,8 @@
-"""Implements exec and attach for Docker containers."""
+"""Implements exec and attach for Docker containers, and ends the processes of abandoned checks.
+
+The engine cannot kill an exec, and kills only the first process of a health check that times out.
+The others are killed from the host, which needs root and a local engine.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +13,15 @@ from functools import partial
 from typing import Any
 
 import structlog
+from docker import APIClient
 
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused, WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, TerminalSize
 from swarmpy.runtime.docker.client import CHUNK_BYTES, Engine, Stream, open_stream
 from swarmpy.runtime.docker.logs import FrameParser
-from swarmpy.runtime.docker.state import was_started
+from swarmpy.runtime.docker.state import health_probe, was_started
+from swarmpy.runtime.process_tree import kill_session
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -140,6 +146,27 @@ async def _exit_code(engine: Engine, exec_id: str, clock: Clock) -> int:
             return int(found["ExitCode"])
         await clock.sleep(END_POLL_S)
     raise EngineUnavailable("the command's output ended, but the engine reports it as running")
+
+
+async def kill_exec(engine: Engine, exec_id: str, clock: Clock) -> None:
+    """Kill a command and the processes that it has started, if possible."""
+    with suppress(EngineUnavailable):  # the container is gone, or the engine is
+        for _ in range(END_POLLS):
+            found = await engine.call("inspect an exec", lambda c: c.exec_inspect(exec_id))
+            if found["Pid"]:
+                await asyncio.to_thread(kill_session, found["Pid"], found["ContainerID"])
+            if found["Pid"] or not found["Running"]:
+                return
+            await clock.sleep(END_POLL_S)  # it is still being started
+
+
+def kill_health_check_children(client: APIClient, exec_id: str, ran_s: float) -> None:
+    """Kill what an exec has left running, if it was a health check that timed out."""
+    found = client.exec_inspect(exec_id)
+    probe = health_probe(client.inspect_container(found["ContainerID"])["Config"])
+    argv = [found["ProcessConfig"]["entrypoint"], *(found["ProcessConfig"]["arguments"] or ())]
+    if found["Pid"] and probe and argv == list(probe.exec.command) and ran_s >= probe.timeout_s:
+        kill_session(found["Pid"], found["ContainerID"])
 
 
 def _exec_error(status: int, message: str) -> SwarmPyError:

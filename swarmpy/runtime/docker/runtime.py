@@ -34,7 +34,7 @@ from swarmpy.runtime.architecture import go_architecture
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.containers import Containers
 from swarmpy.runtime.docker.events import EventWatch
-from swarmpy.runtime.docker.exec import attach, exec_body, run_exec
+from swarmpy.runtime.docker.exec import attach, exec_body, kill_exec, run_exec
 from swarmpy.runtime.docker.exits import ExitCauses
 from swarmpy.runtime.docker.images.store import DockerImageStore
 from swarmpy.runtime.docker.logs import read_logs
@@ -345,6 +345,7 @@ class DockerRuntime:
         *,
         user: str = "",
         privileged: bool = False,
+        kill_on_close: bool = False,
     ) -> AsyncGenerator[ExecOutput, None]:
         inspected = await self._containers.inspect(task_id, container)
         is_early_attach = not argv and inspected is not None and not was_started(inspected)
@@ -362,11 +363,17 @@ class DockerRuntime:
                 inspected["Id"], user=user, privileged=privileged, **body
             ),
         )
-        async with aclosing(
-            run_exec(self._engine, created["Id"], stdin, tty=tty, clock=self._clock)
-        ) as outputs:
-            async for output in outputs:
-                yield output
+        has_exited = False
+        try:
+            async with aclosing(
+                run_exec(self._engine, created["Id"], stdin, tty=tty, clock=self._clock)
+            ) as outputs:
+                async for output in outputs:
+                    has_exited = output.exited
+                    yield output
+        finally:
+            if kill_on_close and not has_exited:
+                await kill_exec(self._engine, created["Id"], self._clock)
 
 
 def _kill(container_id: str, name: str) -> Any:

@@ -78,7 +78,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
         exit=None if running else _exit(state),
         healthy=healthy,
         unhealthy=unhealthy,
-        health_probe=_health_probe(config) if healthy is False else None,
+        health_probe=health_probe(config) if healthy is False else None,
         health_output=_health_output(state) if unhealthy else "",
         ports=_ports(inspected) if running else (),
         name=config["Labels"].get(CONTAINER_LABEL, ""),
@@ -132,12 +132,13 @@ def _health(state: dict[str, Any], config: dict[str, Any]) -> tuple[bool | None,
     return healthy, health.get("Status") == "unhealthy" and failed
 
 
-def _health_probe(config: dict[str, Any]) -> Probe | None:
+def health_probe(config: dict[str, Any]) -> Probe | None:
     """Return the container's health check, which may come from its image."""
-    test = config["Healthcheck"]["Test"]
+    check = config.get("Healthcheck") or {}
+    test = check.get("Test") or ["NONE"]
     if test[0] == "CMD-SHELL" and config.get("Shell"):
         test = ["CMD", *config["Shell"], *test[1:]]
-    timeout_s = (config["Healthcheck"].get("Timeout") or 0) / NANOSECONDS
+    timeout_s = (check.get("Timeout") or 0) / NANOSECONDS
     schedule = schedule_of(HealthCheck(test=test, timeout_s=timeout_s))
     return None if schedule is None else schedule.probe()
 

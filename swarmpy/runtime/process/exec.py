@@ -13,6 +13,7 @@ from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput
 from swarmpy.runtime.health import Schedule
 from swarmpy.runtime.process.task_directory import Launch
+from swarmpy.runtime.process_tree import kill_session
 from swarmpy.task_group import TaskGroup
 
 CHUNK_BYTES = 32 << 10
@@ -23,9 +24,13 @@ END_OF_INPUT = b"\x04"
 
 
 async def run(
-    launch: Launch, argv: Sequence[str], stdin: AsyncIterator[ExecInput] | None
+    launch: Launch,
+    argv: Sequence[str],
+    stdin: AsyncIterator[ExecInput] | None,
+    *,
+    kill_on_close: bool = False,
 ) -> AsyncGenerator[ExecOutput, None]:
-    """Run a command and yield its output; the last item has the exit code.
+    """Run a command and yield its output, as `Runtime.exec` does.
 
     Raises:
         TaskRefused: the command could not be run, for example because it does not exist.
@@ -51,9 +56,10 @@ async def run(
         if was_closed:
             return
         code = await process.wait()
+        kill_on_close = False
         yield ExecOutput(exited=True, exit_code=code if code >= 0 else 128 - code)
     finally:
-        await _kill(process)
+        await _kill(process, with_children=kill_on_close)
 
 
 async def run_in_terminal(
@@ -142,7 +148,7 @@ async def passes(launch: Launch, schedule: Schedule) -> bool:
     except TimeoutError:
         return False
     finally:
-        await _kill(process)
+        await _kill(process, with_children=process.returncode is None)
 
 
 async def _start(launch: Launch, argv: Sequence[str], stdin: int, output: int = PIPE) -> Process:
@@ -160,7 +166,9 @@ async def _start(launch: Launch, argv: Sequence[str], stdin: int, output: int = 
     )
 
 
-async def _kill(process: Process) -> None:
+async def _kill(process: Process, *, with_children: bool = False) -> None:
+    if with_children:
+        await asyncio.to_thread(kill_session, process.pid)
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):
             process.kill()

@@ -464,6 +464,7 @@ class ProcessRuntime:
         *,
         user: str = "",
         privileged: bool = False,
+        kill_on_close: bool = False,
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run `argv` in the task's working directory and environment.
 
@@ -481,7 +482,7 @@ class ProcessRuntime:
         if tty and stdin is not None:
             outputs = process_exec.run_in_terminal(launch, argv, stdin)
         else:
-            outputs = process_exec.run(launch, argv, stdin)
+            outputs = process_exec.run(launch, argv, stdin, kill_on_close=kill_on_close)
         async with contextlib.aclosing(outputs):
             async for output in outputs:
                 yield output
