@@ -259,6 +259,7 @@ class Agent:
         if dns is not None:
             dns.has_virtual_addresses = self.data_plane.carries_virtual_addresses
             dns.has_virtual_ports = self.data_plane.carries_virtual_ports
+            dns.pid_of = worker.pid_of
             dns.supports_overlays = not self.overlay.unable
         try:
             async with TaskGroup() as group:

@@ -6,7 +6,7 @@ which tests/conformance runs on both the real implementation and the fake.
 
 from swarmpy.interfaces.clock import Clock
 from swarmpy.interfaces.consensus import Consensus, Leadership, PeerNetwork, Propose, StateMachine
-from swarmpy.interfaces.dataplane import ApiRelay, DataPlane, NameServer
+from swarmpy.interfaces.dataplane import ApiRelay, DataPlane, NameServer, PidLookup
 from swarmpy.interfaces.diagnostics import ConnectivityProber, PathProber, ProbeOrigin
 from swarmpy.interfaces.disk import AppendFile, Disk
 from swarmpy.interfaces.gossip import GossipMembership, GossipSnapshot, MemberStatus, ProbeResult
@@ -37,6 +37,7 @@ __all__ = [
     "Overlay",
     "PathProber",
     "PeerNetwork",
+    "PidLookup",
     "ProbeOrigin",
     "ProbeResult",
     "Propose",

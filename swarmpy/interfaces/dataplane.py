@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import (
+    Callable,
     Collection,
     Mapping,
     Sequence,
 )
-from typing import Protocol
+from typing import Protocol, TypeAlias
 
 from swarmpy.core.container.requests import TcpConnection
 from swarmpy.core.dns.zone import Zone
@@ -66,11 +67,20 @@ class ConnectionReader(Protocol):
         """Read the namespace of a process, or the node's own if `pid` is 0. Raises OSError."""
 
 
+PidLookup: TypeAlias = Callable[[str], int | None]
+"""Task id -> a process in its network namespace; 0 while none is known, and None for a task of
+another node. Any thread may call it.
+"""
+
+
 class NameServer(Protocol):
     """The DNS server for this node's containers."""
 
-    def install(self, book: Zone) -> None:
-        """Serve this zone from now on. Before the first call, only external names resolve."""
+    def install(self, book: Zone, pid_of: PidLookup | None = None) -> None:
+        """Serve this zone from now on. Before the first call, only external names resolve.
+
+        `pid_of` lets the server query a task's own DNS servers from the task's network.
+        """
 
     async def serve(self, network_id: str, address: str) -> str:
         """Listen on a network's gateway address.

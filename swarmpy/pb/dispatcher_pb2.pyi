@@ -808,6 +808,10 @@ class ServiceEndpoints(_message.Message):
     PLAINTEXT_FIELD_NUMBER: _builtins.int
     HOLD_S_FIELD_NUMBER: _builtins.int
     CANARY_FIELD_NUMBER: _builtins.int
+    UNREADY_MEMBERS_FIELD_NUMBER: _builtins.int
+    PEER_IDS_FIELD_NUMBER: _builtins.int
+    RESOLVES_TO_SELF_FIELD_NUMBER: _builtins.int
+    CONTAINER_NAME_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """the service id"""
     name: _builtins.str
@@ -821,6 +825,10 @@ class ServiceEndpoints(_message.Message):
     """Set while it has no ready task because of an update or a restart: how long new requests and
     TCP connections wait for one, from when a node first sees this.
     """
+    resolves_to_self: _builtins.bool
+    """in each of its tasks, its names always resolve to that task"""
+    container_name: _builtins.str
+    """which of the aliases of its networks is its container name"""
     @_builtins.property
     def frontends(self) -> _containers.RepeatedCompositeFieldContainer[Global___Frontend]: ...
     @_builtins.property
@@ -839,6 +847,16 @@ class ServiceEndpoints(_message.Message):
     def canary(self) -> Global___CanarySplit:
         """set while the service has a canary"""
 
+    @_builtins.property
+    def unready_members(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceMember]:
+        """The remaining fields are only for DNS.
+        its tasks that have started and are not ready
+        """
+
+    @_builtins.property
+    def peer_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """services whose tasks may resolve its name to unready_members"""
+
     def __init__(
         self,
         *,
@@ -853,10 +871,14 @@ class ServiceEndpoints(_message.Message):
         plaintext: _builtins.bool = ...,
         hold_s: _builtins.float = ...,
         canary: Global___CanarySplit | None = ...,
+        unready_members: _abc.Iterable[Global___ServiceMember] | None = ...,
+        peer_ids: _abc.Iterable[_builtins.str] | None = ...,
+        resolves_to_self: _builtins.bool = ...,
+        container_name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary", "external_name", b"external_name", "frontends", b"frontends", "hold_s", b"hold_s", "id", b"id", "members", b"members", "name", b"name", "networks", b"networks", "plaintext", b"plaintext", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary", "container_name", b"container_name", "external_name", b"external_name", "frontends", b"frontends", "hold_s", b"hold_s", "id", b"id", "members", b"members", "name", b"name", "networks", b"networks", "peer_ids", b"peer_ids", "plaintext", b"plaintext", "resolves_to_self", b"resolves_to_self", "stack", b"stack", "unready_members", b"unready_members"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1036,7 +1058,7 @@ Global___ServiceNetwork: _TypeAlias = ServiceNetwork  # noqa: Y015
 
 @_typing.final
 class ServiceMember(_message.Message):
-    """An endpoint: a ready task of a service and its addresses."""
+    """A task of a service and its addresses."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1044,12 +1066,20 @@ class ServiceMember(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     ADDRESSES_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
+    DNS_SERVERS_FIELD_NUMBER: _builtins.int
     task_id: _builtins.str
     node_id: _builtins.str
     name: _builtins.str
     """stateful services only: "db-0" """
+    hostname: _builtins.str
+    """lowercase; empty if it is not a DNS name"""
     @_builtins.property
     def addresses(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.NetworkAddress]: ...
+    @_builtins.property
+    def dns_servers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """asked for external names before the node's resolvers"""
+
     def __init__(
         self,
         *,
@@ -1057,10 +1087,12 @@ class ServiceMember(_message.Message):
         node_id: _builtins.str = ...,
         name: _builtins.str = ...,
         addresses: _abc.Iterable[_objects_pb2.NetworkAddress] | None = ...,
+        hostname: _builtins.str = ...,
+        dns_servers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "name", b"name", "node_id", b"node_id", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "dns_servers", b"dns_servers", "hostname", b"hostname", "name", b"name", "node_id", b"node_id", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -778,7 +778,7 @@ class DnsOptions(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def servers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """queried if the node's DNS servers cannot resolve a name"""
+        """asked for external names before the node's; in a Kubernetes pod, after"""
 
     @_builtins.property
     def search(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
@@ -1482,6 +1482,7 @@ class ServiceSpec(_message.Message):
     NO_RESOLVE_IMAGE_FIELD_NUMBER: _builtins.int
     ANNOTATIONS_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
+    CONTAINER_NAME_FIELD_NUMBER: _builtins.int
     DOCKER_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique; in a stack "stack_service" """
@@ -1491,6 +1492,8 @@ class ServiceSpec(_message.Message):
     """do not pin a digest; each task resolves the tag when it starts"""
     kind: _builtins.str
     """the Kubernetes kind, if the mode does not imply it: "ReplicaSet" """
+    container_name: _builtins.str
+    """another DNS name on all its networks; a change replaces no task"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1555,11 +1558,12 @@ class ServiceSpec(_message.Message):
         no_resolve_image: _builtins.bool = ...,
         annotations: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         kind: _builtins.str = ...,
+        container_name: _builtins.str = ...,
         docker: Global___DockerSpec | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "autoscale", b"autoscale", "bare", b"bare", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "mode", b"mode", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "depends_on", b"depends_on", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "mode", b"mode", "name", b"name", "no_resolve_image", b"no_resolve_image", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept", "annotations", b"annotations", "autoscale", b"autoscale", "bare", b"bare", "container_name", b"container_name", "depends_on", b"depends_on", "disruption", b"disruption", "docker", b"docker", "endpoint", b"endpoint", "global", b"global", "global_job", b"global_job", "job", b"job", "kind", b"kind", "labels", b"labels", "mode", b"mode", "name", b"name", "no_resolve_image", b"no_resolve_image", "replicated", b"replicated", "replicated_job", b"replicated_job", "revisions_kept", b"revisions_kept", "rollback", b"rollback", "stateful", b"stateful", "task", b"task", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__revisions_kept: _TypeAlias = _typing.Literal["revisions_kept"]  # noqa: Y015
     _WhichOneofArgType__revisions_kept: _TypeAlias = _typing.Literal["_revisions_kept", b"_revisions_kept"]  # noqa: Y015

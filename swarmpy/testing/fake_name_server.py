@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from swarmpy.core.dns.zone import Zone
+from swarmpy.interfaces import PidLookup
 
 
 class FakeNameServer:
@@ -18,7 +19,8 @@ class FakeNameServer:
         self.refused: dict[str, str] = {}
         """Network id -> reason why it cannot be served. Set by tests."""
 
-    def install(self, book: Zone) -> None:
+    def install(self, book: Zone, pid_of: PidLookup | None = None) -> None:
+        del pid_of
         self.books.append(book)
 
     async def serve(self, network_id: str, address: str) -> str:

@@ -73,3 +73,46 @@ services:
     found = services(tmp_path, text)
     assert found["shop_migrate"].task.restart.condition == condition
     assert found["shop_web"].task.restart.condition == RESTART_CONDITION_ANY
+
+
+STORE = "services:\n  db: {image: i, container_name: store, volumes: [/data], ipc: shareable}\n"
+
+
+def test_a_container_name_is_not_part_of_the_task_spec(tmp_path: Path) -> None:
+    """Deploying a file again that 0.2 read without the name therefore replaces no task."""
+    named = services(tmp_path, STORE)["shop_db"]
+    unnamed = services(tmp_path, STORE.replace("container_name: store,", ""))["shop_db"]
+    assert (named.container_name, named.task) == ("store", unnamed.task)
+
+
+@pytest.mark.parametrize(
+    ("by_container", "by_service"),
+    [
+        ("links: [store]", "links: [db]"),
+        ("links: ['store:sql']", "links: ['db:sql']"),
+        ("volumes_from: ['container:store:ro']", "volumes_from: ['db:ro']"),
+        ("network_mode: 'container:store'", "network_mode: 'service:db'"),
+        ("ipc: 'container:store'", "ipc: 'service:db'"),
+        ("pid: 'container:store'", "pid: 'service:db'"),
+    ],
+)
+def test_a_container_name_stands_for_its_service(
+    tmp_path: Path, by_container: str, by_service: str
+) -> None:
+    first, second = (
+        services(tmp_path, f"{STORE}  web: {{image: i, {key}}}")
+        for key in (by_container, by_service)
+    )
+    assert first == second
+
+
+def test_external_links_add_aliases_and_no_dependency(tmp_path: Path) -> None:
+    found = services(tmp_path, STORE + "  web: {image: i, external_links: ['store:a', 'store:b']}")
+    assert list(found["shop_db"].task.networks[0].aliases) == ["a", "b"]
+    assert not found["shop_web"].depends_on
+
+
+def test_a_pod_takes_the_container_name_of_a_service_that_had_a_network(tmp_path: Path) -> None:
+    web = "  web: {image: i, container_name: front, pid: 'container:store'}"
+    [pod] = services(tmp_path, STORE + web).values()
+    assert (pod.container_name, pod.task.networks[0].aliases) == ("store", ["front", "web"])

@@ -38,6 +38,7 @@ SAFE_TO_IGNORE = {
     "Service.restored_version": "it names a version, and 0.2 rolls back as it always did",
     "Service.dependencies": "it names a version, and 0.2 updates as it always did",
     "Service.awaited_to_completion": "the next leader that knows it corrects it",
+    "ServiceSpec.container_name": "0.2 does not resolve it, as it never did",
     "Task.preferred_node_ids": "0.2 schedules as it always did",
     "GetMetricHistoryRequest.hosts": "0.2 returns no hosts, and the dashboard shows task usage",
     "RolloutStatus.image_pull": "0.2 updates without pulling first, as it always did",

@@ -15,7 +15,7 @@ from swarmpy.core.model.diff import DerivedMapping
 from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.core.network.endpoints import without_canary_tasks
 from swarmpy.core.network.overlay import gateway_of, is_overlay
-from swarmpy.interfaces import NameServer
+from swarmpy.interfaces import NameServer, PidLookup
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
@@ -49,6 +49,8 @@ class DnsSync:
         """Whether the data plane supports VIPs."""
         self.has_virtual_ports = False
         """Whether it supports the VIPs of load balancers with explicit ports."""
+        self.pid_of: PidLookup | None = None
+        """Set by the agent before `run`."""
         self.zone: Zone | None = None
         """The zone being served; None until the managers have sent assignments."""
         self.tasks: list[Task] = []
@@ -119,7 +121,7 @@ class DnsSync:
             domain=self._domain,
             dual_stack=DualStack.of(self._networks.values()),
         )
-        self._server.install(self.zone)
+        self._server.install(self.zone, self.pid_of)
 
     def _gateways(self) -> dict[str, str]:
         """Return the gateway address of each network with a local task, by network id."""

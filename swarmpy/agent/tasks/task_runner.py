@@ -38,7 +38,7 @@ from swarmpy.core.container.step import (
     needs_drain,
     should_stop,
 )
-from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.pod import SANDBOX, is_pod
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.dataplane import ConnectionReader
 from swarmpy.pb.http_pb2 import TaskTraffic
@@ -136,6 +136,13 @@ class TaskRunner:
         task.CopyFrom(self._task)
         task.status.CopyFrom(self.status)
         return task
+
+    @property
+    def pid(self) -> int:
+        """A process in the task's network namespace, as last observed; 0 if there is none."""
+        observed = self._observer.observed
+        container = observed.pod.containers.get(SANDBOX, observed.container)
+        return 0 if container is None else container.pid
 
     @property
     def assigned(self) -> Task:

@@ -96,6 +96,11 @@ class Worker:
         runner = self._runners.get(task_id)
         return None if runner is None else runner.status
 
+    def pid_of(self, task_id: str) -> int | None:
+        """Implements `PidLookup`."""
+        runner = self._runners.get(task_id)
+        return None if runner is None else runner.pid
+
     # --- input from the managers
 
     def apply_set(self, assigned: AssignmentSet) -> None:

@@ -19,6 +19,7 @@ from swarmpy.core.dns.query import (
     address_of,
     addresses_of,
     canonical_name,
+    for_client,
     is_reverse,
     parse_reverse_name,
     resolve_name,
@@ -76,10 +77,8 @@ def reachable_services(
         yield copy_with(
             service,
             networks=[_network(network, with_virtual=with_virtual) for network in service.networks],
-            members=[
-                member if member.node_id in local_nodes else _without_local_addresses(member, local)
-                for member in service.members
-            ],
+            members=_reachable(service.members, local, local_nodes),
+            unready_members=_reachable(service.unready_members, local, local_nodes),
         )
 
 
@@ -89,13 +88,19 @@ def _network(network: ServiceNetwork, *, with_virtual: bool) -> ServiceNetwork:
     return ServiceNetwork(network_id=network.network_id, aliases=network.aliases)
 
 
-def _without_local_addresses(member: ServiceMember, local: Collection[str]) -> ServiceMember:
-    return ServiceMember(
-        task_id=member.task_id,
-        node_id=member.node_id,
-        name=member.name,
-        addresses=[address for address in member.addresses if address.network_id not in local],
-    )
+def _reachable(
+    members: Iterable[ServiceMember], local: Collection[str], local_nodes: Collection[str]
+) -> Iterator[ServiceMember]:
+    """Yield the members, without the addresses of other nodes' tasks on the `local` networks."""
+    for member in members:
+        if member.node_id in local_nodes:
+            yield member
+            continue
+        copy = ServiceMember()
+        copy.CopyFrom(member)
+        copy.ClearField("addresses")
+        copy.addresses.extend(one for one in member.addresses if one.network_id not in local)
+        yield copy
 
 
 def _is_loopback(address: str) -> bool:
@@ -123,13 +128,24 @@ def answer(zone: Zone, scope: ClientScope, name: str, record_type: str) -> Answe
     if is_reverse(name):
         return _ptr_answer(zone, scope, name, record_type)
     found = _srv_answer(zone, scope, name, record_type) if name.startswith("_") else None
-    if found is None and (resolved := resolve_name(zone, name, scope)) is not None:
+    resolved = resolve_name(zone, name, scope) if found is None else None
+    if resolved is not None and (
+        record_type in {"A", "AAAA"} or not _may_be_public(name, resolved)
+    ):
         found = _external_name_answer(zone, scope, resolved, record_type) or _address_answer(
             zone, resolved, scope, record_type
         )
     if found is None and _is_cluster_name(zone, name):
         return NXDOMAIN
     return found
+
+
+def _may_be_public(name: str, resolved: ResolvedName) -> bool:
+    """A hostname or container name such as example.com keeps its public MX and TXT records."""
+    return "." in name and (
+        any(service.container_name == name for service in resolved.services)
+        or any(member.hostname == name for _, member in resolved.tasks)
+    )
 
 
 def _is_cluster_name(zone: Zone, name: str) -> bool:
@@ -155,6 +171,7 @@ def _external_name_answer(
 def _address_answer(
     zone: Zone, resolved: ResolvedName, scope: ClientScope, record_type: str
 ) -> Answer:
+    resolved = for_client(resolved, scope)
     match record_type:
         case "A":
             found = addresses_of(resolved, scope)
@@ -235,7 +252,7 @@ def _ptr_answer(zone: Zone, scope: ClientScope, name: str, record_type: str) -> 
         return None
     if ":" in address:
         address = zone.dual_stack.ipv4(address) or address
-    owner = zone.owner(address)
+    owner = zone.owner(address, scope)
     if owner is None or owner.network_id not in scope.networks:
         subnets = (zone.subnets.get(key) for key in scope.networks)
         parsed = ipaddress.ip_address(address)

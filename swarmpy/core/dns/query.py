@@ -4,6 +4,7 @@
     STACK-web-1                               the same, by Docker Compose's container name
     tasks.web  (or any form above)            its ready tasks
     db-0  db-0.db  10-128-0-7.web             a single task
+    HOSTNAME                                  the tasks in the client's stack that have it
     web.STACK.svc.DOMAIN  db-0.db.STACK.svc.DOMAIN  10-128-0-7.STACK.pod.DOMAIN
 
 A stack corresponds to a Kubernetes namespace. Service and stack names may contain dots, so every
@@ -22,7 +23,9 @@ from dataclasses import dataclass
 from swarmpy.core.dns.records import ClientScope
 from swarmpy.core.dns.zone import (
     Zone,
+    addressable_tasks,
     bare_address,
+    is_own_service,
     namespace,
     shared_networks,
     short_name,
@@ -82,8 +85,11 @@ def resolve_name(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | No
         return _in_domain(zone, f".{name}".removesuffix(domain).removeprefix("."), scope)
     if name.endswith(SVC):
         return _in_namespaces(zone, name.removesuffix(SVC), scope)
+    services = _services(zone, name, scope)
+    is_in_stack = any(service.stack == scope.stack for service in services)
     return (
-        _of_services(_services(zone, name, scope))
+        (None if is_in_stack else _of_tasks(zone.hosts_named(name, scope)))
+        or _of_services(services)
         or _of_tasks(zone.tasks_named(name, scope))
         or _all_tasks(
             _services(zone, name.removeprefix(TASKS), scope), has_prefix=name.startswith(TASKS)
@@ -93,13 +99,45 @@ def resolve_name(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | No
     )
 
 
+def for_client(resolved: ResolvedName, scope: ClientScope) -> ResolvedName:
+    """Replace the client's own service and its peers with tasks, which need not be ready."""
+    services, tasks = [], list(resolved.tasks)
+    for service in resolved.services:
+        if members := _direct_tasks(service, scope, all_tasks=resolved.all_tasks):
+            tasks += ((service, member) for member in members)
+        else:
+            services.append(service)
+    return ResolvedName(tuple(services), resolved.all_tasks, tuple(tasks))
+
+
+def _direct_tasks(
+    service: ServiceEndpoints, scope: ClientScope, *, all_tasks: bool
+) -> list[ServiceMember]:
+    """Return the tasks that a service's name stands for; none if it resolves as for any client."""
+    client = scope.task
+    if client is None:
+        return []
+    if not is_own_service(service, scope):
+        is_awaited = client.service_id in service.peer_ids and not service.members and not all_tasks
+        return list(service.unready_members) if is_awaited else []
+    if not all_tasks and service.resolves_to_self:
+        return [client.member]
+    itself = [client.member] if client.is_unready else []
+    if not all_tasks and _vip(service, scope):
+        return itself
+    return [*service.members, *service.unready_members, *itself]
+
+
+def _vip(service: ServiceEndpoints, scope: ClientScope) -> str:
+    networks = shared_networks(service, scope)
+    return next((network.virtual_address for network in networks if network.virtual_address), "")
+
+
 def addresses_of(resolved: ResolvedName, scope: ClientScope) -> list[str]:
     """Return the distinct addresses of a resolved name on the client's networks."""
     found: list[str] = []
     for service in resolved.services:
-        vip = next(
-            (n.virtual_address for n in shared_networks(service, scope) if n.virtual_address), ""
-        )
+        vip = _vip(service, scope)
         if vip and not resolved.all_tasks:
             found.append(bare_address(vip))
         else:
@@ -136,7 +174,9 @@ def _in_domain(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | None
         return _in_namespaces(zone, name.removesuffix(SVC), scope)
     if name.endswith(POD):
         label, _, stack = name.removesuffix(POD).partition(".")
-        owner = zone.owner(label.replace("-", ".")) or zone.owner(label.replace("-", ":"))
+        owner = zone.owner(label.replace("-", "."), scope) or zone.owner(
+            label.replace("-", ":"), scope
+        )
         if owner and owner.member and namespace(owner.service) == stack:
             return _of_tasks(
                 [(owner.service, owner.member)] if shared_networks(owner.service, scope) else []
@@ -152,7 +192,7 @@ def _in_namespaces(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | 
         if services := zone.in_namespace(left, stack, scope):
             return _of_services(services)
         for label, rest in _splits(left):
-            tasks = _tasks_named(label, zone.in_namespace(rest, stack, scope))
+            tasks = _tasks_named(label, zone.in_namespace(rest, stack, scope), scope)
             if tasks:
                 return _of_tasks(tasks)
     return None
@@ -169,7 +209,7 @@ def _services(zone: Zone, name: str, scope: ClientScope) -> list[ServiceEndpoint
 
 def _task_of_service(zone: Zone, name: str, scope: ClientScope) -> ResolvedName | None:
     for label, rest in _splits(name):
-        if tasks := _tasks_named(label, _services(zone, rest, scope)):
+        if tasks := _tasks_named(label, _services(zone, rest, scope), scope):
             return _of_tasks(tasks)
     return None
 
@@ -183,12 +223,12 @@ def _by_compose_name(zone: Zone, name: str, scope: ClientScope) -> list[ServiceE
 
 
 def _tasks_named(
-    label: str, services: Iterable[ServiceEndpoints]
+    label: str, services: Iterable[ServiceEndpoints], scope: ClientScope
 ) -> list[tuple[ServiceEndpoints, ServiceMember]]:
     return [
         (service, member)
         for service in services
-        for member in service.members
+        for member in addressable_tasks(service, scope)
         if label in task_names(service, member)
         or any(label == dashed(bare_address(address.address)) for address in member.addresses)
     ]

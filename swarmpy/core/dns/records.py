@@ -2,11 +2,21 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TypeAlias
+from dataclasses import dataclass, field
+from typing import NamedTuple, TypeAlias
+
+from swarmpy.pb.dispatcher_pb2 import ServiceMember
 
 TTL_S = 1
 """TTL of cluster records. It is short so that clients soon stop using a task that has exited."""
+
+
+class ClientTask(NamedTuple):
+    """The task that has sent a query."""
+
+    service_id: str
+    member: ServiceMember
+    is_unready: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +29,8 @@ class ClientScope:
     """The client's stack, or empty if it has none."""
     forwards: bool = True
     """False if the client has a second DNS server for the names that the swarm does not have."""
+    task: ClientTask | None = field(default=None, compare=False)
+    """None for a standalone container."""
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import ipaddress
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from functools import cached_property, reduce
 from itertools import chain
 from operator import attrgetter, ior
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from swarmpy.core.dns.records import ClientScope
+from swarmpy.core.dns.records import ClientScope, ClientTask
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.model.task import is_terminated
 from swarmpy.core.network.attachments import connected_container, owner_of
 from swarmpy.core.network.dual_stack import DualStack
+from swarmpy.core.network.endpoints import member_of
+from swarmpy.core.network.task_names import is_unready
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember, ServiceNetwork
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 
@@ -36,6 +38,7 @@ class Owner(NamedTuple):
     network_id: str
     member: ServiceMember | None
     """None if the address is the service's VIP."""
+    is_unready: bool = False
 
 
 class ServiceEntry:
@@ -56,12 +59,27 @@ class ServiceEntry:
         Empty for a load balancer, because its tasks may belong to another stack.
         """
         service = self.service
-        members = () if service.HasField("balancer") else service.members
         return {
             address: scope
-            for member in members
-            for address, scope in _scopes_by_address(member.addresses, service.stack)
+            for task in self._tasks()
+            for address, scope in _scopes_by_address(task, service.stack)
         }
+
+    @cached_property
+    def hosts(self) -> dict[str, list[ClientTask]]:
+        """Its tasks, ready or not, by their hostnames and task names."""
+        found: dict[str, list[ClientTask]] = {}
+        for task in self._tasks():
+            for name in {task.member.hostname, *task_names(self.service, task.member)} - {""}:
+                found.setdefault(name, []).append(task)
+        return found
+
+    def _tasks(self) -> Iterator[ClientTask]:
+        """Yield the ready tasks last: gossip may report one before the managers do."""
+        service = self.service
+        if not service.HasField("balancer"):
+            yield from (ClientTask(service.id, one, True) for one in service.unready_members)
+            yield from (ClientTask(service.id, one) for one in service.members)
 
     @cached_property
     def task_names(self) -> list[tuple[str, ServiceMember]]:
@@ -74,8 +92,9 @@ class ServiceEntry:
     def owners(self) -> dict[str, Owner]:
         service = self.service
         return {
-            bare_address(address.address): Owner(service, address.network_id, member)
-            for member in service.members
+            bare_address(address.address): Owner(service, address.network_id, member, unready)
+            for members, unready in ((service.unready_members, True), (service.members, False))
+            for member in members
             for address in member.addresses
         } | {
             bare_address(network.virtual_address): Owner(service, network.network_id, None)
@@ -97,11 +116,11 @@ class _Index:
         self.full_name: dict[str, list[ServiceEndpoints]] = defaultdict(list)
         self.short: dict[tuple[str, str], list[ServiceEndpoints]] = defaultdict(list)
         self.alias: dict[str, list[ServiceEndpoints]] = defaultdict(list)
-        self.stack: dict[str, list[ServiceEndpoints]] = defaultdict(list)
+        self.stack: dict[str, list[ServiceEntry]] = defaultdict(list)
         for entry in entries:
             self.full_name[entry.full_name].append(entry.service)
             self.short[entry.short].append(entry.service)
-            self.stack[entry.short[0]].append(entry.service)
+            self.stack[entry.short[0]].append(entry)
             for name in entry.aliases:
                 self.alias[name].append(entry.service)
 
@@ -158,7 +177,10 @@ class Zone:
     def _local_scopes(self) -> dict[str, ClientScope]:
         stacks = {service.id: service.stack for service in self.services}
         per_task = (
-            _scopes_by_address(task.addresses, stacks.get(task.service_id, ""))
+            _scopes_by_address(
+                ClientTask(task.service_id, member_of(task), is_unready(task)),
+                stacks.get(task.service_id, ""),
+            )
             for task in self._tasks
         )
         return dict(chain(*per_task, _standalone_scopes(self._tasks)))
@@ -185,7 +207,8 @@ class Zone:
         """Return the services that match `name` and share a network with the client.
 
         Services in the client's own stack take precedence, then an exact match of the full name,
-        then services in other stacks. Several services can share a name only as an alias.
+        then services in other stacks, and last their container names. Several services can share a
+        name only as an alias.
         """
         others = [
             service
@@ -200,6 +223,7 @@ class Zone:
                 for service in self._index.full_name.get(name, ())
                 if shared_networks(service, scope)
             ],
+            [service for service in others if service.container_name != name],
             others,
         ):
             if found:
@@ -215,7 +239,28 @@ class Zone:
         ]
 
     def has_namespace(self, stack: str, scope: ClientScope) -> bool:
-        return any(shared_networks(service, scope) for service in self._index.stack.get(stack, ()))
+        entries = self._index.stack.get(stack, ())
+        return any(shared_networks(entry.service, scope) for entry in entries)
+
+    def hosts_named(
+        self, name: str, scope: ClientScope
+    ) -> list[tuple[ServiceEndpoints, ServiceMember]]:
+        """Return the tasks in the client's stack that have this hostname or task name.
+
+        Unready tasks count if no ready one has the name, or if they are of the client's service.
+        """
+        found = [
+            (entry.service, task)
+            for entry in self._index.stack.get(scope.stack.lower() or NO_STACK, ())
+            for task in entry.hosts.get(name, ())
+            if shared_networks(entry.service, scope)
+        ]
+        has_ready = not all(task.is_unready for _, task in found)
+        return [
+            (service, task.member)
+            for service, task in found
+            if not (has_ready and task.is_unready) or is_own_service(service, scope)
+        ]
 
     def tasks_named(
         self, name: str, scope: ClientScope
@@ -237,19 +282,21 @@ class Zone:
                 names[name].append((entry.service, member))
         return names
 
-    def owner(self, address: str) -> Owner | None:
-        """Return the service or ready task that has this address."""
-        return self._owners.get(address)
+    def owner(self, address: str, scope: ClientScope) -> Owner | None:
+        """Return the service or task with this address. An unready task must be in the stack."""
+        found = self._owners.get(address)
+        if found is not None and found.is_unready and found.service.stack != scope.stack:
+            return None
+        return found
 
     @cached_property
     def _owners(self) -> dict[str, Owner]:
         return _merge(entry.owners for entry in reversed(self._entries))
 
 
-def _scopes_by_address(
-    addresses: Sequence[NetworkAddress], stack: str
-) -> Iterator[tuple[str, ClientScope]]:
-    scope = ClientScope(tuple(entry.network_id for entry in addresses), stack)
+def _scopes_by_address(task: ClientTask, stack: str) -> Iterator[tuple[str, ClientScope]]:
+    addresses = task.member.addresses
+    scope = ClientScope(tuple(entry.network_id for entry in addresses), stack, task=task)
     return ((bare_address(entry.address), scope) for entry in addresses)
 
 
@@ -279,6 +326,16 @@ def shared_networks(service: ServiceEndpoints, scope: ClientScope) -> list[Servi
     """Return the networks that the service shares with the client, in the client's order."""
     of_service = {network.network_id: network for network in service.networks}
     return [of_service[key] for key in scope.networks if key in of_service]
+
+
+def is_own_service(service: ServiceEndpoints, scope: ClientScope) -> bool:
+    """Return whether the client is a task of the service."""
+    return scope.task is not None and scope.task.service_id == service.id
+
+
+def addressable_tasks(service: ServiceEndpoints, scope: ClientScope) -> list[ServiceMember]:
+    """Return the tasks that the client can resolve one by one: in its stack, also unready ones."""
+    return [*service.members, *(service.unready_members if service.stack == scope.stack else ())]
 
 
 def namespace(service: ServiceEndpoints) -> str:

@@ -91,7 +91,7 @@ def balancer_endpoints(
             for config in _port_configs(port)
         ],
         networks=_networks(balancer, find_network),
-        members=members_of(live),
+        members=members_of(live, nodes),
         balancer=BalancerOptions(
             by_client=balancer.spec.affinity_s > 0,
             only_local=balancer.spec.client_address == CLIENT_ADDRESS_LOCAL_ONLY,

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.model.canary import has_active_canary
 from swarmpy.core.model.task import is_serving, reachable_tasks
 from swarmpy.core.network.overlay import needs_subnet
+from swarmpy.core.network.task_names import (
+    dns_servers_of,
+    has_started_unready,
+    hostname_of,
+    resolves_to_self,
+)
 from swarmpy.pb.dispatcher_pb2 import (
     Backend,
     CanarySplit,
@@ -25,6 +31,7 @@ def copy_with(
     members: Iterable[ServiceMember],
     frontends: Iterable[Frontend] | None = None,
     networks: Iterable[ServiceNetwork] | None = None,
+    unready_members: Iterable[ServiceMember] | None = None,
 ) -> ServiceEndpoints:
     """Return a copy of the endpoints with the given fields replaced."""
     copy = ServiceEndpoints()
@@ -37,12 +44,15 @@ def copy_with(
     if networks is not None:
         copy.ClearField("networks")
         copy.networks.extend(networks)
+    if unready_members is not None:
+        copy.ClearField("unready_members")
+        copy.unready_members.extend(unready_members)
     return copy
 
 
 def service_endpoints(
     service: Service,
-    tasks: Iterable[Task],
+    tasks: Collection[Task],
     nodes: Mapping[str, Node],
     find_network: Callable[[str], Network | None] = lambda _reference: None,
     stack: str = "",
@@ -54,6 +64,7 @@ def service_endpoints(
     same commit that requests its shutdown.
     """
     live = reachable_tasks(filter(is_serving, tasks), nodes)
+    unready = reachable_tasks(filter(has_started_unready, tasks), nodes)
     frontends = [
         Frontend(
             port=port,
@@ -71,9 +82,12 @@ def service_endpoints(
         name=service.spec.name,
         frontends=frontends,
         stack=stack,
-        networks=_networks(service, live, find_network),
-        members=members_of(live),
+        networks=_networks(service, live, find_network, stack),
+        members=members_of(live, nodes),
         canary=_canary_split(service, live),
+        unready_members=members_of(unready, nodes),
+        resolves_to_self=resolves_to_self(service, stack),
+        container_name=_container_name(service, stack),
     )
 
 
@@ -106,13 +120,21 @@ def without_canary_tasks(endpoints: ServiceEndpoints) -> ServiceEndpoints:
     return copy_with(endpoints, members=members, frontends=frontends)
 
 
-def members_of(live: Iterable[Task]) -> Iterator[ServiceMember]:
-    """Yield the network addresses of each task that has any."""
-    for task in live:
-        if task.addresses:
-            yield ServiceMember(
-                task_id=task.id, node_id=task.node_id, name=task.name, addresses=task.addresses
-            )
+def members_of(tasks: Iterable[Task], nodes: Mapping[str, Node]) -> Iterator[ServiceMember]:
+    """Yield the names and network addresses of each task that has an address."""
+    return (member_of(task, nodes.get(task.node_id)) for task in tasks if task.addresses)
+
+
+def member_of(task: Task, node: Node | None = None) -> ServiceMember:
+    """Return a task's names and addresses. A hostname that is a template needs its `node`."""
+    return ServiceMember(
+        task_id=task.id,
+        node_id=task.node_id,
+        name=task.name,
+        addresses=task.addresses,
+        hostname=hostname_of(task, node),
+        dns_servers=dns_servers_of(task),
+    )
 
 
 def is_sent_to_all_nodes(service: Service) -> bool:
@@ -125,11 +147,23 @@ def _is_cluster_wide(port: PortConfig) -> bool:
     return is_published or port.mode == PUBLISH_MODE_ROUTED
 
 
+def _container_name(service: Service, stack: str) -> str:
+    """Return the container name in lowercase, or "" if the service has that name anyway."""
+    spec, name = service.spec, service.spec.container_name.lower()
+    aliases = (alias for network in spec.task.networks for alias in network.aliases)
+    others = (spec.name, spec.name.removeprefix(f"{stack}_"), *aliases)
+    return "" if name in map(str.lower, others) else name
+
+
 def _networks(
-    service: Service, live: Iterable[Task], find_network: Callable[[str], Network | None]
+    service: Service,
+    live: Iterable[Task],
+    find_network: Callable[[str], Network | None],
+    stack: str,
 ) -> Iterator[ServiceNetwork]:
     """Yield the spec's networks, then those used only by tasks from before an update."""
     virtual = {vip.network_id: vip.address for vip in service.virtual_addresses}
+    container_name = _container_name(service, stack)
     seen: set[str] = set()
     for attachment in service.spec.task.networks:
         network = find_network(attachment.network)
@@ -138,7 +172,7 @@ def _networks(
             yield ServiceNetwork(
                 network_id=network.id,
                 virtual_address=virtual.get(network.id, ""),
-                aliases=attachment.aliases,
+                aliases=filter(None, (*attachment.aliases, container_name)),
             )
     remaining = {address.network_id for task in live for address in task.addresses} - seen
     yield from (ServiceNetwork(network_id=network_id) for network_id in sorted(remaining))

@@ -106,6 +106,8 @@ log entry.
 def check_service(spec: ServiceSpec, errors: ErrorList) -> None:
     """Validate a service spec."""
     errors.check_name("name", spec.name)
+    if spec.container_name:
+        errors.check_name("container_name", spec.container_name)
     _check_mode(spec, errors)
     if spec.HasField("task"):
         check_task(spec.task, errors.under("task"))

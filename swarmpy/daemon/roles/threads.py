@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 
 from swarmpy.core.dns.zone import Zone
 from swarmpy.dataplane.dns import DnsServer
+from swarmpy.interfaces import PidLookup
 
 T = TypeVar("T")
 
@@ -163,8 +164,8 @@ class DnsThread:
 
     # --- the DNS server interface
 
-    def install(self, book: Zone) -> None:
-        self._server.install(book)
+    def install(self, book: Zone, pid_of: PidLookup | None = None) -> None:
+        self._server.install(book, pid_of)
 
     async def serve(self, network_id: str, address: str) -> str:
         if self._server.serves(network_id, address):

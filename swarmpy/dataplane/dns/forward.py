@@ -1,4 +1,7 @@
-"""Forwards queries for names outside the cluster to the host's resolvers.
+"""Forwards queries for names outside the cluster to the client's DNS servers, then the host's.
+
+A client's servers are queried from its own network namespace, so its routes and network policies
+apply, and their responses are never cached or shared with other clients.
 
 Identical concurrent queries share one upstream request, and the number of requests in flight is
 limited.
@@ -9,28 +12,42 @@ from __future__ import annotations
 import asyncio
 import random
 import socket
-from collections.abc import Callable, Collection
-from typing import Final
+from collections.abc import Callable, Collection, Coroutine
+from functools import partial
+from typing import Any, Final, TypeAlias
 
-import dns.asyncquery
 import dns.exception
 import dns.flags
 import dns.message
 import dns.rcode
 import structlog
 
+from swarmpy.core.dns.zone import bare_address
 from swarmpy.dataplane.dns.cache import Cache, Key
-from swarmpy.dataplane.dns.resolvers import Resolvers
+from swarmpy.dataplane.dns.resolvers import SERVERS_MAX, Resolvers
 from swarmpy.dataplane.dns.wire import SIZE_MAX_BYTES, Question
-from swarmpy.interfaces import Clock
+from swarmpy.dataplane.overlay.namespace import inside
+from swarmpy.interfaces import Clock, PidLookup
+from swarmpy.pb.dispatcher_pb2 import ServiceMember
 
 log = structlog.get_logger()
 
 SERVER_TIMEOUT_S: Final = 1.5
 """Per resolver. Two timeouts must not exceed the client's own, which is 4 s for engines."""
+CLIENT_SERVERS_TIMEOUT_S: Final = 3.0
+"""For all servers of a client together, which leaves time for the host's resolvers."""
+ENGINE_RESOLVER: Final = "127.0.0.11"
+"""The engine's resolver in each container. It forwards to this server."""
+PID_POLLS: Final = 25
+PID_POLL_S: Final = 0.02
+"""A container can send a query before the agent has seen it start."""
 IN_FLIGHT_MAX: Final = 512
 DNS_PORT: Final = 53
 _RETRY_RCODES: Final = frozenset({dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP})
+_QUERY_ERRORS: Final = (OSError, EOFError, TimeoutError, ValueError, dns.exception.DNSException)
+
+OpenSocket: TypeAlias = Callable[[socket.AddressFamily, socket.SocketKind], socket.socket]
+Response: TypeAlias = dns.message.Message | None
 
 
 class Forwarder:
@@ -47,25 +64,41 @@ class Forwarder:
         timeout_s: float = SERVER_TIMEOUT_S,
     ) -> None:
         """`own_addresses` are never used as resolvers. `rng` must be unpredictable."""
+        self.pid_of: PidLookup | None = None
+        """Any thread may replace it."""
+        self._clock = clock
         self._resolvers = resolvers
         self._cache = Cache(clock)
         self._rng = rng
         self._own_addresses = own_addresses
         self._port = port
         self._timeout_s = timeout_s
-        self._in_flight: dict[Key, asyncio.Future[dns.message.Message | None]] = {}
+        self._in_flight: dict[tuple[str, Key], asyncio.Future[Response]] = {}
+        """By the id of the task whose servers are asked, or "" for the host's resolvers."""
 
-    def cached(self, question: Question) -> dns.message.Message | None:
+    def cached(self, question: Question) -> Response:
         """Return the cached response, if any."""
-        return self._cache.get(_key(question))
+        return self._cache.get(_key(question)) if question.client is None else None
 
     def has_capacity(self, question: Question) -> bool:
         """Return whether the query can be forwarded without exceeding the concurrency limit."""
-        return len(self._in_flight) < IN_FLIGHT_MAX or _key(question) in self._in_flight
+        key = "" if question.client is None else question.client.task_id, _key(question)
+        return len(self._in_flight) < IN_FLIGHT_MAX or key in self._in_flight
 
-    async def forward(self, question: Question) -> dns.message.Message | None:
+    async def forward(self, question: Question) -> Response:
         """Return the upstream response, or None if no resolver responds."""
-        key = _key(question)
+        key, client = _key(question), question.client
+        if client is not None:
+            ask = partial(self._try_client_servers, question, client)
+            response = await self._shared((client.task_id, key), ask)
+            if response is not None or (response := self._cache.get(key)) is not None:
+                return response
+        return await self._shared(("", key), partial(self._try_resolvers, question))
+
+    async def _shared(
+        self, key: tuple[str, Key], ask: Callable[[], Coroutine[Any, Any, Response]]
+    ) -> Response:
+        """Return the result of `ask`, or of the call with this key that is in flight."""
         pending = self._in_flight.get(key)
         if pending is not None:
             return await asyncio.shield(pending)
@@ -73,29 +106,61 @@ class Forwarder:
         self._in_flight[key] = pending
         response = None
         try:
-            response = await self._try_resolvers(question)
-            if response is not None:
-                self._cache.put(key, response)
+            response = await ask()
             return response
         finally:
             del self._in_flight[key]
             pending.set_result(response)
 
-    async def _try_resolvers(self, question: Question) -> dns.message.Message | None:
+    async def _try_client_servers(self, question: Question, client: ServiceMember) -> Response:
+        """Return the response of the client's servers, or None if the host's must be asked."""
+        own = {ENGINE_RESOLVER, *self._own_addresses()}
+        servers = [server for server in client.dns_servers if server not in own][:SERVERS_MAX]
+        if not servers:
+            return None
         query = self._build_query(question)
-        response = None
+        open_socket = await self._socket_opener(client)
+        if open_socket is None:
+            return _leave_to_engine(query, client)
+        timeout_s = min(self._timeout_s, CLIENT_SERVERS_TIMEOUT_S / len(servers))
+        for server in servers:
+            response = await self._query(query, server, timeout_s, open_socket)
+            if response is not None and response.rcode() not in _RETRY_RCODES:
+                return response
+        return None
+
+    async def _socket_opener(self, client: ServiceMember) -> OpenSocket | None:
+        """Return a function that opens sockets in the client's namespace; None if it cannot."""
+        pid = None
+        for _ in range(PID_POLLS):
+            pid = None if self.pid_of is None else self.pid_of(client.task_id)
+            if pid != 0:
+                break
+            await self._clock.sleep(PID_POLL_S)
+        if not pid:
+            return None
+        opener = partial(_client_socket, pid, bare_address(client.addresses[0].address))
+        try:
+            opener(socket.AF_INET, socket.SOCK_DGRAM).close()
+        except OSError as error:
+            log.debug("client_namespace_not_entered", task=client.task_id, error=repr(error))
+            return None
+        return opener
+
+    async def _try_resolvers(self, question: Question) -> Response:
+        query = self._build_query(question)
+        last = None
         for server in self._resolvers.in_order(self._own_addresses()):
-            try:
-                async with asyncio.timeout(self._timeout_s):
-                    response = await self._query_resolver(query, server)
-            except (OSError, EOFError, TimeoutError, dns.exception.DNSException) as error:
-                log.debug("resolver_failed", server=server, error=repr(error))
+            response = await self._query(query, server, self._timeout_s, socket.socket)
+            if response is None:
                 self._resolvers.record_failure(server)
                 continue
             self._resolvers.record_success(server)
+            last = response
             if response.rcode() not in _RETRY_RCODES:
+                self._cache.put(_key(question), response)
                 break
-        return response
+        return last
 
     def _build_query(self, question: Question) -> dns.message.QueryMessage:
         """Build a new query, so that nothing else from the client's message leaves the node."""
@@ -111,31 +176,90 @@ class Forwarder:
         query.id = self._rng.getrandbits(16)
         return query
 
-    async def _query_resolver(self, query: dns.message.Message, server: str) -> dns.message.Message:
-        response = await self._query_udp(query, server)
-        if response.rcode() == dns.rcode.FORMERR:  # the resolver does not support EDNS
-            query.use_edns(-1)
-            response = await self._query_udp(query, server)
-        if response.flags & dns.flags.TC:
-            response = await dns.asyncquery.tcp(query, server, self._timeout_s, self._port)
+    async def _query(
+        self, query: dns.message.Message, server: str, timeout_s: float, open_socket: OpenSocket
+    ) -> Response:
+        """Return one server's response, or None if it does not respond."""
+        family = socket.AF_INET6 if ":" in server else socket.AF_INET
+        connect, address = partial(open_socket, family), (server, self._port)
+        try:
+            async with asyncio.timeout(timeout_s):
+                response = await _query_udp(query, connect(socket.SOCK_DGRAM), address)
+                if response.rcode() == dns.rcode.FORMERR:  # the server does not support EDNS
+                    query.use_edns(-1)
+                    response = await _query_udp(query, connect(socket.SOCK_DGRAM), address)
+                if response.flags & dns.flags.TC:
+                    response = await _query_tcp(query, connect(socket.SOCK_STREAM), address)
+        except _QUERY_ERRORS as error:
+            log.debug("resolver_failed", server=server, error=repr(error))
+            return None
         return response
 
-    async def _query_udp(self, query: dns.message.Message, server: str) -> dns.message.Message:
-        """Return the response over UDP, ignoring datagrams that do not match the query."""
-        loop = asyncio.get_running_loop()
-        family = socket.AF_INET6 if ":" in server else socket.AF_INET
-        with socket.socket(family, socket.SOCK_DGRAM) as sock:
-            sock.setblocking(False)
-            sock.connect((server, self._port))  # a connected socket reports a closed port
-            await loop.sock_sendall(sock, query.to_wire())
-            while True:
-                data = await loop.sock_recv(sock, 65535)
-                try:
-                    response = dns.message.from_wire(data, ignore_trailing=True)
-                except (dns.exception.DNSException, ValueError):
-                    continue
-                if query.is_response(response):
-                    return response
+
+def _client_socket(
+    pid: int, address: str, family: socket.AddressFamily, kind: socket.SocketKind
+) -> socket.socket:
+    """Return a socket in the network namespace of a process.
+
+    Raises:
+        OSError: permission is denied, or the namespace lacks the client's `address`, as it does if
+            the pid was reused or is one of another host.
+    """
+    with inside(f"/proc/{pid}/ns/net"), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as check:
+        check.bind((address, 0))
+        return socket.socket(family, kind)
+
+
+def _leave_to_engine(query: dns.message.Message, client: ServiceMember) -> Response:
+    """Return REFUSED, so that the engine asks the client's servers from within the container.
+
+    It tries only three servers, and the gateway of each network comes first. With that many
+    networks, return None.
+    """
+    if len(client.addresses) >= SERVERS_MAX:
+        return None
+    response = dns.message.make_response(query)
+    response.set_rcode(dns.rcode.REFUSED)
+    return response
+
+
+async def _query_udp(
+    query: dns.message.Message, sock: socket.socket, server: tuple[str, int]
+) -> dns.message.Message:
+    """Return the response, ignoring datagrams that do not match the query. Closes the socket."""
+    loop = asyncio.get_running_loop()
+    with sock:
+        sock.setblocking(False)
+        sock.connect(server)  # a connected socket reports a closed port
+        await loop.sock_sendall(sock, query.to_wire())
+        while True:
+            data = await loop.sock_recv(sock, 65535)
+            try:
+                response = dns.message.from_wire(data, ignore_trailing=True)
+            except (dns.exception.DNSException, ValueError):
+                continue
+            if query.is_response(response):
+                return response
+
+
+async def _query_tcp(
+    query: dns.message.Message, sock: socket.socket, server: tuple[str, int]
+) -> dns.message.Message:
+    """Return the response. Closes the socket."""
+    loop = asyncio.get_running_loop()
+    with sock:
+        sock.setblocking(False)
+        await loop.sock_connect(sock, server)
+        await loop.sock_sendall(sock, query.to_wire(prepend_length=True))
+        data = b""
+        while len(data) < 2 + int.from_bytes(data[:2]):
+            if not (chunk := await loop.sock_recv(sock, 65535)):
+                raise EOFError
+            data += chunk
+    response = dns.message.from_wire(data[2:], ignore_trailing=True)
+    if not query.is_response(response):
+        raise dns.exception.FormError
+    return response
 
 
 def _key(question: Question) -> Key:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import dns.exception
 import dns.rcode
 
 from swarmpy.core.dns.answer import answer
-from swarmpy.core.dns.records import Answer
+from swarmpy.core.dns.records import Answer, ClientScope
 from swarmpy.core.dns.zone import Zone
 from swarmpy.dataplane.dns.wire import (
     SIZE_TCP_BYTES,
@@ -47,15 +49,24 @@ class Responder:
         scope = zone.client_scope(network_id, source)
         if scope is None:
             return encode_error(question, dns.rcode.REFUSED)
-        result = answer(zone, scope, question.name, question.record_type)
-        if result is None:
-            return question if scope.forwards else encode_error(question, dns.rcode.REFUSED)
-        return _encode(question, result, max_bytes)
+        return _resolve(zone, scope, question, max_bytes)
 
     def _identify(self, question: Question, max_bytes: int) -> bytes:
         if question.name.lower() != IDENTITY_NAME or question.record_type != "TXT":
             return encode_error(question, dns.rcode.REFUSED)
         return encode_txt(question, self._swarm, max_bytes)
+
+
+def _resolve(
+    zone: Zone, scope: ClientScope, question: Question, max_bytes: int
+) -> bytes | Question:
+    result = answer(zone, scope, question.name, question.record_type)
+    if result is None and not scope.forwards:
+        return encode_error(question, dns.rcode.REFUSED)
+    response = question if result is None else _encode(question, result, max_bytes)
+    if isinstance(response, Question) and scope.task and scope.task.member.dns_servers:
+        return replace(response, client=scope.task.member)
+    return response
 
 
 def _encode(question: Question, result: Answer, max_bytes: int) -> bytes | Question:

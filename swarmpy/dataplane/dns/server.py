@@ -22,7 +22,7 @@ from swarmpy.dataplane.dns.listener import Listener
 from swarmpy.dataplane.dns.resolvers import RESOLV_CONF, Resolvers
 from swarmpy.dataplane.dns.responder import Responder
 from swarmpy.dataplane.dns.wire import SIZE_TCP_BYTES, Question, encode_error, encode_forwarded
-from swarmpy.interfaces import Clock
+from swarmpy.interfaces import Clock, PidLookup
 from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.observe.port_holder import port_holder
 from swarmpy.task_group import TaskGroup
@@ -71,8 +71,9 @@ class DnsServer:
                 self._group = None
                 await self.keep(())
 
-    def install(self, book: Zone) -> None:
+    def install(self, book: Zone, pid_of: PidLookup | None = None) -> None:
         """Replace the zone from which queries are answered."""
+        self._forwarder.pid_of = pid_of
         self._responder.zone = book
 
     async def serve(self, network_id: str, address: str) -> str:

@@ -22,6 +22,7 @@ import dns.rdatatype
 import dns.rrset
 
 from swarmpy.core.dns.records import TTL_S, AddressRecord, Answer, PointerRecord, Record
+from swarmpy.pb.dispatcher_pb2 import ServiceMember
 
 SIZE_PLAIN_BYTES: Final = 512
 """The UDP payload size that every client accepts."""
@@ -49,6 +50,8 @@ class Question:
     message: dns.message.Message
     original: dns.message.Message | None = None
     """The client's original query, if `name` is the CNAME target of the name in it."""
+    client: ServiceMember | None = None
+    """The task that has asked, if it has DNS servers of its own."""
 
     @property
     def is_chaos(self) -> bool:

@@ -337,7 +337,7 @@ def _network(scope: Scope, attachment: NetworkAttachment) -> Requirements:
 
 @rule(
     "ServiceSpec",
-    "name StatefulMode.hostname ContainerSpec.hostname NetworkAttachment.aliases",
+    "name container_name StatefulMode.hostname ContainerSpec.hostname NetworkAttachment.aliases",
 )
 def _service_dns_names(scope: Scope, spec: ServiceSpec) -> Requirements:
     """The engine resolves a container's hostname before the cluster DNS server is queried."""
@@ -350,7 +350,7 @@ def _service_dns_names(scope: Scope, spec: ServiceSpec) -> Requirements:
         hostnames.append(spec.name.removeprefix(f"{scope.namespace}_"))
     if spec.stateful.hostname:
         hostnames.append(f"{spec.stateful.hostname}-{VARIABLE}")
-    yield from _dns_names(scope, spec.task.networks, hostnames)
+    yield from _dns_names(scope, spec.task.networks, hostnames, spec.container_name)
 
 
 def _has_foreign_plain_client(scope: Scope, spec: ServiceSpec) -> bool:
@@ -373,11 +373,15 @@ def _balancer_dns_names(scope: Scope, spec: LoadBalancerSpec) -> Requirements:
 
 
 def _dns_names(
-    scope: Scope, attachments: Iterable[NetworkAttachment], hostnames: list[str]
+    scope: Scope,
+    attachments: Iterable[NetworkAttachment],
+    hostnames: list[str],
+    container_name: str = "",
 ) -> Requirements:
     """Check an object's DNS names on networks that it shares with other namespaces.
 
-    Its short name may be used elsewhere too, because each namespace resolves its own object first.
+    Its short name and container name may be used elsewhere too, because each namespace resolves
+    its own object first.
     """
     short_name = scope.name.removeprefix(f"{scope.namespace}_").lower()
     for attachment in attachments:
@@ -387,7 +391,7 @@ def _dns_names(
             continue
         extra = {name.lower() for name in (*attachment.aliases, *hostnames) if name}
         taken = _names_on(scope, rows) if extra else set()
-        for name in sorted({short_name, *extra}):
+        for name in sorted({short_name, container_name.lower(), *extra} - {""}):
             is_taken = (name in extra and name in taken) or _is_foreign_ordinal(scope, name)
             if is_taken or _is_outside(scope, name):
                 shown = name.replace(VARIABLE, "*")

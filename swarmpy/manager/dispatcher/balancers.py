@@ -17,11 +17,12 @@ from swarmpy.core.network.balancer import balancer_endpoints, receives_traffic
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
 from swarmpy.core.network.gossip_endpoints import tasks_of
 from swarmpy.core.network.hold import hold_s
+from swarmpy.core.network.task_names import are_peers, has_started_unready
 from swarmpy.core.network.task_ports import any_encrypted
 from swarmpy.manager.dispatcher.network_policies import NetworkPolicyCache
 from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
-from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Task
+from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task
 from swarmpy.store.view import View
 from swarmpy.store.watch import Commit, RowChange, changes_of
 
@@ -59,6 +60,8 @@ class Balancers:
         """Network id -> ids of the entries that have an address or a name on that network."""
         self._without_tasks: set[str] = set()
         """Ids of the entries without a ready task. Their hold depends on tasks in any state."""
+        self._awaiting_peers: set[str] = set()
+        """Ids of the entries whose `peer_ids` depend on the other services of their stack."""
 
     def endpoints_on(self, networks: Collection[str]) -> Iterator[ServiceEndpoints]:
         """Yield the endpoints for a node that is attached to these networks."""
@@ -89,7 +92,11 @@ class Balancers:
         for change in changes_of(commits, "nodes"):
             if _address_changed(change) or is_down(change.old) != is_down(change.new):
                 tasks += view.tasks.by("node_id", change.id)
-        named = (change.id for change in changes_of(commits, "services", "load_balancers"))
+        named = {change.id for change in changes_of(commits, "services", "load_balancers")}
+        for _, _, old, new in changes_of(commits, "services") if self._awaiting_peers else ():
+            if old is None or new is None or old.spec != new.spec:
+                stack = view.services.by("stack_id", (new or old).stack_id)
+                named.update(row.id for row in stack if row.id in self._awaiting_peers)
         return {*named, *_routing_to(view, filter(None, tasks), self._without_tasks)}
 
     def _refresh(
@@ -105,6 +112,8 @@ class Balancers:
             self._endpoints[row_id] = after
             if not tasks_of(after):
                 self._without_tasks.add(row_id)
+            if _awaits_peers(after):
+                self._awaiting_peers.add(row_id)
             if after.frontends:
                 self._everywhere.add(row_id)
             for network in after.networks:
@@ -114,6 +123,7 @@ class Balancers:
         balancer = self._endpoints.pop(row_id, None)
         self._everywhere.discard(row_id)
         self._without_tasks.discard(row_id)
+        self._awaiting_peers.discard(row_id)
         for network in () if balancer is None else balancer.networks:
             ids_on_network = self._on_network[network.network_id]
             ids_on_network.discard(row_id)
@@ -142,6 +152,8 @@ def compute_endpoints(
     elif row.spec.task.networks or is_sent_to_all_nodes(row):
         selected = tasks = list(view.tasks.by("service_id", row_id))
         balancer = service_endpoints(row, tasks, nodes, find_network, name)
+        if _awaits_peers(balancer):
+            balancer.peer_ids.extend(_peer_ids(view, row, name))
     else:
         return None
     if not tasks_of(balancer):
@@ -152,6 +164,19 @@ def compute_endpoints(
         used.update(network.network_id for network in balancer.networks)
         balancer.plaintext = not any_encrypted(map(view.networks.find, used))
     return balancer if balancer.frontends or balancer.networks else None
+
+
+def _awaits_peers(endpoints: ServiceEndpoints) -> bool:
+    """Return whether a service in a stack has started tasks, none of which is ready."""
+    return bool(endpoints.stack and endpoints.unready_members and not endpoints.members)
+
+
+def _peer_ids(view: View, service: Service, stack: str) -> list[str]:
+    return sorted(
+        other.id
+        for other in view.services.by("stack_id", service.stack_id)
+        if other.id != service.id and are_peers(service.spec, other.spec, stack)
+    )
 
 
 def _longest_hold_s(view: View, tasks: Iterable[Task]) -> float:
@@ -167,6 +192,8 @@ def _routing_to(view: View, rows: Iterable[Task], without_tasks: Collection[str]
     """Yield the ids of the services and load balancers that may route to or wait for tasks."""
     may_have_balancers = bool(without_tasks) and len(view.load_balancers) > 0
     for task in rows:
+        if has_started_unready(task):
+            yield task.service_id
         ids = [task.service_id]
         if is_running(task) or may_have_balancers:
             for label in label_strings(task):

@@ -14,11 +14,11 @@ from swarmpy.manifest.compose.files import DeclaredFile, mentioned_names, read_d
 from swarmpy.manifest.compose.networks import DEFAULT, HOST, check_addresses, read_networks
 from swarmpy.manifest.compose.routes import read_routes
 from swarmpy.manifest.compose.service.container import Declarations
+from swarmpy.manifest.compose.service.container_names import resolve_container_names
 from swarmpy.manifest.compose.service.dependencies import (
     apply_links,
     check_dependencies,
     default_awaited_restart_policy,
-    read_links,
 )
 from swarmpy.manifest.compose.service.jobs import read_job
 from swarmpy.manifest.compose.service.mounts import apply_volumes_from
@@ -137,6 +137,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         for name, item in sections.items()
         if (profiles := item.texts("profiles")) and not _is_active(profiles, context)
     }
+    sections = resolve_container_names(sections, inactive)
     users = [item for name, item in sections.items() if name not in inactive]
     mentioned = mentioned_names([*users, *(job for _, job in file.sections("jobs"))])
     declarations = Declarations(
@@ -207,7 +208,7 @@ def _connect(
     specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader], context: Context
 ) -> None:
     """Apply the keys that refer to other services: `links` and `volumes_from`."""
-    apply_links(specs, {name: read_links(item) for name, item in sections.items()})
+    apply_links(specs, sections)
     containers = {name: spec.task.containers[0] for name, spec in specs.items()}
     apply_volumes_from(containers, sections, context)
 

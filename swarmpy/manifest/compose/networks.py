@@ -8,7 +8,7 @@ from ipaddress import IPv4Address, IPv4Network
 from swarmpy.core.network.overlay import MTU_OPTION, gateway_of
 from swarmpy.core.validation.errors import NAME
 from swarmpy.manifest.compose.context import Context, read_external
-from swarmpy.manifest.compose.service.host import USE_A_POD
+from swarmpy.manifest.compose.service.container_names import ONE_STACK, unknown_container
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.tree import Scalar, SequenceNode
@@ -208,7 +208,7 @@ def _read_network_mode(
         case "bridge" | "default":
             return [NetworkAttachment(network=names[DEFAULT])]
         case "container":
-            service.error("network_mode", f"{mode!r} refers to another container", remedy=USE_A_POD)
+            service.error("network_mode", unknown_container(mode), remedy=ONE_STACK)
         case _:
             remedy = "" if mode in {*names, *names.values()} else suggest_name(mode, MODES)
             if NAME.fullmatch(mode) and not remedy:  # the name of a network, which may be external

@@ -9,7 +9,7 @@ from typing import Any
 from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.manifest.compose.files import CHANGES
 from swarmpy.manifest.compose.service.container import PULL_POLICIES
-from swarmpy.manifest.compose.service.host import SERVICE_PREFIX
+from swarmpy.manifest.compose.service.container_names import SERVICE_PREFIX
 from swarmpy.manifest.compose.service.mounts import TYPES
 from swarmpy.manifest.export.formatting import (
     copy_of,

@@ -87,6 +87,7 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
     extension["placement"] = _placement(placement, short)
     keys |= non_empty(
         {
+            "container_name": take(rest, "container_name"),
             "ports": [_port(item) for item in (endpoint.ports if endpoint else ())],
             "networks": _networks(take(task, "networks"), short),
             "depends_on": {

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -131,6 +133,72 @@ def test_containers_on_different_hosts_reach_each_other(cluster: Cluster, servic
         until(
             partial(containers.can_fetch, one, name), 10, f"{one.name} finds {other.name} by {name}"
         )
+
+
+NAMES = """
+x-node: &node {image: "swarmpy/hello:1", stop_grace_period: 0s}
+x-check: &check {interval: 1s, start_period: 1m, start_interval: 1s}
+services:
+  peers:
+    <<: *node
+    hostname: "peer{{.Task.Slot}}"
+    healthcheck:
+      <<: *check
+      test: for name in peers peer1 peer2; do wget -qO- http://$$name/ || exit 1; done
+    deploy: {replicas: 2, placement: {max_replicas_per_node: 1}}
+  one:
+    <<: *node
+    container_name: first
+    dns: [10.77.0.99, 127.0.0.1]
+    healthcheck: {<<: *check, test: "wget -qO- http://two/"}
+    deploy: {placement: {constraints: [node.id == FIRST]}}
+  two:
+    <<: *node
+    healthcheck: {<<: *check, test: "wget -qO- http://first/"}
+    deploy: {placement: {constraints: [node.id == SECOND]}}
+networks:
+  default: {ipam: {config: [{subnet: 10.77.0.0/24}]}}
+"""
+DNS_SERVER = """
+import socket, dns.message, dns.rrset
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind(("127.0.0.1", 53))
+print("ready", flush=True)
+while True:
+    data, client = server.recvfrom(512)
+    response = dns.message.make_response(dns.message.from_wire(data))
+    response.answer.append(dns.rrset.from_text("corp.test.", 60, "IN", "A", "192.0.2.7"))
+    server.sendto(response.to_wire(), client)
+"""
+
+
+def test_peers_on_different_hosts_find_each_other_before_they_are_ready(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    first, second, _ = cluster.hosts
+    file = tmp_path / "stack.yaml"
+    ids = {row["status"]["address"]: row["id"] for row in cluster.json(first, "node", "ls")}
+    file.write_text(
+        NAMES.replace("FIRST", ids[first.address]).replace("SECOND", ids[second.address])
+    )
+    cluster.swarmpy(first, "stack", "deploy", "-c", str(file), "names", "--timeout", "40s")
+    one, two = (ServiceContainers(cluster, f"names_{name}") for name in ("one", "two"))
+    [own] = one.address.values()
+    assert f": {own}\n" in one.run(first, "nslookup", "-type=a", "first")
+    assert two.can_fetch(second, "peer1")
+
+    # The first of its `dns` servers is down, and the second is on its own loopback interface.
+    [container] = first.docker("ps", "-q", "--filter", "label=swarmpy.service=names_one").split()
+    pid = first.docker("inspect", "-f", "{{.State.Pid}}", container).strip()
+    argv = ["nsenter", f"--net=/proc/{pid}/ns/net", sys.executable, "-c", DNS_SERVER]
+    with subprocess.Popen(argv, stdout=subprocess.PIPE) as server:
+        try:
+            assert server.stdout.readline() == b"ready\n"
+            for resolver in ("10.77.0.254", "127.0.0.11"):
+                assert "192.0.2.7" in one.run(first, "nslookup", "-type=a", "corp.test", resolver)
+        finally:
+            server.kill()
+    cluster.swarmpy(first, "stack", "rm", "names")
 
 
 def test_the_mtu_accounts_for_the_tunnel_overhead(cluster: Cluster) -> None:

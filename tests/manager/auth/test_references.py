@@ -100,6 +100,10 @@ REFUSED = {
         "DNS name 'tasks.web'",
     ),
     "hostname": (workload(task={"networks": PODS}, hostname="web"), "DNS name 'web'"),
+    "container name": (
+        workload(task={"networks": PODS}, spec={"container_name": "example.com"}),
+        "DNS name 'example.com'",
+    ),
     "hostname in a template": (
         workload(task={"networks": PODS}, hostname='{{"web.b.svc.cluster.local"}}'),
         "DNS name 'web.b.svc",

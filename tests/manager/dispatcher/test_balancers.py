@@ -17,6 +17,7 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
     NODE_STATE_READY,
     TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
     NodeState,
     PortConfig,
 )
@@ -130,6 +131,30 @@ def test_a_change_to_an_internal_service_affects_only_its_networks() -> None:
         networks={"id-back"}, endpoint_ids={"db"}
     )
     assert balancers.update(view, [Commit(3, (change,))]) == AffectedNodes(), "nothing is new"
+
+
+def test_an_unready_task_is_listed_for_the_peers_of_its_service() -> None:
+    view = view_of_a_stack()
+    view.tasks.drop("t1")
+    db = view.services.get("db")
+    db.spec.task.containers[0].health_check.test[:] = ["CMD", "ping", "other"]
+    balancers, _ = synced_balancers(view)
+
+    def change(table: str, row: Task | Service) -> tuple[list[str], list[str]]:
+        old = getattr(view, table).find(row.id)
+        getattr(view, table).put(row.id, row)
+        balancers.update(view, [Commit(2, (RowChange(table, row.id, old, row),))])
+        found = balancers.find("db")
+        return [member.task_id for member in found.unready_members], list(found.peer_ids)
+
+    starting = task("t2", db, "n1", "back")
+    starting.status.state = TASK_STATE_STARTING
+    assert change("tasks", starting) == (["t2"], [])
+    other = service("other", "back")
+    other.stack_id = "k1"
+    other.spec.task.containers[0].health_check.test[:] = ["CMD", "ping", "db"]
+    assert change("services", other) == (["t2"], ["other"])
+    assert change("tasks", task("t2", db, "n1", "back")) == ([], [])
 
 
 def test_a_deleted_service_is_dropped() -> None:

@@ -1,13 +1,14 @@
-"""Reads the dependencies between services: `depends_on` and `links`."""
+"""Reads the dependencies between services: `depends_on`, `links` and `external_links`."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
 
 from swarmpy.manifest.compose.context import Context
+from swarmpy.manifest.compose.service.container_names import SERVICE_PREFIX, unknown_container
 from swarmpy.manifest.problems import suggest_name
-from swarmpy.manifest.reader import EXTENSION, Reader
+from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.tree import SequenceNode
 from swarmpy.pb.specs_pb2 import (
     DEPENDENCY_CONDITION_COMPLETED,
@@ -76,6 +77,24 @@ def read_links(service: Reader) -> list[tuple[str, str]]:
     return [(name, alias or name) for name, _, alias in pairs]
 
 
+def _read_external_links(service: Reader) -> Iterator[tuple[str, str]]:
+    """Like `read_links`. A container of another stack is found by its name, without an alias."""
+    for path, item in service.items("external_links"):
+        text = as_text(item, path, service.problems) or ""
+        name, _, alias = text.removeprefix(SERVICE_PREFIX).partition(":")
+        if text.startswith(SERVICE_PREFIX):  # see container_names.py
+            yield name, alias or name
+        elif alias not in {"", name}:
+            remedy = f"add the alias {alias} to that container's service, on a network of both"
+            service.problems.add(item.place, path, unknown_container(name), remedy=remedy)
+        elif name:
+            what = (
+                f"{name!r} resolves only if a service with that name or container_name shares a "
+                "network with this one; declare that network with external: true"
+            )
+            service.problems.warn(item.place, path, what)
+
+
 def default_awaited_restart_policy(
     specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]
 ) -> None:
@@ -96,15 +115,13 @@ def default_awaited_restart_policy(
             spec.task.restart.condition = RESTART_CONDITION_NONE
 
 
-def apply_links(
-    specs: Mapping[str, ServiceSpec], links: Mapping[str, Iterable[tuple[str, str]]]
-) -> None:
+def apply_links(specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader]) -> None:
     """Add each link's alias to the linked service, on the networks that both share.
 
     Both mappings are keyed by the names in the file.
     """
-    for name, linked in links.items():
-        for other, alias in linked:
+    for name, section in sections.items():
+        for other, alias in (*read_links(section), *_read_external_links(section)):
             if alias == other or other not in specs:
                 continue
             own = {item.network for item in specs[name].task.networks}

@@ -10,6 +10,11 @@ from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.compose.context import Context
+from swarmpy.manifest.compose.service.container_names import (
+    ONE_STACK,
+    SERVICE_PREFIX,
+    unknown_container,
+)
 from swarmpy.manifest.reader import Reader, as_text, converted_text
 from swarmpy.manifest.scalars import as_integer
 from swarmpy.manifest.text_file import read_text
@@ -131,8 +136,6 @@ def _request(section: Reader, capabilities: list[str]) -> DeviceRequest:
     return request
 
 
-SERVICE_PREFIX = "service:"
-USE_A_POD = "put both into one pod: x-swarmpy.containers"
 NAMESPACES = {
     "ipc": ("host", "private", "shareable", "none"),
     "pid": ("host",),
@@ -207,7 +210,7 @@ def _namespace(service: Reader, key: str) -> str:
         # Both end up in one pod (shared_namespaces.py), which has one IPC namespace.
         return CONTAINER_PREFIX + text.removeprefix(SERVICE_PREFIX) if key == "pid" else ""
     if text.startswith(CONTAINER_PREFIX):
-        service.error(key, f"{text!r} refers to another container", remedy=USE_A_POD)
+        service.error(key, unknown_container(text), remedy=ONE_STACK)
         return ""
     if text and text not in NAMESPACES[key]:
         service.error(key, f"found {text!r}", " or ".join(NAMESPACES[key]))

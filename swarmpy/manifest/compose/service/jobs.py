@@ -32,6 +32,7 @@ def read_job(
     triggers = job.section("triggers")
     spec, _ = read_service(name, job, declarations, context)
     spec.replicated_job.completions = 1
+    job.warn_ignored({"external_links": "a job finds the services on its networks by their names"})
     if triggers is None:
         job.error("triggers", "is missing", "a schedule or manual: true")
         return []

@@ -11,6 +11,7 @@ from swarmpy.core.validation.container import PROPAGATIONS
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import read_mode
 from swarmpy.manifest.compose.project_files import WrittenBind
+from swarmpy.manifest.compose.service.container_names import unknown_container
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import Reader, as_text
 from swarmpy.manifest.text_file import from_system
@@ -96,7 +97,10 @@ def _read_volumes_from(service: Reader, services: Mapping[str, ContainerSpec]) -
     sources = {}
     for text in service.texts("volumes_from"):
         name, _, access = text.partition(":")
-        if name == "container" or access not in {"", "ro", "rw"}:
+        if name == "container":
+            remedy = "mount its volumes by name, and declare them with external: true"
+            service.error("volumes_from", unknown_container(text), remedy=remedy)
+        elif access not in {"", "ro", "rw"}:
             service.error("volumes_from", f"found {text!r}", "SERVICE[:ro|rw]")
         elif name not in services:
             service.error("volumes_from", f"service {name!r} is not in this file")

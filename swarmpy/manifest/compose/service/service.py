@@ -5,6 +5,7 @@ from __future__ import annotations
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.networks import read_attachments
 from swarmpy.manifest.compose.service.container import Declarations, read_container
+from swarmpy.manifest.compose.service.container_names import read_container_name
 from swarmpy.manifest.compose.service.cron import cron_section, make_job, read_cron_job
 from swarmpy.manifest.compose.service.dependencies import read_dependencies
 from swarmpy.manifest.compose.service.deploy import read_deploy, read_limits, read_platform
@@ -22,13 +23,11 @@ from swarmpy.pb.specs_pb2 import (
 
 REFUSED = {
     "credential_spec": "remove it: it is for Windows",
-    "external_links": "join an external network that the other container is on",
     "models": "run the model as a service, and pass its address in environment",
     "provider": "create the resource with the provider's own tool, and declare it as external",
     "umask": "set it in the command: sh -c 'umask 027 && exec PROGRAM'",
 }
 IGNORED = {
-    "container_name": "tasks are named after their service and slot",
     "mac_address": "a task's MAC address is derived from its IP address",
 }
 HARMLESS = {
@@ -51,6 +50,7 @@ def read_service(
 
     spec = ServiceSpec(
         name=context.stored_name(name),
+        container_name=read_container_name(service),
         task=TaskSpec(
             containers=[container(name, service)],
             networks=read_attachments(service, declarations.networks, context),
@@ -69,7 +69,7 @@ def read_service(
     if cron:
         make_job(service, spec)
     read_extension(service, spec, declarations.services, container)
-    for key in ("profiles", "volumes_from"):
+    for key in ("external_links", "profiles", "volumes_from"):
         service.value(key)  # read by file.py
     service.warn_ignored(IGNORED)
     service.warn_ignored(HARMLESS, harmless=True)

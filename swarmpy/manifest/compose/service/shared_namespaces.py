@@ -11,7 +11,7 @@ from graphlib import CycleError, TopologicalSorter
 
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.networks import HOST
-from swarmpy.manifest.compose.service.host import SERVICE_PREFIX
+from swarmpy.manifest.compose.service.container_names import SERVICE_PREFIX
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
@@ -135,6 +135,8 @@ def _move(name: str, moved: ServiceSpec, host: ServiceSpec, context: Context) ->
     host.endpoint.ports.extend(moved.endpoint.ports)
     attachments = {item.network: item for item in host.task.networks}
     for own in moved.task.networks:
+        if moved.container_name and own.network != context.stored_name(HOST):
+            own.aliases.append(moved.container_name)
         if (attachment := attachments.get(own.network)) is None:
             host.task.networks.append(own)
         else:

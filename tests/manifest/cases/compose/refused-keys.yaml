@@ -2,7 +2,6 @@ services:
   web:
     image: hello:1
     credential_spec: {file: x}
-    external_links: [db]
     provider: {type: x}
     use_api_socket: true
     umask: 022
