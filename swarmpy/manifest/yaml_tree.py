@@ -106,6 +106,8 @@ def _explain(problem: str, char: str) -> str:
     """Reword a syntax error that libyaml found at the character `char`."""
     if char == "\t":
         return "a tab is used for indentation, use spaces"
+    if char == "`":
+        return "an unquoted value cannot start with `, quote it or remove the Markdown code fence"
     if char and "cannot start any token" in problem:
         return f"an unquoted value cannot start with {char}, quote it"
     return _SYNTAX_ERRORS.get(problem, problem)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from swarmpy.errors import InvalidManifest
@@ -55,3 +57,13 @@ def test_the_name_of_a_variable_with_such_a_character_causes_a_warning():
     loaded = load_stack_text(WEB + "    environment: [A\u200b=1]", name="shop", deployed={})
     (warning,) = loaded.warnings
     assert "U+200B" in warning
+
+
+@pytest.mark.parametrize(
+    ("command", "named"),
+    [("nginx\xa0-t", ["U+00A0"]), ("nginx \u2013t", ["U+2013"]), ("echo café \u2013 ok", [])],
+    ids=ascii,
+)
+def test_a_look_alike_space_or_option_in_a_command_causes_a_warning(command, named):
+    loaded = load_stack_text(f"{WEB}    command: {command}", name="shop", deployed={})
+    assert re.findall(r"U\+\w+", " ".join(loaded.warnings)) == named

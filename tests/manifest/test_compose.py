@@ -325,6 +325,12 @@ def test_every_schedule_form_of_swarm_cronjob_keeps_its_meaning(
     assert (job.schedule, job.time_zone) == (schedule, zone)
 
 
+def test_the_time_zone_of_swarm_cronjob_causes_a_warning(load: Load) -> None:
+    service = "{image: crazymax/swarm-cronjob, environment: [TZ=Europe/Paris]}"
+    (warning,) = load(f"services: {{cron: {service}}}").warnings
+    assert "start each schedule with CRON_TZ=Europe/Paris" in warning
+
+
 def test_a_cron_job_may_run_on_every_node(load: Load) -> None:
     service = "{image: 'i:1', x-cron: '@daily', deploy: {mode: global}}"
     (cron_job,) = load(f"services: {{test: {service}}}").spec.cron_jobs

@@ -43,6 +43,10 @@ def read_argv(section: Reader, key: str) -> list[str]:
     except ValueError as error:
         section.error(key, f"{error} in {text!r}", remedy="fix the quoting or use a list")
         return []
+    for word in words:
+        if not word.isascii() and re.search(r"[^\S\x00-\x7f]|^[\u2010-\u2015\u2212]\w", word):
+            what = f"{word!r} is passed as one argument, as written"
+            section.problems.warn(section.position_of(key), section.path_of(key), what)
     if ignored:
         what = f"no shell runs this command, so {ignored!r} is ignored; use sh -c '...' or quote it"
         section.problems.warn(section.position_of(key), section.path_of(key), what)

@@ -24,6 +24,7 @@ from swarmpy.pb.specs_pb2 import (
     CONCURRENCY_POLICY_ALLOW,
     CONCURRENCY_POLICY_FORBID,
     CONCURRENCY_POLICY_REPLACE,
+    ContainerSpec,
     CronJobSpec,
     ServiceSpec,
 )
@@ -132,6 +133,17 @@ def _section(outer: Reader, key: str) -> Reader | None:
         return outer.section(key)
     mapping = MappingNode(value.place, {"schedule": Entry(value.place, value)})
     return Reader(mapping, outer.path_of(key), outer.problems)
+
+
+def warn_of_scheduler_zone(service: Reader, container: ContainerSpec) -> None:
+    """swarm-cronjob reads the schedules of all services in the time zone of its own container."""
+    zone = container.environment.get("TZ", "UTC")
+    if "/swarm-cronjob" in container.image and zone not in {"", "UTC", "Etc/UTC"}:
+        what = (
+            f"TZ does not apply to the {PREFIX}schedule labels, which the swarm runs itself; "
+            f"start each schedule with CRON_TZ={zone}"
+        )
+        service.problems.warn(service.place, service.path, what)
 
 
 def make_job(service: Reader, spec: ServiceSpec) -> None:

@@ -6,7 +6,12 @@ from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.networks import read_attachments
 from swarmpy.manifest.compose.service.container import Declarations, read_container
 from swarmpy.manifest.compose.service.container_names import read_container_name
-from swarmpy.manifest.compose.service.cron import cron_section, make_job, read_cron_job
+from swarmpy.manifest.compose.service.cron import (
+    cron_section,
+    make_job,
+    read_cron_job,
+    warn_of_scheduler_zone,
+)
 from swarmpy.manifest.compose.service.dependencies import read_dependencies
 from swarmpy.manifest.compose.service.deploy import read_deploy, read_limits, read_platform
 from swarmpy.manifest.compose.service.extension import read_extension
@@ -65,6 +70,7 @@ def read_service(
     read_deploy(service, spec)
     read_limits(service, spec.task)
     read_platform(service, spec.task.placement)
+    warn_of_scheduler_zone(service, spec.task.containers[0])
     cron = cron_section(service)
     if cron:
         make_job(service, spec)
