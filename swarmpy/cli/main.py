@@ -18,8 +18,8 @@ from swarmpy import __version__
 from swarmpy.cli.context_flag import check_host_command, use_context
 from swarmpy.cli.kubectl import VERB_GROUPS, VERBS, KubectlGroup, with_flags_after_verb
 from swarmpy.cli.lazy import LazyGroup, load_command
-from swarmpy.cli.output.messages import escaped_lines, warn, write
-from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
+from swarmpy.cli.output.messages import escaped_lines, message_of, warn, write
+from swarmpy.errors import SwarmPyError
 from swarmpy.rpc import call_warnings
 
 COMMANDS = {
@@ -112,12 +112,6 @@ def _ungrouped() -> Iterator[None]:
         raise first from None
 
 
-def _explained(message: str) -> str:
-    from swarmpy.manifest.characters import name_characters  # noqa: PLC0415  only errors need it
-
-    return name_characters(message)
-
-
 class RootGroup(LazyGroup):
     """The root command group. It also accepts the kubectl commands."""
 
@@ -156,13 +150,10 @@ class RootGroup(LazyGroup):
             if os.environ.get("SWARMPY_DEBUG"):
                 raise
             render = importlib.import_module("swarmpy.cli.output.render")
-            is_about_input = isinstance(error, InvalidInput | NotFound)
-            render.fail(
-                _explained(error.message) if is_about_input else error.message, error.remedy
-            )
+            render.fail(message_of(error), error.remedy)
             raise typer.Exit(error.exit_code) from error
         except typer.TyperException as error:
-            error.message = "\n".join(escaped_lines(_explained(error.message)))
+            error.message = "\n".join(escaped_lines(message_of(error)))
             raise
         except KeyboardInterrupt:
             raise typer.Exit(130) from None

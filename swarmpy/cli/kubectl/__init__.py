@@ -13,7 +13,7 @@ from typing import Any
 import typer
 
 from swarmpy.cli.lazy import LazyGroup
-from swarmpy.cli.output.messages import escaped_lines, write
+from swarmpy.cli.output.messages import escaped_lines, message_of, write
 from swarmpy.errors import SwarmPyError
 
 VERBS = {
@@ -119,7 +119,7 @@ class KubectlGroup(LazyGroup):
                 raise
             reason = STATUS_REASONS.get(type(error).__name__)
             prefix = f"Error from server ({reason})" if reason else "error"
-            for line in escaped_lines(error.message):
+            for line in escaped_lines(message_of(error)):
                 write(f"{prefix}: {line}\n", sys.stderr)
             if error.remedy:
                 write("hint: " + "\n".join(escaped_lines(error.remedy)) + "\n", sys.stderr)

@@ -10,6 +10,10 @@ import re
 import sys
 from typing import TextIO
 
+import typer
+
+from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
+
 _CONTROLS = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """C0 and C1 controls except tab and newline, line separators, bidirectional overrides, and
 surrogates, which stdout may encode as arbitrary bytes.
@@ -50,3 +54,11 @@ def write_verbatim(text: str, stream: TextIO) -> None:
 def warn(text: str) -> None:
     """Print a one-line warning on stderr."""
     write(f"warning: {escape_controls(text)}\n", sys.stderr)
+
+
+def message_of(error: SwarmPyError | typer.TyperException) -> str:
+    """Return an error's message. One about input names invisible and look-alike characters."""
+    from swarmpy.manifest.characters import name_characters  # noqa: PLC0415  only errors need it
+
+    is_about_input = isinstance(error, InvalidInput | NotFound | typer.TyperException)
+    return name_characters(error.message) if is_about_input else error.message

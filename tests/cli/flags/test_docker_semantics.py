@@ -197,7 +197,8 @@ CONTROLS, ESCAPED = "a\x1b]0;x\x07\r\x9b\u202eb", "a\\x1b]0;x\\x07\\r\\x9b\\u202
 def test_errors_escape_control_characters(run, control, line):
     for method in ("ListServices", "Watch", "ListStacks", "ListNodes"):
         control.failures[method] = [InvalidInput(CONTROLS, remedy=CONTROLS)]
-    assert run(*line.split()).stderr == f"error: {ESCAPED}\nhint: {ESCAPED}\n"
+    names = "U+009B (control character), remove it; U+202E (right-to-left override), remove it"
+    assert run(*line.split()).stderr == f"error: {ESCAPED}; it contains {names}\nhint: {ESCAPED}\n"
 
 
 def test_warnings_and_usage_errors_escape_control_characters(run, capsys):
