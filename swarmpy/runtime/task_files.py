@@ -81,6 +81,18 @@ def refresh_files(spec: ContainerSpec, dependencies: Dependencies, root: Path) -
     _write_directories(root, [file for file in files if file.directory in live])
 
 
+def execution_warnings(root: Path) -> list[str]:
+    """Return a warning if files below `root` are executable, but their file system forbids that."""
+    if not (root.is_dir() and os.statvfs(root).f_flag & os.ST_NOEXEC):
+        return []
+    if not any(path.is_file() and path.stat().st_mode & 0o111 for path in root.rglob("*")):
+        return []
+    return [
+        f"its project files, configs and secrets cannot be executed, because {SHARED_MEMORY} is "
+        "mounted with noexec on this node; run scripts through their interpreter: sh FILE"
+    ]
+
+
 def link_below(root: Path, files: Iterable[HostFile]) -> None:
     """Create a symlink below `root` for each file that is stored elsewhere."""
     for file in files:

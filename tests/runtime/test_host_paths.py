@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -77,6 +79,21 @@ def test_the_golden_directory_is_unpacked_once_with_its_modes_and_owners(memory)
     assert script.stat().st_uid == (os.geteuid() or 7)
     inode = written.path.stat().st_ino
     assert unpack(data, memory).path.stat().st_ino == inode
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
+def test_an_executable_file_on_a_noexec_file_system_causes_a_warning(tmp_path):
+    program = f"""
+import pathlib, subprocess
+from swarmpy.runtime.task_files import execution_warnings
+root = pathlib.Path({str(tmp_path)!r})
+for options, mode in (("exec", 0o755), ("noexec", 0o644), ("noexec", 0o755)):
+    subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", root], check=True)
+    (root / "run").touch(mode)
+    print(len(execution_warnings(root)))
+"""
+    output = subprocess.check_output(["unshare", "--mount", sys.executable, "-c", program])
+    assert output.split() == [b"0", b"0", b"1"]
 
 
 @pytest.mark.parametrize(

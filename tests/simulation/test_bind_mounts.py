@@ -101,6 +101,8 @@ def test_data_stays_on_its_node_while_project_files_roll_and_roll_back(simulate)
         await shop.swarm.client().UpdateNode(drain)
         await shop.swarm.run_for(15)
         assert set(shop.db_nodes()) <= {node}
+        [event] = (one for one in shop.swarm.newest_view().events if one.reason == "DataStays")
+        assert event.message == f"tasks that use {DATA} wait until this node is active again"
         assert any(DATA in task.pending_reason for task in shop.tasks("shop_db"))
 
         shop.swarm.hosts[node].runtime.paths.clear()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.output import render
+from swarmpy.core.model.binds import sources_only_on
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import (
     follows_tasks,
@@ -39,6 +40,21 @@ def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: boo
         )
     if names:
         render.warn(f"the data of these volumes stays on {name}: {names}")
+    _check_bind_sources(client, node, force=force)
+
+
+def _check_bind_sources(client: SyncClient, node: Node, *, force: bool) -> None:
+    specs = [row.spec.task for row in client.services().services]
+    specs += (item.cron_job.spec.job.task for item in client.cron_jobs())
+    paths, name = ", ".join(sources_only_on(node.id, specs)), inventory.node_name(node)
+    if paths and not force:
+        raise InUse(
+            f"only {name} has these sources of bind mounts, which would leave the swarm: {paths}",
+            remedy="copy them to another node, constrain their services to it and deploy them; or "
+            "add --force",
+        )
+    if paths:
+        render.warn(f"these sources of bind mounts stay on {name}: {paths}")
 
 
 def _volumes_on(client: SyncClient, node: Node) -> list[Volume]:

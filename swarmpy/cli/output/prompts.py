@@ -11,6 +11,7 @@ from collections.abc import Iterable
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
+from swarmpy.core.model.binds import sources_only_on
 from swarmpy.core.model.volumes import follows_tasks, is_bound, volumes_empty_elsewhere
 from swarmpy.errors import InvalidInput, WrongState
 
@@ -62,9 +63,10 @@ def confirm_drain(client: SyncClient, nodes: Iterable[str], *, force: bool = Fal
 def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     """Warn about the volumes that stay on a node. Return whether any is bound to it."""
     found = [summary for summary in client.volumes(node=node) if not summary.volume.removing]
-    node_local = volumes_empty_elsewhere(
-        [summary.volume for summary in found], client.tasks(node=node)
-    )
+    tasks = client.tasks(node=node)
+    for path in sources_only_on(tasks[0].node_id, (task.spec for task in tasks)) if tasks else ():
+        render.warn(f"{path} exists only on {node}: its tasks wait until the node is active again")
+    node_local = volumes_empty_elsewhere([summary.volume for summary in found], tasks)
     for name, services in node_local.items():
         render.warn(
             f"volume {name} stays on {node}: on another node, {services} will start "

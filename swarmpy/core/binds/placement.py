@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cached_property
+from pathlib import PurePosixPath
 
 from swarmpy.core.binds.state import BindState
-from swarmpy.core.container.mount_conflicts import shared_source
+from swarmpy.core.container.mount_conflicts import writable_mounts
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.binds import bind_locations, bind_mounts
 from swarmpy.core.model.task import has_node, occupies_slot
@@ -16,7 +17,7 @@ from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import place
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.pb.objects_pb2 import Service
-from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
 
@@ -29,12 +30,19 @@ class NodeChooser:
         self._workloads = workloads
         self._state = state
         self._cluster = cluster
-        self._data = {name: _data_of(spec) for name, spec in workloads.items()}
+        written = {one.source for spec in workloads.values() for one in writable_mounts(spec.task)}
+        self._data = {name: _data_of(spec.task, written) for name, spec in workloads.items()}
+        self._users: dict[str, list[str]] = {}
+        for name, data in self._data.items():
+            for key in data:
+                self._users.setdefault(key, []).append(name)
 
     def candidates(self, name: str, node_ids: Collection[str]) -> set[str]:
         """Return those of the nodes that suit a workload and, if possible, the related ones."""
         found = set(node_ids)
-        for other in self._related(name) if len(found) > 1 else ():
+        for other in self._related(name):
+            if len(found) <= 1:
+                break
             for allowed in self._restrictions(self._workloads[other]):
                 found = found.intersection(allowed) or found
         return found
@@ -71,15 +79,18 @@ class NodeChooser:
 
     def _related(self, name: str) -> list[str]:
         """Return the workload, and then those that share data with it, directly or not."""
-        found = {name: None}
+        found, seen = {name: None}, set[str]()
         waiting = [name]
         for current in waiting:
-            for other, data in self._data.items():
-                if other not in found and shared_source(self._data[current], data):
-                    found[other] = None
-                    waiting.append(other)
+            for key in sorted(self._data[current] - seen):
+                seen.add(key)
+                waiting += (other for other in self._users[key] if other not in found)
+                found.update(dict.fromkeys(self._users[key]))
         return waiting
 
 
-def _data_of(spec: ServiceSpec) -> set[str]:
-    return {*mounted_volumes(spec.task), *(mount.source for mount in bind_mounts(spec.task))}
+def _data_of(spec: TaskSpec, written: Collection[str]) -> set[str]:
+    """Return a task's volumes, and the written paths that contain its bind sources."""
+    paths = (PurePosixPath(mount.source) for mount in bind_mounts(spec))
+    containing = (str(parent) for path in paths for parent in (path, *path.parents))
+    return {*mounted_volumes(spec), *(path for path in containing if path in written)}

@@ -9,13 +9,14 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from pathlib import PurePosixPath
 from typing import Final
 
 from swarmpy.core.binds.placement import NodeChooser
 from swarmpy.core.binds.resolve import OnNodes, Travels, is_global, require_response, resolve
 from swarmpy.core.binds.sources import Source, sources_of, workloads_of
 from swarmpy.core.binds.state import BindState
-from swarmpy.core.binds.tree import is_directory
+from swarmpy.core.binds.tree import is_directory, with_directories
 from swarmpy.core.model.binds import DIRECTORY_KEY, bind_mounts
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.volumes.binding import sharing_obstacle
@@ -46,9 +47,10 @@ def plan_binds(
     plan = BindPlan(StackSpec())
     plan.spec.CopyFrom(spec)
     workloads, sources = workloads_of(plan.spec), sources_of(plan.spec, described)
+    parents = {str(path) for source in sources for path in PurePosixPath(source.path).parents}
     on_nodes: list[tuple[Source, OnNodes]] = []
     for source in sources:
-        match resolve(source, sources, workloads, state):
+        match resolve(source, parents, workloads, state):
             case Travels():
                 _add_secret(plan, source)
             case OnNodes() as case:
@@ -81,6 +83,7 @@ def _add_secret(plan: BindPlan, source: Source) -> None:
     )
     reference, root = FileReference(name=secret.name), tree.entries[0]
     if is_directory(tree):
+        tree = with_directories(tree, source.mount_points())
         secret.entries[DIRECTORY_KEY] = tree.SerializeToString(deterministic=True)
         reference.key = DIRECTORY_KEY
     else:
@@ -128,6 +131,8 @@ class _Locator:
             # Any change would restart the tasks, and another node's path may be an empty one.
             if not deployed.node_ids or eligible.intersection(deployed.node_ids):
                 return deployed.node_ids
+            if state.with_data(path).intersection(deployed.node_ids):
+                holders &= state.with_data(path)
             if not holders:
                 self._reject_excluded(source, path, name, state.nodes.keys() & deployed.node_ids)
                 return deployed.node_ids
@@ -250,8 +255,8 @@ class _Locator:
             if source.project.name or missing:
                 self.plan.warnings.append(
                     f"{source.name} is neither created nor sent, because {state.names(unable)} "
-                    f"cannot look for it; create {path} on the nodes, or upgrade all nodes and run "
-                    "them as root on their engine's host"
+                    f"cannot look for it; create {path} on the nodes, or upgrade and start all "
+                    "nodes, as root on their engine's host"
                 )
         elif missing or not nodes:
             names = ", ".join(name for name, ids in allowed.items() if ids & missing or not ids)

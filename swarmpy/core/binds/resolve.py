@@ -14,12 +14,11 @@ The first rule that matches applies:
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.binds.sources import Source
 from swarmpy.core.binds.state import BindState
-from swarmpy.core.model.file_versions import secret_references
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.pb.specs_pb2 import ServiceSpec
 
@@ -41,11 +40,11 @@ class OnNodes:
 
 def resolve(
     source: Source,
-    others: Sequence[Source],
+    parents: Container[str],
     workloads: Mapping[str, ServiceSpec],
     state: BindState,
 ) -> Travels | OnNodes:
-    """Return the case that applies to a source.
+    """Return the case that applies to a source. `parents` are the directories above all sources.
 
     Raises:
         InvalidInput: it has local data that cannot travel, or it has travelled and is now absent.
@@ -54,20 +53,18 @@ def resolve(
     """
     path, users = source.path, [workloads[name] for name in source.workloads]
     eligible = set[str]().union(*map(state.eligible, users))
-    in_use = [mount for mount in state.mounts_in_use() if mount.source == path]
+    in_use = state.in_use.get(path, ())
     has_copy = source.can_travel and source.has_local_data
     is_input = has_copy and not source.is_writable
     # An older version stored the path of the deploying machine, which no node may ever have had.
     is_replaceable = is_input or (has_copy and not any(mount.node_ids for mount in in_use))
     if in_use and not (is_replaceable and eligible <= state.lacking(path)):
         return _on_nodes(source, path, state)
-    if not is_input and (earlier := _earlier_data(source, others, eligible, state)):
+    # The stable path also exists if it only contains another source.
+    is_parent = source.has_local_data and path in parents
+    if not is_input and (earlier := _earlier_data(source, eligible, state, is_parent=is_parent)):
         return earlier
-    has_travelled = any(
-        reference.name == source.secret_name
-        for spec in state.deployed.values()
-        for reference in secret_references(spec)
-    )
+    has_travelled = source.secret_name in state.secret_names
     if source.can_travel and (has_travelled or not state.allows_host_paths):
         return Travels()
     if holders := state.holders(path) & eligible:
@@ -78,23 +75,21 @@ def resolve(
             f"{source.name} travels with the stack, but this copy of the project does not have it",
             remedy="add it to the project, or remove the mount",
         )
-    return _without_holder(source, eligible, state)
+    return _without_holder(source, eligible, state, is_parent=is_parent)
 
 
 def _earlier_data(
-    source: Source, others: Sequence[Source], eligible: set[str], state: BindState
+    source: Source, eligible: set[str], state: BindState, *, is_parent: bool
 ) -> OnNodes | None:
     """Return the path at which the source was before, unless a node has data at its own path."""
-    stable, mounts = source.stable_path, list(state.mounts_in_use())
-    taken = {path for other in others for path in (other.path, other.stable_path)}
+    stable = source.stable_path
     earlier = [
         mount.source
-        for mount in mounts
-        if mount.source not in taken and source.is_same_in_other_checkout(mount)
+        for name in source.workloads
+        for mount in state.mounts_in_use(name)
+        if source.is_same_in_other_checkout(name, mount)
     ]
-    # The path also exists if it is only the parent of another source.
-    is_parent = source.has_local_data and any(path.startswith(f"{stable}/") for path in taken)
-    if any(mount.source == stable for mount in mounts):
+    if stable in state.in_use:
         earlier = [stable]
     elif state.with_data(source.path) & eligible:
         if unused := state.with_data(stable):
@@ -124,7 +119,9 @@ def _is_needed_elsewhere(
     return False
 
 
-def _without_holder(source: Source, eligible: set[str], state: BindState) -> Travels | OnNodes:
+def _without_holder(
+    source: Source, eligible: set[str], state: BindState, *, is_parent: bool
+) -> Travels | OnNodes:
     if not state.allows_host_paths and source.stable_path:
         raise PermissionDenied(
             f"{source.name} would be a host path, which violates PodSecurity: only a small file or "
@@ -139,13 +136,15 @@ def _without_holder(source: Source, eligible: set[str], state: BindState) -> Tra
         return _on_nodes(source, source.path, state)
     require_response(source, eligible, state)
     problem = source.project.error or "is a writable directory that is not empty"
-    read_only = "" if source.project.error else "if no task writes to it, mount it with :ro; or "
+    destination = source.path if is_parent else source.stable_path or source.path
+    remedies = [] if source.project.error else ["if no task writes to it, mount it with :ro"]
+    remedies.append(f"copy it to {shlex.quote(destination)} on a node")
+    remedies += [] if source.looks_like_file else [source.upload_remedy()]
     raise InvalidInput(
         f"{source.name} of {', '.join(source.workloads)} is on no eligible node, and cannot travel "
         f"with the stack: it {problem}",
-        remedy=read_only + f"copy it to {shlex.quote(source.stable_path or source.path)} on a node"
-        + ("" if source.looks_like_file else f"; or {source.upload_remedy()}"),
-    )  # fmt: skip
+        remedy="; or ".join(remedies),
+    )
 
 
 def _on_nodes(source: Source, path: str, state: BindState, warning: str = "") -> OnNodes:

@@ -102,11 +102,30 @@ class Source:
         paths = (self.path, *(use.mount.target for use in self.uses))
         return bool(_SYSTEM_PATH.match(self.path)) or any(map(_FILE_NAME.search, paths))
 
-    def is_same_in_other_checkout(self, mount: Mount) -> bool:
+    def is_same_in_other_checkout(self, workload: str, mount: Mount) -> bool:
         """Return whether a deployed mount may be this source, resolved in another directory."""
         suffix = re.sub(r"^(~|\.\.?)(/\.\.)*(?=/|$)", "", self.project.name)
-        has_target = any(use.mount.target == mount.target for use in self.uses)
-        return bool(suffix) and has_target and mount.source.endswith(suffix)
+        # Below these directories, another path has another name.
+        roots = [
+            PROJECTS_DIRECTORY,
+            *([self.path.removesuffix(suffix)] if self.stable_path else ()),
+        ]
+        if not suffix or any(mount.source.startswith(f"{root}/") for root in roots):
+            return False
+        is_same_use = any(
+            (one.workload, one.mount.target) == (workload, mount.target) for one in self.uses
+        )
+        return is_same_use and mount.source.endswith(suffix)
+
+    def mount_points(self) -> list[str]:
+        """Return the relative paths in it at which its containers mount other directories."""
+        found: set[str] = set()
+        for _, container, mount in self.uses:
+            root = posixpath.normpath(mount.target) + "/"
+            others = (one for one in container.mounts if not _FILE_NAME.search(one.target))
+            targets = (posixpath.normpath(one.target) for one in others)
+            found.update(path.removeprefix(root) for path in targets if path.startswith(root))
+        return sorted(found)
 
     def upload_remedy(self) -> str:
         volume = f"{self.stack}_{self._slug()[: self._room()]}"

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
 
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.file_versions import secret_references
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.pb.binds_pb2 import (
     PATH_STATE_EMPTY,
@@ -22,7 +24,7 @@ from swarmpy.pb.types_pb2 import Mount
 NAMES_MAX = 5
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class BindState:
     nodes: Mapping[str, Node]
     """The nodes that run containers, by id."""
@@ -34,11 +36,15 @@ class BindState:
     """The sources that a task of the stack has started with."""
     allows_host_paths: bool = True
     """False under a Pod Security Standard. No node is asked about its paths then."""
+    _eligible: dict[tuple[str, ...], set[str]] = field(default_factory=dict, init=False)
 
     def eligible(self, workload: ServiceSpec) -> set[str]:
         """Return the nodes that match the constraints. A drained or down node may have data."""
-        constraints = workload.task.placement.constraints
-        return {key for key, node in self.nodes.items() if matches(constraints, node)}
+        constraints = tuple(workload.task.placement.constraints[:])
+        if constraints not in self._eligible:
+            nodes = self.nodes.values()
+            self._eligible[constraints] = {node.id for node in nodes if matches(constraints, node)}
+        return set(self._eligible[constraints])
 
     def holders(self, path: str) -> set[str]:
         return self._with(path, PATH_STATE_EMPTY, PATH_STATE_PRESENT)
@@ -56,15 +62,27 @@ class BindState:
     def silent(self) -> set[str]:
         return self.nodes.keys() - self.paths.keys()
 
-    def mounts_in_use(self, workload: str = "") -> Iterator[Mount]:
-        """Yield the deployed bind mounts whose source has existed, of one workload or of all."""
-        for name, spec in sorted(self.deployed.items()):
-            if workload in {"", name}:
-                mounts = bind_mounts(spec)
-                yield from (one for one in mounts if one.node_ids or one.source in self.started)
+    def mounts_in_use(self, workload: str) -> list[Mount]:
+        """Return the deployed bind mounts of a workload whose source has existed."""
+        mounts = bind_mounts(self.deployed.get(workload, TaskSpec()))
+        return [mount for mount in mounts if mount.node_ids or mount.source in self.started]
+
+    @cached_property
+    def in_use(self) -> Mapping[str, Sequence[Mount]]:
+        """The `mounts_in_use` of all workloads, by source."""
+        found: dict[str, list[Mount]] = {}
+        for workload in self.deployed:
+            for mount in self.mounts_in_use(workload):
+                found.setdefault(mount.source, []).append(mount)
+        return found
+
+    @cached_property
+    def secret_names(self) -> Collection[str]:
+        """The secrets that the deployed workloads mount."""
+        return {one.name for spec in self.deployed.values() for one in secret_references(spec)}
 
     def has_existed(self, path: str) -> bool:
-        return path in self.started or any(one.source == path for one in self.mounts_in_use())
+        return path in self.started or path in self.in_use
 
     def names(self, node_ids: Iterable[str]) -> str:
         names = sorted(node_name(self.nodes.get(key), key) for key in node_ids)

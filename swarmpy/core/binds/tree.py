@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import posixpath
+from collections.abc import Iterable
+from itertools import accumulate
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -30,6 +32,17 @@ def has_content(tree: FileTree) -> bool:
         return any(entry.data for entry in tree.entries)
     files = (entry for entry in tree.entries if not entry.directory)
     return any(posixpath.basename(entry.path) not in PLACEHOLDERS for entry in files)
+
+
+def with_directories(tree: FileTree, paths: Iterable[str]) -> FileTree:
+    """Return a copy of a directory in which these relative paths exist, unless a file is above."""
+    copy, kinds = FileTree(entries=tree.entries), {one.path: one.directory for one in tree.entries}
+    for path in paths:
+        for name in accumulate(path.split("/"), posixpath.join):
+            if name not in kinds and kinds.get(posixpath.dirname(name)):
+                kinds[name] = True
+                copy.entries.add(path=name, directory=True, mode=0o755)
+    return copy
 
 
 def check_tree(tree: FileTree) -> None:

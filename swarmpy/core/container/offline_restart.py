@@ -17,14 +17,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.core.container.docker_socket import is_engine_socket
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.binds import bind_mounts, sources_only_on
 from swarmpy.core.model.service import is_bare, is_job
 from swarmpy.core.model.volumes import has_external_storage, is_bound, mounted_volumes
 from swarmpy.core.orchestrator.restart import count_failure, delay_ms, policy_refusal
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.scheduler.constraint import HOSTNAME, parse
 from swarmpy.pb.objects_pb2 import OfflineRestarts, Service, Task, TaskStatus, Volume
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, RESTART_CONDITION_ANY
+from swarmpy.pb.types_pb2 import RESTART_CONDITION_ANY
 
 OFFLINE_AFTER_MS = 15_000
 """How long a session must have been lost. An election and the reconnect take up to about 5 s."""
@@ -64,11 +64,7 @@ def _has_unknown_volume(task: Task) -> bool:
 
 def _writes_to_host_path(task: Task) -> bool:
     """A host path can be a network file system that every node has mounted."""
-    return any(
-        mount.type == MOUNT_TYPE_BIND and not mount.read_only and not is_engine_socket(mount.source)
-        for container in all_containers(task.spec)
-        for mount in container.mounts[:]
-    )
+    return not all(one.read_only or is_engine_socket(one.source) for one in bind_mounts(task.spec))
 
 
 def _may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:
@@ -77,7 +73,8 @@ def _may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:
         rule.key in {"node.id", HOSTNAME} and rule.operator == "==" and not rule.alternatives
         for rule in map(parse, task.spec.placement.constraints)
     )
-    return not (is_global or is_constrained or any(map(is_bound, volumes)))
+    has_local_data = any(map(is_bound, volumes)) or sources_only_on(task.node_id, [task.spec])
+    return not (is_global or is_constrained or has_local_data)
 
 
 def may_restart_offline(task: Task) -> bool:

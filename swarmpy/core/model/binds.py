@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from swarmpy.core.model.pod import all_containers
@@ -20,13 +20,19 @@ class BindLocation(NamedTuple):
 
 def bind_mounts(spec: TaskSpec) -> Iterator[Mount]:
     for container in all_containers(spec):
-        yield from (mount for mount in container.mounts if mount.type == MOUNT_TYPE_BIND)
+        yield from (mount for mount in container.mounts[:] if mount.type == MOUNT_TYPE_BIND)
 
 
 def bind_locations(spec: TaskSpec) -> tuple[BindLocation, ...]:
     """Return the sources that restrict a task to certain nodes."""
     mounts = (mount for mount in bind_mounts(spec) if mount.node_ids)
     return tuple(dict.fromkeys(BindLocation(one.source, tuple(one.node_ids)) for one in mounts))
+
+
+def sources_only_on(node_id: str, specs: Iterable[TaskSpec]) -> list[str]:
+    """Return the sources that keep tasks with these specs on one node."""
+    locations = (location for spec in specs for location in bind_locations(spec))
+    return sorted({one.source for one in locations if one.node_ids == (node_id,)})
 
 
 def all_constraints(spec: TaskSpec) -> list[str]:

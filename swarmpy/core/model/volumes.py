@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final, TypeAlias
 
+from swarmpy.core.model.binds import sources_only_on
 from swarmpy.core.model.events import RecordEvent, node_event, node_name, task_event
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.task import is_live, occupies_slot
@@ -410,13 +411,14 @@ def local_data_warnings(
     node: Node, volumes: Iterable[Volume], tasks: Iterable[Task]
 ) -> Iterator[RecordEvent]:
     """Yield a warning about the data that a drain leaves behind. The arguments are the node's."""
-    remaining = [volume for volume in volumes if not volume.removing]
+    remaining, tasks = [volume for volume in volumes if not volume.removing], list(tasks)
+    paths = sources_only_on(node.id, (task.spec for task in tasks if occupies_slot(task)))
     warnings = [
         f"{services} would start with an empty volume {name} on another node"
         for name, services in volumes_empty_elsewhere(remaining, tasks).items()
     ]
     staying = (volume for volume in remaining if is_bound(volume) and not follows_tasks(volume))
-    if names := sorted(volume.spec.name for volume in staying):
+    if names := sorted(volume.spec.name for volume in staying) + paths:
         warnings.insert(
             0, f"tasks that use {', '.join(names)} wait until this node is active again"
         )

@@ -46,7 +46,13 @@ from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL, Pods, file
 from swarmpy.runtime.docker.socket_mounts import use_node_socket
 from swarmpy.runtime.docker.state import unbound_ipv6_ports, was_started
 from swarmpy.runtime.docker.volumes import with_volumes
-from swarmpy.runtime.task_files import memory_directory, refresh_files, remove_trees, write_files
+from swarmpy.runtime.task_files import (
+    execution_warnings,
+    memory_directory,
+    refresh_files,
+    remove_trees,
+    write_files,
+)
 
 log = structlog.get_logger()
 
@@ -457,6 +463,8 @@ class Containers:
         if name in {"", SANDBOX}:  # once for each task
             on_host = plan.body["HostConfig"]["NetworkMode"] == "host"
             warnings += DOCKER.task_warnings(task.spec, on_host_network=on_host)
+        if name != SANDBOX:
+            warnings += execution_warnings(self._files / task.id)
         try:
             async with self._gpus.allocate(task, name, plan) as final_plan:
                 created_id = await self._engine.change(

@@ -6,9 +6,9 @@ from swarmpy import SyncClient
 from swarmpy.cli.machine.remove import _warn_about_quorum
 from swarmpy.cli.machine.volumes import check_volumes, stuck_services
 from swarmpy.errors import InUse
-from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Service, Volume
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
-from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN, NODE_STATE_DOWN
+from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN, MOUNT_TYPE_BIND, NODE_STATE_DOWN
 
 PLAIN = {"binding": VOLUME_BINDING_BOUND}
 PINNED = {"spec": {"scope": VOLUME_SCOPE_PINNED}}
@@ -50,6 +50,20 @@ def test_a_drain_does_not_ask_about_a_plain_volume(run, control, labels, expecte
     result = run("node", "drain", "beta")
     assert (result.exit_code, expected in result.stderr) == (0, True)
     assert control.find("nodes", "beta").spec.availability == AVAILABILITY_DRAIN
+
+
+def test_a_drain_and_machine_rm_name_the_bind_directories_of_the_node(run, control):
+    node_id = control.find("nodes", "beta").id
+    mount = {"type": MOUNT_TYPE_BIND, "source": "/srv/data", "node_ids": [node_id]}
+    task = {"containers": [{"mounts": [mount]}]}
+    service = control.put("services", Service(spec={"name": "db", "task": task}))
+    control.put("tasks", Task(spec=task, service_id=service.id, node_id=node_id))
+    result = run("node", "drain", "beta")
+    assert (result.exit_code, "/srv/data exists only on beta" in result.stderr) == (0, True)
+    with SyncClient.connect() as client:
+        check_volumes(client, client.node("alpha"), force=False, will_move=True)
+        with pytest.raises(InUse, match="would leave the swarm: /srv/data"):
+            check_volumes(client, client.node("beta"), force=False, will_move=True)
 
 
 @pytest.mark.usefixtures("run")

@@ -211,6 +211,13 @@ def test_a_new_directory_is_created_beside_the_other_data_of_its_services(world)
     assert created(plan) == {STABLE: ["n2"], f"{STABLE}/sub": ["n2"], "/srv/c": ["n3"]}
 
 
+def test_a_read_only_path_does_not_gather_services_on_one_node(world):
+    for paths in world.paths.values():
+        paths["/etc/localtime"] = PRESENT
+    plan = world.plan(*(service(f"'./{n}:/d', '/etc/localtime:/t:ro'", name=n) for n in "abc"))
+    assert sorted(plan.create) == ["n1", "n2", "n3"]
+
+
 def test_the_scheduler_chooses_the_node(world):
     world.nodes["n2"] = node("n2", cpus=16)
     big = ", deploy: {resources: {reservations: {cpus: '%d'}}}"
@@ -274,6 +281,17 @@ def test_another_checkout_finds_the_same_data(world, first_host, local):
     assert any("local content is not sent" in text for text in again.warnings) == (local == "full")
 
 
+@pytest.mark.parametrize("host", [None, "n2"])
+def test_a_similar_name_is_another_directory(world, host):
+    if host:
+        world.host_project(host)
+    world.deploy(service("'./old/data:/d'"))
+    assert len(created(world.plan(service("'./data:/d'")))) == 1
+    world.other_checkout()
+    both = world.plan(service("'./old/data:/d'"), service("'./data:/d'", name="new"))
+    assert list(created(both)) == [STABLE]
+
+
 def test_a_new_stack_of_the_same_name_and_a_new_service_find_the_data(world):
     world.deploy(service("'./data:/d'", on("n3")))
     world.other_checkout()
@@ -294,9 +312,10 @@ def test_services_agree_on_one_of_several_copies(world):
 
 def test_data_moves_only_when_another_eligible_node_has_it(world):
     world.deploy(service("'./data:/d'", on("n1")))
+    world.paths["n2"][STABLE] = EMPTY
     with pytest.raises(InvalidInput, match="is on n1, where the constraints of shop_web"):
         world.plan(service("'./data:/d'", on("n2")))
-    del world.nodes["n1"]
+    del world.nodes["n1"], world.paths["n2"][STABLE]
     lost = world.plan(service("'./data:/d'"))
     assert (mounts(lost), lost.create) == ({"web": [(STABLE, "n1")]}, {})
     assert "is missing on n1" in lost.warnings[0]
@@ -334,6 +353,13 @@ def test_a_file_and_a_read_only_directory_travel_with_their_modes(world):
     assert (file.data, last.path, last.data, last.mode) == (b"echo", "css/site.css", b"body", 0o640)
     [warning] = plan.warnings
     assert warning.startswith("./run.sh travels with the stack, so it is mounted read-only")
+
+
+def test_a_directory_gets_the_mount_points_that_it_lacks(world):
+    world.write("app/index")
+    plan = world.plan(service("'./app:/app:ro', '/app/var/cache', './app/logs:/app/logs'"))
+    tree = parse_directory(plan.spec.secrets[0].entries[DIRECTORY_KEY])
+    assert [one.path for one in tree.entries] == ["", "index", "logs", "var", "var/cache"]
 
 
 def test_a_project_file_is_the_same_from_every_checkout_and_must_be_there(world):

@@ -21,6 +21,7 @@ HOST_PATH = Mount(type=MOUNT_TYPE_BIND, source="/mnt/data")
 
 def ban(mode="replicated", volumes=(), mounts=(), constraints=(), local=()):
     task = Task(spec=task_spec(constraints=constraints), slot=0 if "global" in mode else 1)
+    task.node_id = "n1"
     task.name = "db-0" if mode == "stateful" else ""
     task.spec.containers[0].mounts.extend(mounts)
     task.local_volumes.extend(local)
@@ -40,6 +41,7 @@ def ban(mode="replicated", volumes=(), mounts=(), constraints=(), local=()):
         {"mode": "stateful", "constraints": ["node.hostname == a"]},
         {"mode": "global", "mounts": [HOST_PATH]},
         {"mounts": [HOST_PATH], "volumes": [BOUND]},
+        {"mounts": [Mount(type=MOUNT_TYPE_BIND, source="/srv/data", node_ids=["n1"])]},
         {"mounts": [HOST_PATH], "constraints": ["node.id == a"]},
         {"mounts": [Mount(type=MOUNT_TYPE_BIND, source="/etc/app", read_only=True)]},
         {"mounts": [Mount(type=MOUNT_TYPE_BIND, source="/var/run/docker.sock")]},
