@@ -14,7 +14,6 @@ from pathlib import Path
 import structlog
 
 from swarmpy.agent.description import NodeDescriber
-from swarmpy.agent.disk_watch import DiskWatch
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.network.diagnostics import ConnectivityChecker
@@ -22,9 +21,11 @@ from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.gossip_sync import GossipSync
 from swarmpy.agent.network.http_routes import HttpRoutes
 from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.agent.network.loopback import LoopbackPorts
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
+from swarmpy.agent.pressure_watch import MemoryReader, PressureWatch
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.restart import announce_restart
 from swarmpy.agent.session import Session, SessionComponents, SessionState
@@ -105,6 +106,10 @@ class Agent:
     """Defaults to the hostname that the runtime reports."""
     generic_resources: Mapping[str, int] = field(default_factory=dict)
     """Resources that the engine does not report, such as {"gpu": 2}."""
+    reserved_memory_bytes: int | None = 0
+    """The memory that tasks cannot reserve. None: a default that depends on the host's size."""
+    read_memory: MemoryReader | None = None
+    """If None, the node reports no memory pressure."""
     managers: Callable[[], Sequence[str]]
     """Returns the managers' API addresses, likely leader first. Called before every attempt."""
     manager_status: Callable[[], ManagerStatus | None]
@@ -123,6 +128,8 @@ class Agent:
     """None if the runtime has no containers that could use it. `run` closes it."""
     ingress: Ingress | None = None
     """None disables HTTP ingress. `run` starts and closes it as routes are added and removed."""
+    create_loopback_proxy: Callable[[], DataPlane] | None = None
+    """Called for the first loopback port of a task. If None, no such port is opened."""
     dashboard_relay: DashboardRelay | None = None
     """If None, this node responds with 503 for the dashboard's ingress host."""
     cluster_domain: str = DOMAIN
@@ -219,6 +226,7 @@ class Agent:
             listeners=self.listeners,
         )
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
+        routes.loopback = self._create_loopback_ports(dependencies, time)
         due = context.inventory_due
         VolumeMoveHandlers(self.runtime, self.transfers, self.clock, context.images, due).register()
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock, due)
@@ -230,7 +238,7 @@ class Agent:
             overlays=overlays,
             volumes=volumes,
             transfers=self.transfers,
-            disk=DiskWatch(self.runtime, self.clock),
+            disk=PressureWatch(self.runtime, self.clock, self.read_memory),
             engine=EngineWatch(self.runtime, self.clock),
             description=NodeDescriber(
                 self.runtime,
@@ -241,6 +249,7 @@ class Agent:
                 ingress_ports=() if self.ingress is None else self.ingress.port_numbers,
                 listeners=self.listeners.described(),
                 metrics_address=self.metrics_address,
+                reserved_memory_bytes=self.reserved_memory_bytes,
                 missing_addresses=self.missing_addresses,
             ),
             runtime=self.runtime,
@@ -270,9 +279,23 @@ class Agent:
                 self._detached.set()
                 await asyncio.Event().wait()
         finally:
-            if self.api_relay is not None:
-                self.api_relay.close()
+            await self._close(routes)
+
+    async def _close(self, routes: RouteSync) -> None:
+        if self.api_relay is not None:
+            self.api_relay.close()
+        try:
             await self.data_plane.close()
+        finally:
+            if routes.loopback is not None:
+                await routes.loopback.close()
+
+    def _create_loopback_ports(
+        self, dependencies: DependencyCache, time: SwarmTime
+    ) -> LoopbackPorts | None:
+        if self.create_loopback_proxy is None:
+            return None
+        return LoopbackPorts(self.create_loopback_proxy, self.runtime, dependencies.networks, time)
 
     async def _reconcile(
         self, context: RunnerContext, components: SessionComponents, dns: DnsSync | None

@@ -8,6 +8,7 @@ import structlog
 
 from swarmpy import __version__
 from swarmpy.core.cluster.capabilities import CAPABILITIES
+from swarmpy.core.cluster.memory import default_reserve_bytes
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Clock, Overlay, Runtime
@@ -37,10 +38,11 @@ class NodeDescriber:
         ingress_ports: Sequence[int] = (),
         listeners: Sequence[NodeListener] = (),
         metrics_address: str = "",
+        reserved_memory_bytes: int | None = 0,
         missing_addresses: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         """A non-empty `hostname` overrides the engine's. `generic` holds the counts of resources
-        that the engine does not report.
+        that the engine does not report. `reserved_memory_bytes` is None for the default.
         """
         self._runtime = runtime
         self._clock = clock
@@ -50,6 +52,7 @@ class NodeDescriber:
         self._ingress_ports = ingress_ports
         self._listeners = listeners
         self._metrics_address = metrics_address
+        self._reserved_memory_bytes = reserved_memory_bytes
         self._missing_addresses = missing_addresses
         self._current: NodeDescription | None = None
 
@@ -85,6 +88,10 @@ class NodeDescriber:
         if self._hostname:
             description.hostname = self._hostname
         description.resources.generic.update(self._generic)
+        if (reserved_bytes := self._reserved_memory_bytes) is None:
+            reserved_bytes = default_reserve_bytes(description.resources.memory_bytes)
+        if reserved_bytes:
+            description.system_reserved.memory_bytes = reserved_bytes
         description.swarmpy_version = __version__
         description.protocols.extend(to_wire(SUPPORTED))
         description.capabilities.extend(sorted(CAPABILITIES))

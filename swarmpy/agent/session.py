@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Any, Protocol
 import structlog
 
 from swarmpy.agent.description import NodeDescriber
-from swarmpy.agent.disk_watch import DiskWatch
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.exec import attach_exec
 from swarmpy.agent.logs import LogSource, publish_logs
 from swarmpy.agent.network.diagnostics import ConnectivityChecker, probe_all
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.routes import RouteReport, RouteSync
+from swarmpy.agent.pressure_watch import PressureWatch
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.storage import serve_storage_request
 from swarmpy.agent.stream import Stream
@@ -130,7 +130,7 @@ class SessionComponents:
     overlays: OverlaySync
     volumes: VolumeSync
     transfers: NodeTransfers
-    disk: DiskWatch
+    disk: PressureWatch
     engine: EngineWatch
     description: NodeDescriber
     runtime: Runtime

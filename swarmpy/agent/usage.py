@@ -78,9 +78,15 @@ async def _measure_host(runtime: Runtime, clock: Clock) -> HostUsage | None:
     if total_s > total_before_s:
         share = (busy_s - busy_before_s) / (total_s - total_before_s)
         usage.cpu_used_cores = min(max(share, 0), 1) * usage.cpu_cores
-    memory = psutil.virtual_memory()
-    usage.memory_bytes, usage.memory_used_bytes = memory.total, memory.total - memory.available
+    available_bytes, usage.memory_bytes = host_memory()
+    usage.memory_used_bytes = usage.memory_bytes - available_bytes
     return usage
+
+
+def host_memory() -> tuple[int, int]:
+    """Return the available and the total memory in bytes. Caches count as available."""
+    memory = psutil.virtual_memory()
+    return memory.available, memory.total
 
 
 def _cpu_seconds() -> tuple[float, float]:

@@ -13,6 +13,7 @@ from swarmpy.core.model.service import (
     dependency_wait,
     is_job,
     recorded_job_status,
+    requests_ports,
     update_pause_reason,
 )
 from swarmpy.core.model.task import is_live, is_terminated
@@ -102,6 +103,7 @@ class ServiceProgress:
     """The task whose logs best explain a failure or delay; empty once it has converged."""
     hint: str = field(default="", compare=False)
     """Advice if its tasks exit with code 0 and are restarted."""
+    has_loopback_ports: bool = field(default=False, compare=False)
 
     @property
     def counted(self) -> str:
@@ -175,7 +177,7 @@ def progress_of(
     has_outdated = any(is_live(task) and not is_updated(service, task) for task in replicas.tasks)
     is_paused = service.paused and has_outdated
     has_canary = rollout.HasField("canary") and service.version > since_version
-    ports_ready = service.ports_allocated or not service.spec.endpoint.ports
+    ports_ready = service.ports_allocated or not requests_ports(service)
     wait = dependency_wait(service) or DependencyStatus()
     done = (
         not replicas.lacks_tasks
@@ -203,6 +205,7 @@ def progress_of(
         failing=_failing(replicas, since_version),
         done=done,
         has_outdated=has_outdated,
+        has_loopback_ports=bool(service.spec.endpoint.loopback_ports),
         waiting_for=tuple(wait.waiting_for),
         dependency_failure=wait.failure,
         failing_task_id=""

@@ -14,6 +14,7 @@ import structlog
 
 from swarmpy.agent.agent import Agent
 from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.agent.usage import host_memory
 from swarmpy.core.network.reserved_ports import GOSSIP
 from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
@@ -32,7 +33,7 @@ from swarmpy.daemon.roles.backends import (
     create_runtime,
     create_transfer_port,
 )
-from swarmpy.daemon.roles.data_plane import open_data_plane
+from swarmpy.daemon.roles.data_plane import loopback_proxy, open_data_plane
 from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.host_network import HostNetwork
@@ -171,6 +172,7 @@ class Node:
             runtime=runtime,
             image_store=runtime.image_store,
             data_plane=data_plane,
+            create_loopback_proxy=partial(loopback_proxy, self._clock, rng, self._overlap.sockets),
             overlay=overlay,
             membership=gossip.neighbours,
             transport=self._transport,
@@ -184,6 +186,8 @@ class Node:
             data_address=settings.data_address,
             hostname=settings.hostname,
             generic_resources=settings.generic_resources,
+            reserved_memory_bytes=settings.system_reserved_memory_bytes,
+            read_memory=host_memory,
             managers=self._manager_addresses,
             manager_status=self._manager_status,
             on_managers=self._on_managers,

@@ -15,6 +15,7 @@ from typing import Any
 
 from swarmpy.client.targets import API_PORT, default_socket
 from swarmpy.core.cluster.capabilities import RELEASE_0_2, require_known
+from swarmpy.core.cluster.memory import MIB
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.network import reserved_ports
 from swarmpy.core.routes.ranges import AddressRanges
@@ -135,6 +136,11 @@ class Settings:
     """The node's name. Defaults to the hostname of the host."""
     generic_resources: dict[str, int] = field(default_factory=dict)
     """Resources that the engine does not report, such as {"gpu": 2}. Tasks can reserve them."""
+    system_reserved_memory_bytes: int | None = 0
+    """The memory that tasks cannot reserve; None derives it from the host's size.
+
+    The default applies to nodes that are older than this setting.
+    """
     cluster_domain: str = DOMAIN
     """The DNS suffix of service names. It must be the same on all nodes."""
     socket_path: Path = Path("/run/swarmpy/swarmpy.sock")
@@ -242,6 +248,7 @@ class Settings:
                 raise InvalidInput(f"invalid {name} {value!r}: expected one of {', '.join(known)}")
         AddressRanges(self.proxy_protocol_from)  # raises for an invalid range
         _check_generic(self.generic_resources)
+        _check_reserve(self.system_reserved_memory_bytes)
         _check_domain(self.cluster_domain)
         socket_path = self.socket_path.absolute()
         if len(os.fsencode(socket_path)) > SOCKET_PATH_MAX_BYTES:
@@ -289,6 +296,14 @@ def _check_domain(domain: str) -> None:
             f"invalid cluster_domain {domain!r}: expected labels of letters, digits and '-', "
             "separated by dots",
             remedy="for example cluster.local",
+        )
+
+
+def _check_reserve(size_bytes: int | None) -> None:
+    if size_bytes and size_bytes < MIB:
+        raise InvalidInput(
+            f"invalid system_reserved_memory_bytes {size_bytes}: expected 0 or at least 1m",
+            remedy="give a unit, for example 512m",
         )
 
 

@@ -9,6 +9,7 @@ from swarmpy.core.model.events import port_name
 from swarmpy.core.model.labels import labels_of
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import is_running
+from swarmpy.core.network.ports import port_runs, protocol_suffix
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.views import Json
 from swarmpy.pb.http_pb2 import PATH_MATCH_REGEX, RouteSpec
@@ -34,6 +35,8 @@ def endpoints_of(state: SwarmState, service: Service) -> list[Json]:
             node = state.nodes.get(task.node_id) if task else None
             address = port.address or (node.status.address if node else "")
         found.update(_port_url(address, port.protocol, port.published, port.target))
+    for run in port_runs(service.loopback_ports):  # the browser is rarely on the task's node
+        found[f"{run.listen_address}:{run.target}{protocol_suffix(run.first.protocol)}"] = ""
     for balanced in (port for row in balancers for port in row.ports):
         address = entry.status.address
         found.update(_port_url(address, balanced.protocol, balanced.published, balanced.port))

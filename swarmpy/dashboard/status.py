@@ -132,6 +132,7 @@ def node_status(node: Node) -> Status:
         (not is_ready(node), Status(state, "warn", status.incompatibility or status.message)),
         (status.engine_silence, Status("engine down", "bad", status.engine_silence)),
         (status.disk_pressure, Status("disk full", "warn", status.disk_pressure)),
+        (status.memory_pressure, Status("low memory", "warn", status.memory_pressure)),
         (node.in_maintenance, Status("maintenance", "info")),
         (is_drained(node), Status("drained", "info")),
         (node.spec.availability == AVAILABILITY_PAUSE, Status("paused", "info")),

@@ -38,6 +38,7 @@ from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, PortBinding
+from swarmpy.testing.fake_ports import loopback_targets
 
 SIGTERM_CODE = 143
 SIGKILL_CODE = 137
@@ -108,6 +109,7 @@ class FakeContainer:
             healthy=healthy,
             unhealthy=unhealthy,
             ports=self.ports if running else (),
+            loopback_targets=loopback_targets(self.task) if running else (),
             name=self.name,
             run_id=str(self.runs) if self.runs else "",
             pid=1 if running else 0,

@@ -10,6 +10,12 @@ from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortBinding
 FIRST_PORT = 32768
 
 
+def loopback_targets(task: Task) -> tuple[PortBinding, ...]:
+    """Return the targets of a task's loopback ports. The task's id serves as its address."""
+    keys = dict.fromkeys((one.port.protocol, one.port.target) for one in task.loopback_ports)
+    return tuple(PortBinding(protocol=key[0], target=key[1], address=task.id) for key in keys)
+
+
 class FakePorts:
     """Allocates host ports and never reuses a dynamic one."""
 

@@ -102,6 +102,7 @@ class Daemon:
             node_id=host.name,
             runtime=host.runtime,
             data_plane=host.data_plane,
+            create_loopback_proxy=lambda: host.loopback_proxy,
             overlay=host.overlay,
             ingress=host.ingress,
             membership=self._neighbours,

@@ -43,6 +43,7 @@ class SimulatedHost:
         self.runtime = FakeRuntime(name, self.clock)
         self.runtime.on_start = self._check_start
         self.data_plane = FakeDataPlane()
+        self.loopback_proxy = FakeDataPlane()
         self.overlay = FakeOverlay()
         self.ingress: FakeIngress | None = None
         """Tests set it before the daemon starts, to give the node a router."""

@@ -7,6 +7,7 @@ from typing import get_type_hints
 
 import pytest
 
+from swarmpy.cli.flags.node import NodeFlags
 from swarmpy.daemon import config, config_keys
 from swarmpy.daemon.config_reader import read_value
 from swarmpy.daemon.known_managers import KnownManagers
@@ -164,3 +165,19 @@ def test_a_new_port_must_be_free_unless_the_node_has_it(settings):
         with pytest.raises(WrongState, match=f"cannot change metrics_port to {port}: it is in use"):
             config.check(settings)
         assert config.check(replace(settings, http_port=port)).metrics_port == port
+
+
+def test_only_a_new_node_has_a_system_reserve_by_default(settings):
+    stored = json.loads((path := settings.state_dir / "node.json").read_text())
+    del stored["system_reserved_memory_bytes"]
+    path.write_text(json.dumps(stored))
+    assert load(settings.state_dir, LocalDisk()).system_reserved_memory_bytes == 0
+
+    flags = NodeFlags(state_dir=settings.state_dir, advertise_addr="10.0.0.1", socket=path)
+    save(flags.settings(), LocalDisk())
+    text = "system_reserved_memory_bytes: 2g"
+    assert start_with(settings, text).system_reserved_memory_bytes == 2 << 30
+    assert start_with(settings, "{}").system_reserved_memory_bytes is None
+    for invalid in ("512", "-1g", "10%"):
+        with pytest.raises(InvalidInput, match=r"system.reserved.memory"):
+            replace(flags, system_reserved_memory=invalid).settings()

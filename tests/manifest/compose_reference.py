@@ -60,7 +60,7 @@ def _reference_ports(service: Mapping[str, Any]) -> set[tuple[object, ...]]:
         first, _, last = port.get("published", "0").partition("-")
         for published in range(int(first), int(last or first) + 1):
             if address in _LOOPBACK:
-                ports.add(("", 0, port["target"], protocol, "routed"))
+                ports.add((address, published, port["target"], protocol, "host"))
             else:
                 host = "" if address in {"0.0.0.0", "::"} else address
                 ports.add(
@@ -179,7 +179,7 @@ def loaded_values(spec: ServiceSpec) -> dict[str, Any]:
                 _enum_name(types_pb2.Protocol, port.protocol),
                 _enum_name(types_pb2.PublishMode, port.mode),
             )
-            for port in spec.endpoint.ports
+            for port in (*spec.endpoint.ports, *spec.endpoint.loopback_ports)
         },
         "mounts": {
             posixpath.normpath(mount.target): (

@@ -215,11 +215,41 @@ def test_values_that_the_engine_tolerates_are_accepted(load: Load) -> None:
     assert web.task.containers[0].hostname == "my_host"
 
 
-def test_a_loopback_port_is_not_published(load: Load) -> None:
-    loaded = load("services: {web: {image: x, ports: ['127.0.0.1:1-2:1-2', '0.0.0.0:3:3']}}")
-    ports = [(port.published, port.target) for port in only(loaded).endpoint.ports]
-    assert ports == [(0, 1), (0, 2), (3, 3)]
-    assert "is not published: 127.0.0.1" in loaded.warnings[0]
+def test_a_port_on_a_loopback_address_is_published_in_no_other_way(load: Load) -> None:
+    ports = (
+        "'127.0.0.1:1-2:1-2', '0.0.0.0:3:3', 'localhost::4', '127.8.0.1:5:5/udp', '[::1]:6:6', "
+        "'[::ffff:127.0.0.1]:7:7', {target: 8, published: 8, host_ip: 127.0.0.1, mode: host}"
+    )
+    loaded = load(f"services: {{web: {{image: x, ports: [{ports}]}}}}")
+    endpoint = only(loaded).endpoint
+    assert [port.target for port in endpoint.ports] == [3]
+    assert [(port.address, port.published, port.target) for port in endpoint.loopback_ports] == [
+        ("127.0.0.1", 1, 1), ("127.0.0.1", 2, 2), ("127.0.0.1", 0, 4), ("127.8.0.1", 5, 5),
+        ("::1", 6, 6), ("127.0.0.1", 7, 7), ("127.0.0.1", 8, 8),
+    ]  # fmt: skip
+    assert not loaded.warnings
+
+
+def test_a_route_gives_a_loopback_port_a_task_port(load: Load) -> None:
+    web = "image: x, ports: ['127.0.0.1:1:3000'], x-swarmpy: {ingress: {host: a.example}}"
+    [port] = only(load(f"services: {{web: {{{web}}}}}")).endpoint.ports
+    assert (port.target, port.published) == (3000, 0)
+
+
+@pytest.mark.parametrize(
+    ("keys", "targets", "reason"),
+    [
+        ("ports: ['127.0.0.1:1:2', '127.0.0.1:1:3']", [2], "port 1 already leads to 2"),
+        ("ports: ['127.0.0.1:1:2/sctp']", [], "SCTP"),
+        ("ports: ['127.0.0.1:1:2'], network_mode: host", [], "a container on the host's network"),
+    ],
+)
+def test_a_loopback_port_that_cannot_work_is_a_warning(
+    load: Load, keys: str, targets: list[int], reason: str
+) -> None:
+    loaded = load(f"services: {{web: {{image: x, {keys}}}}}")
+    assert [port.target for port in only(loaded).endpoint.loopback_ports] == targets
+    assert any(f"is not published: {reason}" in warning for warning in loaded.warnings)
 
 
 def test_host_address_and_proxy_protocol_of_a_port(load: Load) -> None:

@@ -46,6 +46,7 @@ interface Forecast {
   stopped: number;
   nodes: [string, number][];
   pending: string;
+  ports?: string[];
 }
 interface Plan {
   errors: Located[];
@@ -394,6 +395,11 @@ function PlanDetails(props: { plan: Plan; busy: boolean; onDeploy: (reason: stri
               </div>
               <Diff changes={fields} />
               {forecast && <p class="muted">{describeForecast(forecast)}</p>}
+              {forecast?.ports?.map((note) => (
+                <p key={note} class="muted">
+                  {note}
+                </p>
+              ))}
               {forecast?.pending && (
                 <Notice tone="warn" title="Some tasks would stay pending">
                   {forecast.pending}

@@ -45,7 +45,7 @@ class GossipSync:
         self._applier = SnapshotApplier(routes, overlays)
         self._overlays = overlays
         self._dns = dns
-        self._http = routes.http
+        self._routes = routes
         self._node_endpoints = node_endpoints
         self._task_ports = routes.task_ports
         if self._task_ports is not None:
@@ -60,7 +60,7 @@ class GossipSync:
     async def _announce_changes(self) -> None:
         while True:
             tasks = await self._worker.tasks_changed()
-            self._http.set_tasks(tasks)
+            self._routes.set_tasks(tasks)
             if self._dns is not None:
                 self._dns.set_tasks(tasks)
             if self._task_ports is not None:

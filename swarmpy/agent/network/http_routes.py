@@ -57,6 +57,11 @@ class HttpRoutes:
         """None while the router is not running."""
         self._changed = asyncio.Event()
 
+    @property
+    def wanted_ports(self) -> Collection[int]:
+        """The router's ports if it has routes, whether or not they are open."""
+        return self._ingress.port_numbers if self._ingress is not None and self.routes else ()
+
     def set_services(self, services: Collection[ServiceEndpoints], index: int) -> None:
         """Route to the tasks of these services, which reflect the store at `index`."""
         self._services, self._assigned_index = services, index

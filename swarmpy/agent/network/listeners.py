@@ -38,7 +38,7 @@ class NodeListeners:
 
     def __init__(self, published_address: str = "") -> None:
         """`published_address` is where published ports listen; empty for all addresses."""
-        self._published_address = published_address
+        self.published_address = published_address
         self._groups: dict[str, Mapping[Listener, str]] = {}
         self._failures: dict[int, ClosedPort] = {}
         self._installed: Collection[Listener] = ()
@@ -134,6 +134,6 @@ class NodeListeners:
         }
         for one in published:
             if found := reserved.get((one.protocol, one.port)):
-                address = one.address or self._published_address
+                address = one.address or self.published_address
                 if not address or found[0] in {"", address}:
                     yield one, found[1]

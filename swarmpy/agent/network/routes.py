@@ -4,29 +4,39 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 import structlog
 
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.endpoint_merger import EndpointMerger
 from swarmpy.agent.network.http_routes import HttpRoutes
-from swarmpy.agent.network.listeners import NodeListeners
+from swarmpy.agent.network.listeners import Closed, NodeListeners
+from swarmpy.agent.network.loopback import LoopbackPorts
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.core.container.step import DRAIN_POLL_S
-from swarmpy.core.model.protocol import PROTOCOLS, UDP
+from swarmpy.core.model.diff import without
+from swarmpy.core.model.protocol import PROTOCOLS, TCP, UDP
 from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.core.network.hold import HoldTimer
 from swarmpy.core.network.kubernetes_service import pod_network, relay_endpoints
+from swarmpy.core.network.loopback import INGRESS, conflict_with, publishers
 from swarmpy.core.network.ports import CLIENTS, tunnel_probe_result
 from swarmpy.core.network.reserved_ports import DNS_PORT
-from swarmpy.core.network.routing import Endpoint, Listener, LocalNode, RoutingTableBuilder
+from swarmpy.core.network.routing import (
+    Endpoint,
+    Listener,
+    LocalNode,
+    RoutingTable,
+    RoutingTableBuilder,
+)
 from swarmpy.core.routes.traffic import merge_traffic
 from swarmpy.interfaces import ApiRelay, DataPlane
 from swarmpy.pb.dispatcher_pb2 import ClosedPorts, Guard, PortProbe, ServiceEndpoints
 from swarmpy.pb.http_pb2 import TaskTraffic
-from swarmpy.pb.objects_pb2 import ClosedPort, Network
+from swarmpy.pb.objects_pb2 import ClosedPort, Network, Task
 
 log = structlog.get_logger()
 
@@ -82,6 +92,8 @@ class RouteSync:
         """Set by the agent before `run`."""
         self.api_relay: ApiRelay | None = None
         """Also set by the agent."""
+        self.loopback: LoopbackPorts | None = None
+        """Also set by the agent."""
         self.http = http or HttpRoutes(None, node_id)
         self._tables = RoutingTableBuilder()
         self._holds = HoldTimer()
@@ -99,6 +111,12 @@ class RouteSync:
     def refresh(self) -> None:
         """Schedule an update of the routing table."""
         self._changed.set()
+
+    def set_tasks(self, tasks: Sequence[Task]) -> None:
+        """Set the tasks of this node."""
+        self.http.set_tasks(tasks)
+        if self.loopback is not None and self.loopback.set_tasks(tasks):
+            self.refresh()
 
     @property
     def open_ports(self) -> Mapping[Listener, Sequence[Endpoint]]:
@@ -153,6 +171,8 @@ class RouteSync:
                 async with asyncio.timeout(DRAIN_POLL_S if last_sent.draining else None):
                     index = await self.installed_index(index)
             draining = [*await self._data_plane.draining(), *self.http.draining()]
+            if self.loopback is not None:
+                draining += await self.loopback.draining()
             report = RouteReport(index, tuple(merge_traffic(draining)))
             if report != last_sent:
                 return report
@@ -165,7 +185,8 @@ class RouteSync:
         """Install every change and retry failed ports, until cancelled."""
         now_s = asyncio.get_running_loop().time
         while True:
-            due_s = (self._holds.next_expiry_s, now_s() + RETRY_S if self._closed_ports else None)
+            has_closed = self._closed_ports or (self.loopback and self.loopback.closed)
+            due_s = (self._holds.next_expiry_s, now_s() + RETRY_S if has_closed else None)
             try:
                 async with asyncio.timeout_at(min(filter(None, due_s), default=None)):
                     await self._changed.wait()
@@ -187,15 +208,44 @@ class RouteSync:
             dual_stack = DualStack.of(self._networks.values())
             guards = tuple(dual_stack.extend_guard(self.guards[key]) for key in sorted(self.guards))
             table = replace(self._tables.next(balancers, local), guards=guards, nodes=self.nodes)
-            table, withheld = self._listeners.withhold(table)
-            closed = await self._data_plane.install(table)
-            self._listeners.installed(table, closed)
-            closed = {**self.http.closed, **closed, **withheld, **self._dns_errors()}
+            table, closed = await self._install(table, balancers.values())
+            closed = {**self.http.closed, **closed, **self._dns_errors()}
             self._log(closed, self._closed_ports or {})
             self._closed_ports, self._index = closed, index
             self._endpoints = table.endpoints
             async with self._installed:
                 self._installed.notify_all()
+
+    async def _install(
+        self, table: RoutingTable, services: Iterable[ServiceEndpoints]
+    ) -> tuple[RoutingTable, Closed]:
+        """Install a table and the loopback ports. Return what is left of it, and its errors."""
+        loopback = self.loopback
+        if loopback is None or loopback.is_idle:
+            table, withheld = self._listeners.withhold(table)
+            closed = await self._data_plane.install(table)
+            self._listeners.installed(table, closed)
+            return table, {**closed, **withheld}
+        wanted = await loopback.table(self._reserved(services), self.is_held)
+        local = wanted.endpoints
+        both, withheld = self._listeners.withhold(
+            replace(table, endpoints={**table.endpoints, **local})
+        )
+        table = replace(both, endpoints=without(both.endpoints, local))
+        allowed = replace(wanted, endpoints=without(local, local.keys() - both.endpoints.keys()))
+        errors = await loopback.install(allowed, withheld)  # first: it may release a port
+        closed = await self._data_plane.install(table)
+        if errors:
+            errors = await loopback.install(allowed, withheld)
+        self._listeners.installed(both, {**errors, **closed})
+        return table, {**closed, **without(withheld, {(key.protocol, key.port) for key in local})}
+
+    def _reserved(self, services: Iterable[ServiceEndpoints]) -> Callable[[Listener], str]:
+        """Return why the routing mesh or the ingress rules out a loopback port."""
+        address = self._listeners.published_address
+        conflicts = {Listener(TCP, port, address): INGRESS for port in self.http.wanted_ports}
+        ports = ((one.name, frontend.port) for one in services for frontend in one.frontends)
+        return partial(conflict_with, conflicts=conflicts | publishers(ports, address))
 
     async def _kubernetes_service(self) -> ServiceEndpoints | None:
         """Run the relay to the Kubernetes API while this node has pods, and return its service."""
@@ -235,7 +285,8 @@ class RouteSync:
             ClosedPort(protocol=PROTOCOLS[protocol], port=port, reason=reason)
             for (protocol, port), reason in sorted(self._closed_ports.items())
         ]
-        return ClosedPorts(ports=[*self._listeners.failures(), *published])
+        loopback = () if self.loopback is None else self.loopback.closed
+        return ClosedPorts(ports=[*self._listeners.failures(), *published, *loopback])
 
     @staticmethod
     def _log(closed: Mapping[tuple[str, int], str], before: Mapping[tuple[str, int], str]) -> None:

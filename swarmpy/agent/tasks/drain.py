@@ -52,7 +52,7 @@ def _from_clients(
 ) -> list[TcpConnection]:
     """Omit connections within the task, and those of other programs in the host's namespace."""
     if not container.address:
-        ports = {binding.host_port for binding in observed.status.ports}
+        ports = {one.host_port for one in (*observed.status.ports, *container.loopback_targets)}
         return [one for one in found if one.port in ports]
     addresses = {container.address, *(bare_address(one.address) for one in task.addresses)}
     return [

@@ -159,6 +159,11 @@ def status_of(
     if tuple(status.ports) != ports:
         del status.ports[:]
         status.ports.extend(ports)
+    running = (entry for entry in observed.pod.containers.values() if entry.running)
+    del status.loopback_targets[:]
+    status.loopback_targets.extend(
+        next(filter(None, (entry.loopback_targets for entry in running)), ())
+    )
     status.message = before.volume_error or _status_message(task, statuses)
     return status
 

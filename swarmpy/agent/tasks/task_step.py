@@ -147,8 +147,10 @@ def _while_running(task: Task, observed: ObservedState, container: Container, no
             return _report(observed, TASK_STATE_STARTING, now_ms)
         return AwaitExit()
     status = observed.status
-    has_changed = tuple(status.ports) != container.ports or (
-        status.unready and container.healthy is not False
+    has_changed = (
+        tuple(status.ports) != container.ports
+        or tuple(status.loopback_targets) != container.loopback_targets
+        or (status.unready and container.healthy is not False)
     )
     if state < TASK_STATE_RUNNING or has_changed:
         return _report(observed, TASK_STATE_RUNNING, now_ms)
@@ -233,6 +235,7 @@ def _report(
         if container.running:
             del status.ports[:]
             status.ports.extend(container.ports)
+            status.loopback_targets.extend(container.loopback_targets)
         if container.exit is not None:
             status.exited = True
             status.exit_code = container.exit.code

@@ -13,11 +13,11 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
 from swarmpy.cli.flags.parse import attachment, pairs
-from swarmpy.cli.flags.ports import protocol_suffix
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.protocol import PROTOCOLS, TCP
+from swarmpy.core.network.ports import protocol_suffix
 from swarmpy.pb.control_pb2 import LoadBalancerSummary
 from swarmpy.pb.specs_pb2 import (
     CLIENT_ADDRESS_LOCAL_ONLY,

@@ -115,7 +115,9 @@ def _state(node: Node) -> str:
         return f"{state} (restarting)"
     if node.status.engine_silence:
         return f"{state} (engine unresponsive)"
-    return f"{state} (disk full)" if node.status.disk_pressure else state
+    if node.status.disk_pressure:
+        return f"{state} (disk full)"
+    return f"{state} (low memory)" if node.status.memory_pressure else state
 
 
 @app.command("ls")

@@ -250,6 +250,8 @@ def _show_plan(
     differs = show_changes(response.changes)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
+        for note in forecast.loopback_notes:
+            render.echo(f"ports of {forecast.service}: {note}")
     for note in (*response.volume_notes, *response.bind_notes):
         render.echo(note)
     if differs:

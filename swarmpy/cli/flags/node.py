@@ -27,6 +27,7 @@ from swarmpy.daemon.settings import (
     socket_path_of,
 )
 from swarmpy.errors import InvalidInput
+from swarmpy.manifest.units import size_bytes
 from swarmpy.security.node_key import read_passphrase_file
 
 ALL_ADDRESSES = "0.0.0.0"  # noqa: S104  # every listener requires a certificate
@@ -146,6 +147,13 @@ class NodeFlags:
             "repeated.",
         ),
     ] = field(default_factory=list)
+    system_reserved_memory: Annotated[
+        str,
+        typer.Option(
+            metavar="SIZE|auto",
+            help="Memory that tasks cannot reserve; auto is 10% (256m to 1g, at most a quarter).",
+        ),
+    ] = "auto"
     cluster_domain: Annotated[
         str,
         typer.Option(help="DNS domain of the swarm's services; must be the same on every node."),
@@ -205,6 +213,7 @@ class NodeFlags:
             transfer_port=self.transfer_port,
             hostname=self.hostname,
             generic_resources=counts(self.generic_resource),
+            system_reserved_memory_bytes=_reserve_bytes(self.system_reserved_memory),
             cluster_domain=self.cluster_domain,
             docker_host=os.environ.get("DOCKER_HOST"),
             socket_path=self.socket or socket_path_of(state_dir),
@@ -216,6 +225,15 @@ class NodeFlags:
         if self.key_source == "passphrase" and read_passphrase_file() is None:
             passphrase = prompt_new_passphrase("node passphrase")
         return KeyOptions(self.key_source, self.key_beside_data, passphrase)
+
+
+def _reserve_bytes(text: str) -> int | None:
+    if (size := size_bytes(text)) is None and text != "auto":
+        raise InvalidInput(
+            f"invalid --system-reserved-memory {text!r}: expected a size or auto",
+            remedy="for example 512m",
+        )
+    return size
 
 
 def split_node_address(text: str) -> tuple[str, int | None]:

@@ -8,21 +8,23 @@ from collections.abc import Iterable, Sequence
 import typer
 
 from swarmpy.cli.flags.parse import long_form
-from swarmpy.core.model.protocol import PROTOCOLS, SUPPORTED_PROTOCOLS_TEXT, TCP, format_protocol
+from swarmpy.core.model.protocol import PROTOCOLS, SUPPORTED_PROTOCOLS_TEXT, TCP
+from swarmpy.core.network.ports import PortRun, port_runs, protocol_suffix
 from swarmpy.manifest import units
 from swarmpy.pb.types_pb2 import (
-    PROTOCOL_TCP,
     PUBLISH_MODE_HOST,
     PUBLISH_MODE_MESH,
     PUBLISH_MODE_ROUTED,
     PortConfig,
-    Protocol,
 )
 
 _PORT = re.compile(
     r"(?:(\d+(?:\.\d+){3}|\[[0-9a-f:.]+\]):)?(?:([\d-]+):)?([\d-]+)(?:/(\w+))?(?:@(\w+))?"
 )
+LOOPBACK = "loopback"
+_SUFFIXES = {PUBLISH_MODE_HOST: "@host", PUBLISH_MODE_ROUTED: "@routed"}
 _MODES = {
+    LOOPBACK: PUBLISH_MODE_HOST,
     "mesh": PUBLISH_MODE_MESH,
     "ingress": PUBLISH_MODE_MESH,
     "host": PUBLISH_MODE_HOST,
@@ -33,7 +35,7 @@ _MODES = {
 def ports(text: str) -> list[PortConfig]:
     """Parse a value of --publish.
 
-    The syntax is `[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@routed]` or
+    The syntax is `[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@loopback|@routed]` or
     `published=...,target=...,protocol=...,mode=...`. Ports may be ranges of equal length.
     """
     match = _PORT.fullmatch(_short_form(text) if "=" in text else text)
@@ -48,7 +50,7 @@ def ports(text: str) -> list[PortConfig]:
         )
     if (mode or "mesh").lower() not in _MODES:
         raise typer.BadParameter(
-            f"invalid mode {mode!r} in {text!r}: expected mesh, host or routed"
+            f"invalid mode {mode!r} in {text!r}: expected mesh, host, loopback or routed"
         )
     targets = _port_range(target, text)
     publish = _port_range(published, text) if published else [0] * len(targets)
@@ -60,10 +62,15 @@ def ports(text: str) -> list[PortConfig]:
             target=target_port,
             protocol=PROTOCOLS[(protocol or TCP).lower()],
             mode=_MODES[(mode or "mesh").lower()],
-            address=(address or "").strip("[]"),
+            address=(address or "").strip("[]") or ("127.0.0.1" if is_loopback(text) else ""),
         )
         for published_port, target_port in zip(publish, targets, strict=True)
     ]
+
+
+def is_loopback(text: str) -> bool:
+    """Return whether a value of --publish belongs to a service's loopback ports."""
+    return (_short_form(text) if "=" in text else text).lower().endswith(f"@{LOOPBACK}")
 
 
 def _short_form(text: str) -> str:
@@ -84,20 +91,12 @@ def _port_range(digits: str, argument: str) -> Sequence[int]:
     return found
 
 
-def format_ports(ports: Iterable[PortConfig]) -> str:
-    """Format ports as `8080:80, 53:53/udp, 443:443@host, 80@routed`."""
-    return ", ".join(_format_port(port) for port in ports)
+def format_ports(ports: Iterable[PortConfig], loopback: Iterable[PortConfig] = ()) -> str:
+    """Format ports as `8080:80, 53:53/udp, 8000-8009:8000-8009, 443:443@host, 80@routed`."""
+    texts = [_format_run(run, _SUFFIXES.get(run.first.mode, "")) for run in port_runs(ports)]
+    return ", ".join(texts + [_format_run(run, f"@{LOOPBACK}") for run in port_runs(loopback)])
 
 
-def protocol_suffix(protocol: Protocol.ValueType) -> str:
-    """Return the protocol suffix of a port: "" for TCP, otherwise "/udp" or "/sctp"."""
-    return "" if protocol == PROTOCOL_TCP else f"/{format_protocol(protocol)}"
-
-
-def _format_port(port: PortConfig) -> str:
-    protocol = protocol_suffix(port.protocol)
-    if port.mode == PUBLISH_MODE_ROUTED:
-        return f"{port.target}{protocol}@routed"
-    mode = "@host" if port.mode == PUBLISH_MODE_HOST else ""
-    address = f"[{port.address}]:" if ":" in port.address else port.address and f"{port.address}:"
-    return f"{address}{port.published or '?'}:{port.target}{protocol}{mode}"
+def _format_run(run: PortRun, mode: str) -> str:
+    published = "" if run.first.mode == PUBLISH_MODE_ROUTED else f"{run.listen_address}:"
+    return f"{published}{run.target}{protocol_suffix(run.first.protocol)}{mode}"

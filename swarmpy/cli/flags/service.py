@@ -10,7 +10,7 @@ import typer
 from swarmpy.cli.flags.base import StringList, WaitFlags, empty_list, repeatable
 from swarmpy.cli.flags.container import ContainerFlags
 
-PUBLISH_SYNTAX = "[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@host|@routed]"
+PUBLISH_SYNTAX = "[[ADDRESS:]PUBLISHED:]TARGET[/udp|/sctp][@MODE]"
 
 
 @dataclass(frozen=True)
@@ -21,7 +21,10 @@ class SpecFlags(ContainerFlags):
         StringList, repeatable("KEY=VALUE", "Set a service label.", "--label", "-l")
     ] = empty_list()
     publish: Annotated[
-        StringList, repeatable(PUBLISH_SYNTAX, "Publish a port.", "--publish", "-p")
+        StringList,
+        repeatable(
+            PUBLISH_SYNTAX, "Publish a port; MODE is host, loopback or routed.", "--publish", "-p"
+        ),
     ] = empty_list()
     network: Annotated[StringList, repeatable("NAME[:ALIAS]", "Attach to a network.")] = (
         empty_list()

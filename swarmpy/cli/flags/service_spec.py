@@ -23,7 +23,7 @@ from swarmpy.cli.flags.parse import (
     spread,
     toleration,
 )
-from swarmpy.cli.flags.ports import ports
+from swarmpy.cli.flags.ports import is_loopback, ports
 from swarmpy.cli.flags.service import ChangeFlags, SpecFlags
 from swarmpy.cli.flags.unsupported import REGISTRY_AUTH_WARNING
 from swarmpy.cli.output.messages import warn
@@ -103,10 +103,17 @@ def apply_flags(spec: ServiceSpec, flags: SpecFlags) -> None:
 
 def _apply_ports(spec: ServiceSpec, flags: SpecFlags) -> None:
     """Replace the ports that have the same target. The flags may publish one target twice."""
-    given = [item for text in flags.publish for item in ports(text)]
-    targets = [(port.target, port.protocol) for port in given]
-    drop(spec.endpoint.ports, targets, lambda port: (port.target, port.protocol))
-    spec.endpoint.ports.extend({port.SerializeToString(): port for port in given}.values())
+    _drop_ports(spec, flags.publish)
+    for text in flags.publish:
+        listed = spec.endpoint.loopback_ports if is_loopback(text) else spec.endpoint.ports
+        known = {port.SerializeToString() for port in listed}
+        listed.extend(port for port in ports(text) if port.SerializeToString() not in known)
+
+
+def _drop_ports(spec: ServiceSpec, texts: Iterable[str]) -> None:
+    targets = [(port.target, port.protocol) for text in texts for port in ports(text)]
+    for listed in (spec.endpoint.ports, spec.endpoint.loopback_ports):
+        drop(listed, targets, lambda port: (port.target, port.protocol))
 
 
 def _apply_priority_and_disruption(spec: ServiceSpec, flags: SpecFlags) -> None:
@@ -300,8 +307,7 @@ def apply_change(spec: ServiceSpec, flags: ChangeFlags) -> None:
 def _remove(spec: ServiceSpec, flags: ChangeFlags) -> None:
     """Apply the --*-rm flags. Entries that do not exist are ignored."""
     _remove_keys(spec.labels, flags.label_rm)
-    closed = [(port.target, port.protocol) for text in flags.publish_rm for port in ports(text)]
-    drop(spec.endpoint.ports, closed, lambda port: (port.target, port.protocol))
+    _drop_ports(spec, flags.publish_rm)
     task = spec.task
     drop(task.networks, flags.network_rm, lambda network: network.network)
     drop(task.placement.constraints, flags.constraint_rm, str)

@@ -11,7 +11,8 @@ from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
-from swarmpy.core.model.events import task_name
+from swarmpy.core.model.events import node_display_name, task_name
+from swarmpy.core.network.loopback import nodes_of, port_note, version_notes
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.errors import SwarmPyError, TimedOut, Unhealthy
 from swarmpy.pb.objects_pb2 import (
@@ -70,7 +71,7 @@ def _wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
     render.echo(f"✔ {_summary(last)}")
     for hint in filter(None, (service.hint for service in last.services)):
         render.warn(hint)
-    _warn_about_closed_ports(client, last)
+    _report_ports(client, last)
 
 
 def _report_canaries(progress: Progress, *, is_quiet: bool = False) -> None:
@@ -85,14 +86,24 @@ def _report_canaries(progress: Progress, *, is_quiet: bool = False) -> None:
             render.echo(line)
 
 
-def _warn_about_closed_ports(client: SyncClient, progress: Progress) -> None:
-    """Warn about published ports that a node cannot listen on; the tasks run regardless."""
+def _report_ports(client: SyncClient, progress: Progress) -> None:
+    """Warn about ports that a node does not listen on, and say where the loopback ports are."""
     nodes = client.visible_nodes()
-    if not any(node.status.closed_ports for node in nodes):
-        return
-    for service in progress.services:
-        for message in closed_ports(client.service(service.service_id), nodes):
+    has_closed = any(node.status.closed_ports for node in nodes)
+    for one in progress.services:
+        if not (has_closed or one.has_loopback_ports):
+            continue
+        service = client.service(one.service_id)
+        closed = closed_ports(service, nodes)
+        for message in closed:
             render.warn(f"{message}; stop the process that uses the port, or publish another port")
+        tasks = client.tasks(service=service.id) if one.has_loopback_ports else []
+        outdated = version_notes(service, tasks, nodes)
+        for message in outdated:
+            render.warn(f"{one.name}: {message}")
+        names = list(map(node_display_name, nodes_of(tasks, nodes)))
+        if names and len(nodes) > 1 and not (closed or outdated):
+            render.note(f"{one.name}: {port_note(service.loopback_ports, names)}")
 
 
 def _print_lines(snapshots: Iterator[Progress]) -> Progress:

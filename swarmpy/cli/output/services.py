@@ -51,7 +51,7 @@ _COLUMNS: Columns[_Row] = {
     "IMAGE": lambda row: ", ".join(
         container.image for container in row.service.spec.task.containers
     ),
-    "PORTS": lambda row: format_ports(row.service.ports),
+    "PORTS": lambda row: format_ports(row.service.ports, row.service.loopback_ports),
     "AGE": lambda row: time.age(row.service.created_at_ms),
 }
 

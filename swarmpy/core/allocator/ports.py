@@ -3,11 +3,12 @@
 A routing mesh port listens on every node, so nothing else in the swarm may publish it. A host port
 listens only where its tasks run, so services may share one; the scheduler keeps their tasks on
 different nodes. A routed port is not published. A service holds its ports until it is deleted.
+A loopback port conflicts with nothing here, because each node decides who gets it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple, TypeAlias
 
@@ -33,6 +34,8 @@ class PortHolder(NamedTuple):
     """Whether the port is published only on the nodes that run its tasks."""
     address: str = ""
     """The address that it listens on, or "" for all addresses."""
+    is_loopback: bool = False
+    """Such a port is only excluded from the dynamic ports."""
 
 
 PortHolders: TypeAlias = dict[PortKey, list[PortHolder]]
@@ -42,8 +45,8 @@ def holders_of(services: Iterable[Service], balancers: Iterable[LoadBalancer] = 
     """Return the owners of all published ports."""
     holders: PortHolders = {}
     for service in services:
-        for port in service.ports:
-            holders.setdefault(_key(port), []).append(_holder(service, port))
+        for key, holder in _held(service, service.ports, service.loopback_ports):
+            holders.setdefault(key, []).append(holder)
     for balancer in balancers:
         for balanced in balancer.ports:
             description = f"load balancer {balancer.spec.name}"
@@ -60,6 +63,15 @@ def _holder(service: Service, port: PortConfig) -> PortHolder:
     description = f"service {service.spec.name}"
     on_host = port.mode == PUBLISH_MODE_HOST
     return PortHolder(service.id, description, on_host, port.address)
+
+
+def _held(
+    service: Service, ports: Iterable[PortConfig], loopback: Iterable[PortConfig]
+) -> Iterator[tuple[PortKey, PortHolder]]:
+    for port in ports:
+        yield _key(port), _holder(service, port)
+    for port in loopback:
+        yield _key(port), _holder(service, port)._replace(is_loopback=True)
 
 
 def allocate_ports(
@@ -80,15 +92,25 @@ def allocate_ports(
 
 def is_allocated(service: Service) -> bool:
     """Return whether a service has every port that its spec requests."""
-    requested = service.spec.endpoint.ports
+    endpoint = service.spec.endpoint
     return (
         service.ports_allocated
-        and len(requested) == len(service.ports)
-        and all(
-            _satisfies(port, request)
-            for port, request in zip(service.ports, requested, strict=True)
-        )
+        and _satisfy(service.ports, endpoint.ports)
+        and _satisfy(service.loopback_ports, endpoint.loopback_ports)
     )
+
+
+def set_ports(service: Service, allocated: AllocatePorts) -> None:
+    """Write an allocation to a service."""
+    del service.ports[:], service.loopback_ports[:]
+    service.ports.extend(allocated.ports)
+    service.loopback_ports.extend(allocated.loopback_ports)
+    service.ports_allocated = not allocated.error
+    service.allocation_error = allocated.error
+
+
+def _satisfy(ports: Sequence[PortConfig], requested: Sequence[PortConfig]) -> bool:
+    return len(ports) == len(requested) and all(map(_satisfies, ports, requested))
 
 
 def _satisfies(port: PortConfig, request: PortConfig) -> bool:
@@ -107,12 +129,13 @@ def _allocate(
     service: Service, holders: PortHolders, reserved: ReservedPorts
 ) -> Iterator[AllocatePorts]:
     """Allocate the ports of one service and record them in `holders`."""
-    requested = service.spec.endpoint.ports
+    count = len(service.spec.endpoint.ports)
+    requested = (*service.spec.endpoint.ports, *service.spec.endpoint.loopback_ports)
     filled: dict[int, PortConfig] = {}
     errors: list[str] = []
     for i in sorted(range(len(requested)), key=lambda i: (requested[i].published == 0, i)):
         owner = conflicting_holder(_key(requested[i]), _holder(service, requested[i]), holders)
-        if owner is not None:
+        if owner is not None and i < count:
             name = port_name(requested[i].protocol, requested[i].published)
             errors.append(f"port {name} is already published by {owner.description}")
             continue
@@ -127,11 +150,14 @@ def _allocate(
     if errors:
         error = "; ".join(errors)
         if error != service.allocation_error:
-            yield AllocatePorts(service.id, tuple(service.ports), error)
+            yield AllocatePorts(
+                service.id, tuple(service.ports), error, tuple(service.loopback_ports)
+            )
         return
     ports = tuple(filled[i] for i in range(len(requested)))
-    _hold(service, ports, holders)
-    yield AllocatePorts(service.id, ports)
+    allocated = AllocatePorts(service.id, ports[:count], loopback_ports=ports[count:])
+    _hold(service, allocated, holders)
+    yield allocated
 
 
 def conflicting_holder(
@@ -141,6 +167,7 @@ def conflicting_holder(
     for holder in holders.get(key, ()) if key[1] else ():
         if (
             holder.owner_id != requester.owner_id
+            and not holder.is_loopback
             and not (requester.on_host and holder.on_host)
             and addresses_overlap(requester.address, holder.address)
         ):
@@ -169,7 +196,8 @@ def _with_published_port(
     if request.published or request.mode == PUBLISH_MODE_ROUTED:
         return port
     used = {_key(other) for other in chosen}
-    previous = [old.published for old in service.ports if _satisfies(old, request)]
+    held = (*service.ports, *service.loopback_ports)
+    previous = [old.published for old in held if _satisfies(old, request)]
     port.published = free_port(request.protocol, previous, service.id, holders, used, reserved)
     return port if port.published else None
 
@@ -199,12 +227,12 @@ def _key(port: PortConfig) -> PortKey:
     return port.protocol, port.published
 
 
-def _hold(service: Service, ports: Iterable[PortConfig], holders: PortHolders) -> None:
+def _hold(service: Service, allocated: AllocatePorts, holders: PortHolders) -> None:
     """Replace the service's entries in `holders` with these ports."""
-    for key in {_key(port) for port in service.ports}:
+    for key in {_key(port) for port in (*service.ports, *service.loopback_ports)}:
         holders[key] = [holder for holder in holders[key] if holder.owner_id != service.id]
-    for port in ports:
-        add_holder(holders, _key(port), _holder(service, port))
+    for key, holder in _held(service, allocated.ports, allocated.loopback_ports):
+        add_holder(holders, key, holder)
 
 
 def add_holder(holders: PortHolders, key: PortKey, holder: PortHolder) -> None:

@@ -36,6 +36,8 @@ class Container:
     """One line of the last health check's output, if the runtime records it."""
     ports: tuple[PortBinding, ...] = ()
     """The task's port bindings. In a pod, only one container reports them."""
+    loopback_targets: tuple[PortBinding, ...] = ()
+    """As in `TaskStatus`, and reported like `ports`."""
     name: str = ""
     """The container's name within its pod; `SANDBOX` for the sandbox."""
     run_id: str = ""

@@ -217,7 +217,9 @@ def drain_timeout_s(settings: Task | EndpointSpec) -> float:
 
 def needs_drain(task: Task, observed: ObservedState) -> bool:
     """Return whether the task is asked to stop and may have traffic."""
-    receives_traffic = bool(task.ports or task.addresses or observed.status.ports)
+    receives_traffic = bool(
+        task.ports or task.loopback_ports or task.addresses or observed.status.ports
+    )
     return should_stop(task) and observed.status.state == TASK_STATE_RUNNING and receives_traffic
 
 

@@ -133,6 +133,7 @@ class AllocatePorts:
     service_id: str
     ports: tuple[PortConfig, ...]
     error: str = ""
+    loopback_ports: tuple[PortConfig, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,12 +8,24 @@ from swarmpy.pb.types_pb2 import (
     AVAILABILITY_PAUSE,
     NODE_STATE_DOWN,
     NODE_STATE_READY,
+    Resources,
 )
 
 
 def is_ready(node: Node) -> bool:
     """Return whether the node's agent has a session."""
     return node.status.state == NODE_STATE_READY
+
+
+def allocatable(node: Node) -> Resources:
+    """Return what tasks may reserve on a node: its resources without the system reserve."""
+    description = node.description
+    if not (reserved_bytes := description.system_reserved.memory_bytes):
+        return description.resources
+    left = Resources()
+    left.CopyFrom(description.resources)
+    left.memory_bytes = max(0, left.memory_bytes - reserved_bytes)
+    return left
 
 
 def is_down(node: Node | None) -> bool:

@@ -54,6 +54,11 @@ def mode_of(service: Service) -> str:
     return service.spec.WhichOneof("mode") or ""
 
 
+def requests_ports(service: Service) -> bool:
+    """Return whether a service's tasks have to wait for the allocator."""
+    return bool(service.spec.endpoint.ports or service.spec.endpoint.loopback_ports)
+
+
 def is_job(service: Service) -> bool:
     """Return whether the service's tasks run to completion."""
     return mode_of(service) in JOB_MODES

@@ -398,6 +398,8 @@ def empty_copy_warning(
             )
             return task_event(task, "EmptyVolume", message, warning=True)
     has_unknown = not used or len(used) < sum(1 for _ in mounted_volumes(task.spec))
+    if task.loopback_ports and not keeps_data_on_node(task):
+        return None  # it prefers a node because of its ports
     if has_unknown and task.preferred_node_ids and node_id not in task.preferred_node_ids:
         message = (
             f"starts on {names([node_id])}, where its local volumes do not have the data that its "

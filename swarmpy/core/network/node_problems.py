@@ -39,6 +39,9 @@ def closed_port_problems(node: Node) -> Iterator[NetworkProblem]:
                 "(docs/operations/configuration.md); the node keeps trying to open it",
             )
             continue
+        if closed.service_id:
+            yield NetworkProblem(f"{name}: loopback port {port}: {closed.reason}", "")
+            continue
         subject = "DNS" if closed.port == DNS_PORT else f"published port {port}"
         yield NetworkProblem(
             f"{name}: {subject}: {closed.reason}",

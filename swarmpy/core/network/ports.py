@@ -1,16 +1,69 @@
-"""Port diagnostics: the ports that a node must reach, and published ports that failed to open.
+"""Port diagnostics: the ports that a node must reach, and how published ports are described.
 
 The gossip port is not covered here.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
 
 from swarmpy.core.model.events import node_name, port_name
+from swarmpy.core.model.protocol import format_protocol
 from swarmpy.pb.dispatcher_pb2 import PortProbe, ProbeTarget, WrongSysctl
 from swarmpy.pb.objects_pb2 import Node, Service
-from swarmpy.pb.types_pb2 import NODE_STATE_READY
+from swarmpy.pb.types_pb2 import NODE_STATE_READY, PROTOCOL_TCP, PortConfig, Protocol
+
+
+class PortRun(NamedTuple):
+    """Consecutive ports with the same settings. Each number is "80" or "80-82"."""
+
+    first: PortConfig
+    published: str
+    """Empty if no port is published."""
+    target: str
+
+    @property
+    def listen_address(self) -> str:
+        """The address and the published numbers: "127.0.0.1:80-82", or "80-82" without one."""
+        address = self.first.address
+        prefix = f"[{address}]:" if ":" in address else address and f"{address}:"
+        return prefix + (self.published or "?")
+
+
+def port_runs(ports: Iterable[PortConfig]) -> list[PortRun]:
+    """Join the ports that a range expands to."""
+    runs: list[list[PortConfig]] = []
+    for port in ports:
+        if runs and _continues(runs[-1], port):
+            runs[-1].append(port)
+        else:
+            runs.append([port])
+    return [
+        PortRun(
+            run[0], _span(run[0].published, run[-1].published), _span(run[0].target, run[-1].target)
+        )
+        for run in runs
+    ]
+
+
+def _continues(run: Sequence[PortConfig], port: PortConfig) -> bool:
+    first, count = run[0], len(run)
+    if (port.protocol, port.mode, port.address) != (first.protocol, first.mode, first.address):
+        return False
+    if port.published != (first.published and first.published + count):
+        return False
+    has_one_target = bool(port.published) and port.target == run[-1].target == first.target
+    return has_one_target or port.target == run[-1].target + 1 == first.target + count
+
+
+def _span(first: int, last: int) -> str:
+    return str(first or "") if first == last else f"{first}-{last}"
+
+
+def protocol_suffix(protocol: Protocol.ValueType) -> str:
+    """Return the protocol suffix of a port: "" for TCP, otherwise "/udp" or "/sctp"."""
+    return "" if protocol == PROTOCOL_TCP else f"/{format_protocol(protocol)}"
 
 
 def closed_ports(service: Service, nodes: Iterable[Node]) -> list[str]:
@@ -22,7 +75,11 @@ def closed_ports(service: Service, nodes: Iterable[Node]) -> list[str]:
         for node in nodes
         if node.status.state == NODE_STATE_READY
         for closed in node.status.closed_ports
-        if (closed.protocol, closed.port) in published and not closed.listener
+        if closed.service_id == service.id
+        or (
+            (closed.protocol, closed.port) in published
+            and not (closed.listener or closed.service_id)
+        )
     ]
 
 

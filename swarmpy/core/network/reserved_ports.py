@@ -129,7 +129,7 @@ class PortClaim(NamedTuple):
 def port_claims(spec: ServiceSpec | LoadBalancerSpec) -> Iterator[PortClaim]:
     """Yield the ports that a spec publishes, including those on external addresses."""
     if isinstance(spec, ServiceSpec):
-        for port in spec.endpoint.ports:
+        for port in (*spec.endpoint.ports, *spec.endpoint.loopback_ports):
             if port.published and port.mode != PUBLISH_MODE_ROUTED:
                 yield PortClaim((port.protocol, port.published), port.address, port.mode)
         return

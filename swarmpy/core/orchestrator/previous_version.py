@@ -36,9 +36,11 @@ def previous_version(service: Service, tasks: Iterable[Task]) -> Service | None:
     previous.image_pins.CopyFrom(
         ImagePins(spec_version=task.spec_version, digests=task.image_digests)
     )
-    previous.spec.endpoint.ClearField("ports")  # nothing is left to allocate
-    previous.ClearField("ports")
+    for field in ("ports", "loopback_ports"):
+        previous.spec.endpoint.ClearField(field)  # nothing is left to allocate
+        previous.ClearField(field)
     previous.ports.extend(task.ports)
+    previous.loopback_ports.extend(claim.port for claim in task.loopback_ports)
     return previous
 
 

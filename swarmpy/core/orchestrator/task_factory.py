@@ -15,6 +15,7 @@ from swarmpy.core.model.service import (
     is_bare,
     is_stateful,
     mode_of,
+    requests_ports,
     set_stateful_identity,
 )
 from swarmpy.core.model.task import has_node
@@ -65,6 +66,8 @@ def new_task(
         pod_security=service.pod_security,
     )
     task.status.state = _initial_state(task)
+    for port in service.loopback_ports:
+        task.loopback_ports.add(port=port)
     if mode_of(service) == REPLICATED_JOB:
         task.environment[COMPLETION_INDEX] = str(slot - 1)
     if is_stateful(service):
@@ -111,14 +114,20 @@ def successor(task: Task, *, start_after_ms: int = 0) -> Task:
         resumes_on_node=bool(task.volumes) or task.resumes_on_node,  # the allocator confirms it
     )
     replacement.status.state = _initial_state(replacement)
+    for claim in task.loopback_ports:
+        replacement.loopback_ports.add(port=claim.port)
     return near_data_of(replacement, task)
 
 
 def near_data_of(task: Task, predecessor: Task) -> Task:
-    """Return a new task, made to prefer the node on which its predecessor may have left data."""
+    """Return a new task, made to prefer the node on which its predecessor may have left data.
+
+    Loopback ports count too, because their clients are on that node.
+    """
     if not task.slot:
         return task
-    if has_node(predecessor) and keeps_data_on_node(predecessor):
+    keeps_ports = task.loopback_ports and predecessor.loopback_ports
+    if has_node(predecessor) and (keeps_ports or keeps_data_on_node(predecessor)):
         task.preferred_node_ids[:] = [predecessor.node_id]
     elif predecessor.preferred_node_ids:
         task.preferred_node_ids[:] = predecessor.preferred_node_ids
@@ -133,7 +142,7 @@ def _initial_state(task: Task) -> TaskState.ValueType:
 
 def can_create_tasks(service: Service) -> bool:
     """Return whether the service is not being removed and its ports are allocated."""
-    return not service.removing and (not service.spec.endpoint.ports or is_allocated(service))
+    return not service.removing and (not requests_ports(service) or is_allocated(service))
 
 
 def is_current(service: Service, task: Task) -> bool:
@@ -146,6 +155,10 @@ def is_current(service: Service, task: Task) -> bool:
         task.spec == effective_task_spec(service) and runs_pinned_digests(service, task)
     ):
         return False
+    if task.loopback_ports or service.loopback_ports:
+        claimed = (claim.port for claim in task.loopback_ports)
+        if _immutable_ports(claimed) != _immutable_ports(service.loopback_ports):
+            return False
     if not task.ports and not service.ports:
         return True
     return _immutable_ports(task.ports) == _immutable_ports(service.ports)

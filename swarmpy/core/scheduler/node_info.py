@@ -6,6 +6,7 @@ from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 from typing import TypeAlias, TypeVar
 
+from swarmpy.core.model.node import allocatable
 from swarmpy.core.model.requests import reservations_of
 from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot, since_ms
 from swarmpy.core.network.reserved_ports import PortKey, listeners_of
@@ -124,10 +125,11 @@ class NodeInfo:
         self.node = node
         self.id = node.id
         self.is_tainted = bool(node.spec.taints)
-        self.total_nano_cpus = node.description.resources.nano_cpus
-        self.total_memory_bytes = node.description.resources.memory_bytes
-        self.total_disk_bytes = node.description.resources.disk_bytes
-        self.total_generic = dict(node.description.resources.generic)
+        available = allocatable(node)
+        self.total_nano_cpus = available.nano_cpus
+        self.total_memory_bytes = available.memory_bytes
+        self.total_disk_bytes = available.disk_bytes
+        self.total_generic = dict(available.generic)
         self._listeners: dict[PortKey, str] | None = None
 
     @property

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeAlias
 
+from swarmpy.core.cluster.capabilities import LOOPBACK_PORTS, has_capability
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import occupies_slot
@@ -52,7 +53,7 @@ def place(
 
     Tasks that already have a node id (global modes) are only checked against that node. One
     with a preferred node gets it if it passes the filters, regardless of rank. Nodes that
-    have pulled a task's images come before the others. A
+    can publish a task's loopback ports, or have pulled its images, come before the others. A
     feasibility cache from earlier decisions may be passed in as long as the nodes have not changed.
     `on_unschedulable` is called for the tasks of each group that stay pending.
 
@@ -114,7 +115,15 @@ def _group_key(task: Task) -> tuple[object, ...]:
     constraints = tuple(task.volume_constraints) if task.volume_constraints else None
     pulled = tuple(task.image_node_ids) if task.image_node_ids else None
     version = (task.service_id, task.spec_version)
-    return (version, task.node_id, task.bound_by, ports, constraints, pulled)
+    return (
+        version,
+        task.node_id,
+        task.bound_by,
+        ports,
+        constraints,
+        pulled,
+        bool(task.loopback_ports),
+    )
 
 
 class FeasibilityCache:
@@ -184,13 +193,24 @@ class _SchedulingPass:
             return pass_all(filters, requirements, info)
 
         first, feasible = group[0], self._feasibility.feasible_nodes(requirements)
-        footprint, with_images = footprint_of(first), feasible.intersection(first.image_node_ids)
-        for node_ids in (with_images, feasible) if with_images else (feasible,):
+        footprint = footprint_of(first)
+        for node_ids in self._candidates(first, feasible):
             rank = Ranking(first, self._strategy, requirements.topology)
             rules = SelectionRules(rank, node_ids, has_capacity)
             tree = Branch(rules, self._layout(first.spec.placement.spread))
             while group and (info := tree.take()) is not None:
                 yield self._assign(group.popleft(), footprint, info, requirements)
+
+    def _candidates(self, task: Task, feasible: frozenset[str]) -> Iterator[frozenset[str]]:
+        """Yield sets of feasible nodes to try in turn."""
+        tiers = [feasible]
+        if task.loopback_ports:  # an older node can run the task, but does not publish them
+            nodes = (self._node_infos[node_id].node for node_id in feasible)
+            tiers.insert(0, frozenset(n.id for n in nodes if has_capability(n, LOOPBACK_PORTS)))
+        for tier in tiers:
+            if with_images := tier.intersection(task.image_node_ids):
+                yield with_images
+            yield tier
 
     def _assign_preselected(
         self, group: Group, requirements: TaskRequirements, node_of: Callable[[Task], str]

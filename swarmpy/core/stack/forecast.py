@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import count, islice
 
@@ -18,11 +18,13 @@ from swarmpy.core.model.service import desired_replicas, desired_slots, is_skipp
 from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, mounted_volumes, volume_uses
+from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.core.orchestrator.task_factory import is_current, near_data_of, new_task
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
+from swarmpy.core.stack.port_forecast import PortState, loopback_notes, with_ports
 from swarmpy.pb.control_pb2 import TaskForecast
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
@@ -38,6 +40,7 @@ class ClusterSnapshot:
     now_ms: int
     find_volume: VolumeLookup = lambda _name: None
     """Looks up a volume as it will be after the change."""
+    ports: PortState = field(default_factory=PortState)
 
 
 def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[TaskForecast]:
@@ -46,7 +49,7 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
     for task in cluster.tasks:
         if occupies_slot(task):
             own.setdefault(task.service_id, []).append(task)
-    services = list(services)
+    services = with_ports(services, cluster.ports)
     changes = [_Change.of(service, own.get(service.id, []), cluster) for service in services]
     changes = [change for change in changes if change.created or change.stopped]
     gone = {task.id for change in changes for task in change.stopped}
@@ -54,15 +57,24 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
     node_infos = build_node_infos(cluster.nodes, staying, cluster.now_ms)
     names = {node.id: node.description.hostname or node.id for node in cluster.nodes}
     assigned: dict[str, str] = {}
+    node_ids: dict[str, str] = {}
     reasons: dict[str, str] = {}
     created = [task for change in changes for task in change.created]
     for placed in _placements(created, staying, services, node_infos, cluster):
         match placed:
             case AssignTask(task_id, node_id):
-                assigned[task_id] = names[node_id]
+                assigned[task_id], node_ids[task_id] = names[node_id], node_id
             case SetPendingReason(task_id, reason):
                 reasons[task_id] = reason
-    return [change.to_forecast(assigned, reasons) for change in changes]
+    for task in created:
+        task.node_id = node_ids.get(task.id, "")
+        if task.loopback_ports:
+            stamp_claims(task, own.get(task.service_id, ()), cluster.now_ms)
+    notes = loopback_notes(created, staying, services, cluster.nodes, cluster.ports, cluster.now_ms)
+    forecasts = [change.to_forecast(assigned, reasons) for change in changes]
+    for one in forecasts:
+        one.loopback_notes.extend(notes.get(one.service, ()))
+    return forecasts
 
 
 def _placements(

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.protocol import SUPPORTED_PROTOCOLS_TEXT
 from swarmpy.core.model.requests import reservations_of
 from swarmpy.core.model.service import AUTOSCALABLE_MODES
+from swarmpy.core.network.loopback import loopback_address
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.validation.errors import REPLICAS_MAX, ErrorList
 from swarmpy.core.validation.task import check_job_restart, check_task
 from swarmpy.core.validation.update import PRIORITY_MAX, check_disruption, check_updates
 from swarmpy.pb.specs_pb2 import ConcurrencyPolicy, CronJobSpec, DependencyCondition, ServiceSpec
 from swarmpy.pb.types_pb2 import (
+    PROTOCOL_SCTP,
     PROTOCOL_TCP,
+    PUBLISH_MODE_HOST,
     PUBLISH_MODE_MESH,
     PUBLISH_MODE_ROUTED,
     UPDATE_ORDER_START_FIRST,
@@ -124,6 +127,7 @@ def check_service(spec: ServiceSpec, errors: ErrorList) -> None:
     if any(attachment.address for attachment in spec.task.networks):
         _check_address(spec, errors)
     _check_ports(spec.endpoint.ports, errors.under("endpoint.ports"))
+    _check_loopback_ports(spec.endpoint.loopback_ports, errors.under("endpoint.loopback_ports"))
     for field in ("drain_s", "drain_timeout_s", "hold_s"):
         errors.check_duration(f"endpoint.{field}", getattr(spec.endpoint, field))
     check_updates(spec, errors)
@@ -214,6 +218,18 @@ def _check_ports(ports: Iterable[PortConfig], errors: ErrorList) -> None:
     errors.check_unique("", published)
 
 
+def _check_loopback_ports(ports: Sequence[PortConfig], errors: ErrorList) -> None:
+    _check_ports(ports, errors)
+    for i, port in enumerate(ports):
+        at = errors.under(f"[{i}]")
+        if not port.address or loopback_address(port.address) != port.address:
+            at.add("address", f"is {port.address!r}", "an address in 127.0.0.0/8, or ::1", "fix it")
+        if port.mode != PUBLISH_MODE_HOST:
+            at.reject("mode", "must be host for a loopback port", "set it")
+        if port.protocol == PROTOCOL_SCTP:
+            at.reject("protocol", "cannot be SCTP for a loopback port", "use another address")
+
+
 def _check_port_options(port: PortConfig, errors: ErrorList) -> None:
     """Validate a port's listen address, PROXY protocol and SNAT options."""
     if port.address:
@@ -254,7 +270,7 @@ def _check_cron_job_template(spec: CronJobSpec, errors: ErrorList) -> None:
         errors.reject("name", "is not allowed because each run gets a generated name", "remove it")
     if spec.job.WhichOneof("mode") not in {"replicated_job", "global_job"}:
         errors.add("mode", "is not a job mode", "replicated_job or global_job", "set one of them")
-    if spec.job.endpoint.ports:
+    if spec.job.endpoint.ports or spec.job.endpoint.loopback_ports:
         errors.reject("endpoint.ports", "is not allowed for cron jobs", "remove it")
     run = ServiceSpec()
     run.CopyFrom(spec.job)

@@ -74,6 +74,7 @@ async def _describe(settings: Settings, node_id: str) -> NodeDescription:
             settings.generic_resources,
             overlay,
             ingress_ports=[port for port in (settings.http_port, settings.https_port) if port],
+            reserved_memory_bytes=settings.system_reserved_memory_bytes,
         ).query()
     finally:
         await runtime.close()

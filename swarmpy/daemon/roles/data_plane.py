@@ -18,8 +18,10 @@ import structlog
 
 from swarmpy import linux
 from swarmpy.daemon.roles.backends import needs_overlays, overlay_unsupported_reason
+from swarmpy.daemon.roles.listeners import LOOPBACK
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.mesh import MeshRouter
+from swarmpy.dataplane.mesh.socket_factory import SocketFactory
 from swarmpy.dataplane.mesh.vip_namespace import can_create_vip_namespace
 from swarmpy.dataplane.mesh.vip_router import VipMeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
@@ -162,6 +164,12 @@ def open_data_plane(
     )
     router = VipMeshRouter if has_bridges and can_create_vip_namespace() else MeshRouter
     return router(host, clock, rng, drain_s=DRAIN_S, sockets=sockets), choice
+
+
+def loopback_proxy(clock: Clock, rng: random.Random, sockets: ListeningSockets) -> DataPlane:
+    """Return the proxy for loopback ports, not yet started. Every listener has its own address."""
+    factory = SocketFactory(LOOPBACK, sockets, shares_ports=False)
+    return MeshRouter(LOOPBACK, clock, rng, drain_s=DRAIN_S, factory_for=lambda _: factory)
 
 
 def _ipv4(address: str) -> str:

@@ -188,6 +188,7 @@ async def plan(client: Client, params: Params) -> Json:
                 "stopped": item.stopped,
                 "nodes": sorted(item.nodes.items()),
                 "pending": item.reason,
+                **({"ports": list(item.loopback_notes)} if item.loopback_notes else {}),
             }
             for item in planned.forecasts
         },

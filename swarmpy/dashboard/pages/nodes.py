@@ -10,6 +10,7 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.enums import enum_value_name
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.node import allocatable
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.status import load_of, name_of_task, node_status
 from swarmpy.dashboard.views import (
@@ -50,7 +51,7 @@ def _role(node: Node) -> str:
 
 
 def node_row(state: SwarmState, node: Node) -> Json:
-    load, capacity = state.derived(node, load_of), node.description.resources
+    load, capacity = state.derived(node, load_of), allocatable(node)
     return {
         "id": node.id,
         "name": node_name(node, node.id),

@@ -7,6 +7,7 @@ import ipaddress
 import socket
 import struct
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -29,11 +30,11 @@ IP_FREEBIND: Final = 15
 _RESET: Final = struct.pack("ii", 1, 0)
 
 
-def open_port(host: str, listener: Listener) -> socket.socket:
+def open_port(host: str, listener: Listener, *, shares_ports: bool = True) -> socket.socket:
     """Return a bound, non-blocking socket that is not listening yet. Raises OSError.
 
     A listener with its own address is bound on every node, and receives traffic as soon as a node
-    has that address. Nodes on the same host share the port.
+    has that address. With `shares_ports`, nodes on the same host share the port.
     """
     host = listener.address or host
     sock = socket.socket(family_of(host), *SOCKETS[listener.protocol])
@@ -45,10 +46,14 @@ def open_port(host: str, listener: Listener) -> socket.socket:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             keep_alive(sock)  # accepted connections inherit all this from the listening socket
-        if listener.address:
+        if listener.address and shares_ports:
             sock.setsockopt(socket.SOL_IP, IP_FREEBIND, 1)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         sock.bind((host, listener.port))
+        if listener.address and ipaddress.ip_address(host).is_loopback:
+            # With the sysctl route_localnet, packets from other hosts reach loopback addresses.
+            with suppress(PermissionError):  # before Linux 5.7, only root may set this
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lo")
     except OSError:
         sock.close()
         raise
@@ -96,6 +101,8 @@ def close_with_reset(sock: socket.socket, reactor: Reactor) -> None:
 def describe_bind_error(listener: Listener, host: str, error: OSError) -> str:
     """Return a one-line error message for a port that could not be opened."""
     port = f"port {listener.port}/{listener.protocol}"
+    if listener.address:
+        port, host = f"{port} on {listener.address}", listener.address
     match error.errno:
         case errno.EADDRINUSE:
             return f"{port} is in use by {port_holder(listener.port, listener.protocol)}"

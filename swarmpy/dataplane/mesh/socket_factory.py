@@ -16,15 +16,21 @@ EVERY_PORT: Final = 0
 class SocketFactory:
     """Creates non-blocking sockets in the host's namespace. Every method may raise OSError."""
 
-    def __init__(self, host: str, sockets: ListeningSockets | None = None) -> None:
+    def __init__(
+        self, host: str, sockets: ListeningSockets | None = None, *, shares_ports: bool = True
+    ) -> None:
+        """`shares_ports` is as in `open_port`."""
         self.host = host
+        self._shares_ports = shares_ports
         self._sockets = sockets or ListeningSockets()
 
     def open(self, listener: Listener) -> socket.socket:
         """Return a bound socket. One that the previous daemon passed on may be listening."""
         kind, host = SOCKETS[listener.protocol][0], listener.address or self.host
         inherited = self._sockets.take(kind, host, listener.port)
-        return inherited or self._sockets.track(open_port(self.host, listener))
+        return inherited or self._sockets.track(
+            open_port(self.host, listener, shares_ports=self._shares_ports)
+        )
 
     def steer_to(self, sock: socket.socket, listener: Listener) -> None:
         """Steer a listener's traffic to its socket. On the host, binding is sufficient."""

@@ -97,7 +97,11 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
         f"ip daddr @virtual_addresses {FLOWS} ct mark set ct mark | {FLOW_MARK}",
         "ip daddr @virtual_addresses ip protocol != icmp jump networks",
     ]
-    to_external = "ip daddr @external ip daddr . meta l4proto . th dport vmap @virtual_ports"
+    # Translating a loopback address would open its ports to any host that routes it to this one.
+    to_external = (
+        "ip daddr != 127.0.0.0/8 "
+        "ip daddr @external ip daddr . meta l4proto . th dport vmap @virtual_ports"
+    )
     to_published = "meta l4proto . th dport vmap @published"
     mark_snat = (
         f"{_local(options)} meta l4proto . th dport @in_our_name ct mark set ct mark | {SNAT_MARK}"
@@ -116,7 +120,7 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
             f"nat hook output priority {DSTNAT}",
             [
                 *to_virtual,
-                f"ip daddr != 127.0.0.0/8 {to_external}",
+                to_external,
                 *(f"ip daddr != 127.0.0.0/8 {rule}" for rule in published),
             ],
         ),

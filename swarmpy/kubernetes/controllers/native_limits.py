@@ -274,7 +274,7 @@ def _objects_of(table: str, row: Any) -> Iterator[Object]:
     elif isinstance(row, Service):
         if kind_of(row) in API_VERSIONS and not row.cron_job_id:
             yield _object(kind_of(row))
-        ports = row.spec.endpoint.ports
+        ports = (*row.spec.endpoint.ports, *row.spec.endpoint.loopback_ports)
         if published := [port.published for port in ports if port.mode != PUBLISH_MODE_ROUTED]:
             yield _service(published)
     else:

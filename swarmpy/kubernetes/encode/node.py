@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarmpy.core.model.node import allocatable
 from swarmpy.kubernetes.encode.cluster import DEFAULT_NAMESPACE, ClusterView, Object
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
 from swarmpy.kubernetes.encode.pod_spec import TAINT_EFFECTS, quantities
@@ -63,7 +64,6 @@ def _node(swarm: ClusterView, node: Node) -> Object:
         ),
         ROLE_LABEL + ("control-plane" if is_manager else "worker"): "",
     }
-    amounts = quantities(description.resources)
     return {
         "apiVersion": "v1",
         "kind": "Node",
@@ -80,8 +80,8 @@ def _node(swarm: ClusterView, node: Node) -> Object:
                 {"type": "InternalIP", "address": node.status.address},
                 {"type": "Hostname", "address": name},
             ],
-            "capacity": amounts,
-            "allocatable": amounts,
+            "capacity": quantities(description.resources),
+            "allocatable": quantities(allocatable(node)),
             "conditions": _conditions(node),
             "nodeInfo": {
                 **dict.fromkeys(UNREPORTED_FIELDS, ""),
@@ -96,11 +96,17 @@ def _node(swarm: ClusterView, node: Node) -> Object:
 
 
 def _conditions(node: Node) -> list[Object]:
-    pressure = node.status.disk_pressure
+    pressures = {
+        "DiskPressure": node.status.disk_pressure,
+        "MemoryPressure": node.status.memory_pressure,
+    }
     state = node.status.state
     ready = {NODE_STATE_READY: "True", NODE_STATE_UNKNOWN: "Unknown"}.get(state, "False")
     return [
-        {"type": "DiskPressure", "status": str(bool(pressure)), **omit_empty(message=pressure)},
+        *(
+            {"type": kind, "status": str(bool(message)), **omit_empty(message=message)}
+            for kind, message in pressures.items()
+        ),
         {
             "type": "Ready",
             "status": ready,

@@ -24,6 +24,7 @@ from swarmpy.core.model.service import (
     awaits_dependencies,
     is_job,
     is_skipped,
+    requests_ports,
     with_current_scale,
 )
 from swarmpy.core.orchestrator.depends_on import is_awaited_to_completion
@@ -93,7 +94,7 @@ def init_service(service: Service, resolved: Mapping[str, str] = NO_DIGESTS) -> 
     `resolved` maps images to the digests that their registries returned.
     """
     service.spec_version = 1
-    service.ports_allocated = not service.spec.endpoint.ports
+    service.ports_allocated = not requests_ports(service)
     set_pins(service, next_pins(service, service.spec, resolved))
     return service
 

@@ -17,6 +17,7 @@ from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.migrations import with_migrations
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
+from swarmpy.core.stack.port_forecast import PortState
 from swarmpy.core.stack.volume_notes import VolumeNote
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.validation.stack import validate_stack
@@ -43,7 +44,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.route_status import validate_route_certificates
-from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.selectors import reserved_ports, scheduling_context, served_routes
 from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_state import (
@@ -441,6 +442,12 @@ class Stacks:
             scheduling_context(view),
             self._ctx.now_ms,
             lambda name: volumes.get(name) or find(name),
+            ports=PortState(
+                list(view.services),
+                list(view.load_balancers),
+                reserved_ports(view),
+                has_routes=bool(served_routes(view) or any(tx.routes.written())),
+            ),
         )
         return forecast([row for row in rows if row is not None], swarm)
 

@@ -33,6 +33,7 @@ from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.pb.specs_pb2 import (
     ContainerSpec,
     Dependency,
+    EndpointSpec,
     EnvironmentSource,
     LoadBalancerSpec,
     NetworkAttachment,
@@ -47,7 +48,6 @@ from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_HOST,
     FileReference,
     Mount,
-    PortConfig,
     TaskAffinity,
 )
 
@@ -443,13 +443,15 @@ def _names_on(scope: Scope, networks: list[Network]) -> set[str]:
 # --- published ports and external addresses
 
 
-@rule("PortConfig", "protocol published mode address")
-def _service_port(scope: Scope, port: PortConfig) -> Requirements:
-    is_host_port = port.mode == PUBLISH_MODE_HOST
-    if port.address and not is_host_port:
-        yield _external_address(scope, port.address)
-    else:
-        yield from _published(scope, port.protocol, port.published, is_host_port=is_host_port)
+@rule("EndpointSpec", "PortConfig.protocol PortConfig.published PortConfig.mode PortConfig.address")
+def _service_ports(scope: Scope, endpoint: EndpointSpec) -> Requirements:
+    """A loopback port needs no permission here, because it never displaces another port."""
+    for port in endpoint.ports:
+        is_host_port = port.mode == PUBLISH_MODE_HOST
+        if port.address and not is_host_port:
+            yield _external_address(scope, port.address)
+        else:
+            yield from _published(scope, port.protocol, port.published, is_host_port=is_host_port)
 
 
 @rule(
@@ -494,6 +496,10 @@ def _published(scope: Scope, protocol: Any, number: int, *, is_host_port: bool) 
             both_on_host = is_host_port and getattr(port, "mode", None) == PUBLISH_MODE_HOST
             if (port.protocol, port.published) == (protocol, number) and not both_on_host:
                 holders.append(namespace)
+    for namespace, service in scope.foreign("services"):
+        loopback = (*service.spec.endpoint.loopback_ports, *service.loopback_ports)
+        if any((port.protocol, port.published) == (protocol, number) for port in loopback):
+            holders.append(namespace)
     if holders:
         reason = f"port {port_name(protocol, number)} is in use by namespace {min(holders)!r}"
         yield Requirement(reason, remedy="publish another port")

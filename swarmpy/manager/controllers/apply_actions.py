@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import TypeVar, assert_never
 
+from swarmpy.core.allocator.ports import set_ports
 from swarmpy.core.cluster.capabilities import SUB_PATHS, has_capability
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
@@ -69,6 +70,7 @@ from swarmpy.core.model.volumes import (
     node_affinity_of,
     volume_uses,
 )
+from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
 from swarmpy.core.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
@@ -433,11 +435,8 @@ def _edit_service(  # noqa: C901  # one case per action
 ) -> None:
     with tx.services.edit(action.service_id) as service:
         match action:
-            case AllocatePorts(_, ports, error):
-                del service.ports[:]
-                service.ports.extend(ports)
-                service.ports_allocated = not error
-                service.allocation_error = error
+            case AllocatePorts():
+                set_ports(service, action)
             case AllocateVirtualAddresses(_, addresses, error):
                 del service.virtual_addresses[:]
                 service.virtual_addresses.extend(addresses)
@@ -521,6 +520,8 @@ def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: 
         task.nominated_node_id = ""
         _set_state(task, TASK_STATE_ASSIGNED, now_ms)
         _set_service_variables(tx, task)
+        if task.loopback_ports:
+            stamp_claims(task, tx.view.tasks.by("service_id", task.service_id), now_ms)
 
 
 def _empty_copy_warning(tx: Transaction, task: Task, node_id: str) -> RecordEvent | None:

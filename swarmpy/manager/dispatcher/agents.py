@@ -180,6 +180,7 @@ class SessionHandler:
                 )
             case "disk":
                 await self._update_disk_pressure(session.node_id, message.disk.pressure)
+                await self._update_memory_pressure(session.node_id, message.disk.memory_pressure)
             case "engine":
                 await self._update_engine_state(session.node_id, message.engine.silence)
             case _:
@@ -232,6 +233,20 @@ class SessionHandler:
                     if pressure
                     else "disk pressure has ended"
                 )
+                record_node_event(self._ctx, tx, node, reason, message, warning=bool(pressure))
+
+        await self._ctx.write(decide)
+
+    async def _update_memory_pressure(self, node_id: str, pressure: str) -> None:
+        """Store a node's memory pressure, and record an event when it changes."""
+        if self._ctx.store.view.nodes.get(node_id).status.memory_pressure == pressure:
+            return
+
+        def decide(tx: Transaction) -> None:
+            with tx.nodes.edit(node_id) as node:
+                node.status.memory_pressure = pressure
+                reason = "MemoryPressure" if pressure else "MemoryPressureEnded"
+                message = pressure or "memory pressure has ended"
                 record_node_event(self._ctx, tx, node, reason, message, warning=bool(pressure))
 
         await self._ctx.write(decide)

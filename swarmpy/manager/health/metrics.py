@@ -126,6 +126,12 @@ def _node_metrics(view: View) -> Iterator[Metric]:
         NODE,
         ((labels, bool(node.status.disk_pressure)) for labels, node in nodes),
     )
+    yield gauge(
+        "node_memory_pressure",
+        "1 if the node's host has almost no memory available.",
+        NODE,
+        ((labels, bool(node.status.memory_pressure)) for labels, node in nodes),
+    )
 
 
 def _service_metrics(

@@ -228,6 +228,12 @@ def _node_problems(node: Node) -> Iterator[Problem]:
     if status.disk_pressure:
         remedy = "free disk space on that host; it gets no new tasks until then"
         yield Problem(SEVERITY_WARNING, "DiskPressure", status.disk_pressure, remedy)
+    if status.memory_pressure:
+        remedy = (
+            "set memory limits and reservations for its services, move some, or add memory; "
+            "the kernel may kill processes on that host"
+        )
+        yield Problem(SEVERITY_WARNING, "MemoryPressure", status.memory_pressure, remedy)
     for reason, problems in (
         ("AddressMissing", list(address_problems(node))),
         ("PortUnavailable", list(closed_port_problems(node))),

@@ -61,7 +61,8 @@ def read_routes(
 
 def port_of(spec: ServiceSpec) -> int:
     """Return the default target port for a service's routes."""
-    targets = {port.target for port in spec.endpoint.ports if port.protocol == PROTOCOL_TCP}
+    ports = (*spec.endpoint.ports, *spec.endpoint.loopback_ports)
+    targets = {port.target for port in ports if port.protocol == PROTOCOL_TCP}
     return targets.pop() if len(targets) == 1 else PORT
 
 

@@ -88,7 +88,7 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
     keys |= non_empty(
         {
             "container_name": take(rest, "container_name"),
-            "ports": [_port(item) for item in (endpoint.ports if endpoint else ())],
+            "ports": [*map(_port, (*endpoint.ports, *endpoint.loopback_ports) if endpoint else ())],
             "networks": _networks(take(task, "networks"), short),
             "depends_on": {
                 short(name): item for name, item in dependencies.items() if short(name) != name

@@ -26,17 +26,27 @@ INHERITED = ("PATH", "LANG", "LC_ALL", "TZ", "HOME", "VIRTUAL_ENV")
 """The variables that a task inherits from the daemon's environment."""
 
 
+def listen_address(task: Task, node_address: str) -> str:
+    """Return the address on which a task should listen: loopback if all of its ports are."""
+    return "127.0.0.1" if task.loopback_ports and not task.ports else node_address
+
+
 def choose_ports(task: Task, address: str) -> list[PortBinding]:
     """Choose a free port on `address` for each target port. Host-mode ports keep their number.
+
+    The bindings for loopback ports come last, and only they have their `address` set.
 
     Raises:
         TaskRefused: a host-mode port cannot be bound, or the kernel does not support SCTP.
     """
     sockets: list[socket.socket] = []
-    bindings = []
+    bindings: list[PortBinding] = []
+    targets = dict.fromkeys((one.port.protocol, one.port.target) for one in task.loopback_ports)
+    shared = {(port.protocol, port.target) for port in task.ports}
+    unshared = [PortConfig(protocol=key[0], target=key[1]) for key in targets if key not in shared]
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
-        for port in task.ports:
+        for port in (*task.ports, *unshared):
             probe = _socket(family, port)
             sockets.append(probe)  # kept open until all are chosen, so that they are distinct
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # ignore TIME_WAIT
@@ -56,7 +66,11 @@ def choose_ports(task: Task, address: str) -> list[PortBinding]:
     finally:
         for probe in sockets:
             probe.close()
-    return bindings
+    chosen = {(one.protocol, one.target): one.host_port for one in bindings}
+    return bindings[: len(task.ports)] + [
+        PortBinding(protocol=key[0], target=key[1], host_port=chosen[key], address=address)
+        for key in targets
+    ]
 
 
 def _socket(family: socket.AddressFamily, port: PortConfig) -> socket.socket:

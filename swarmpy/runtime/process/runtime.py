@@ -42,7 +42,7 @@ from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.host_resources import host_generic_resources
 from swarmpy.runtime.process import cgroup
 from swarmpy.runtime.process import exec as process_exec
-from swarmpy.runtime.process.launch import choose_ports, launch_of
+from swarmpy.runtime.process.launch import choose_ports, launch_of, listen_address
 from swarmpy.runtime.process.logs import read_log
 from swarmpy.runtime.process.state import (
     SIGKILL_CODE,
@@ -290,10 +290,11 @@ class ProcessRuntime:
             task = directory.task()
             siblings = directories_of(self._root, task_id)
             known = next((member.ports() for member in siblings if member.ports()), ())
-            ports = list(known) or choose_ports(task, self._address)
+            address = listen_address(task, self._address)
+            ports = list(known) or choose_ports(task, address)
             files = self._file_directories(directory)[0]
             directory.set_ports(ports)
-            directory.set_launch(launch_of(task, directory, ports, self._address, files))
+            directory.set_launch(launch_of(task, directory, ports, address, files))
             if warnings := warnings_of(task.spec, directory):
                 log.warning("engine_warning", task=task_id, container=container, warnings=warnings)
             await self._launch(directory)

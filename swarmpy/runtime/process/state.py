@@ -95,6 +95,7 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
     task = directory.task().spec
     spec = task.containers[0]
     schedule = schedule_of(spec.health_check)
+    bindings = directory.ports() if running else ()
     return Container(
         task_id=directory.task_id,
         container_id=f"process-{started.pid}" if started else "",
@@ -103,7 +104,8 @@ def container_of(directory: TaskDirectory, health: Health) -> Container:
         healthy=(health.healthy and running) if schedule else None,
         health_probe=schedule.probe() if schedule and not health.healthy else None,
         unhealthy=health.unhealthy,
-        ports=directory.ports() if running else (),
+        ports=tuple(one for one in bindings if not one.address),
+        loopback_targets=tuple(one for one in bindings if one.address),
         name=directory.container,
         run_id=f"{started.pid}-{started.at_ms}" if started else "",
         pid=started.pid if started and running else 0,

@@ -15,7 +15,7 @@ from swarmpy.interfaces import Dependencies, Runtime, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, LogOptions
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
-from swarmpy.pb.types_pb2 import PortConfig
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.conformance.behaviour import UP, Behaviour
 
@@ -125,6 +125,18 @@ async def a_container_is_made_first_and_started_later(bench: Bench) -> None:
     assert all(port.host_port for port in started.ports)
     assert started == await bench.seen(task_id)
     assert await bench.runtime.containers() == [started]
+
+
+async def a_loopback_port_gets_no_task_port(bench: Bench) -> None:
+    task = bench.task(Behaviour())
+    del task.ports[:]
+    for address in ("127.0.0.1", "::1"):
+        port = PortConfig(target=8080, published=8081, mode=PUBLISH_MODE_HOST, address=address)
+        task.loopback_ports.add(port=port)
+    await bench.runtime.prepare(task, NOTHING)
+    started = await bench.runtime.start(task.id)
+    assert started.ports == ()
+    assert [(one.target, bool(one.address)) for one in started.loopback_targets] == [(8080, True)]
 
 
 async def nodes_do_not_see_each_other_s_containers(bench: Bench) -> None:
@@ -294,6 +306,7 @@ async def what_a_container_uses_is_measured(bench: Bench) -> None:
 PROMISES: tuple[Promise, ...] = (
     it_says_what_it_is,
     a_container_is_made_first_and_started_later,
+    a_loopback_port_gets_no_task_port,
     nodes_do_not_see_each_other_s_containers,
     every_call_may_be_repeated,
     a_task_that_is_not_here_is_no_surprise,

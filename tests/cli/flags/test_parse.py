@@ -106,7 +106,7 @@ def test_mounts(text: str, mount: Mount) -> None:
         (ports.ports, "70000:80", "1 to 65535"),
         (ports.ports, "80-82:80-81", "same length"),
         (ports.ports, "80/dccp", "tcp, udp or sctp"),
-        (ports.ports, "80@everywhere", "mesh, host or routed"),
+        (ports.ports, "80@everywhere", "mesh, host, loopback or routed"),
         (parse.pair, "novalue", "KEY=VALUE"),
         (parse.pair, "=x", "KEY=VALUE"),
         (mounts.mount, "data", "absolute"),

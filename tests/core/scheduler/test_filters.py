@@ -317,3 +317,14 @@ def test_an_engine_has_the_drivers_that_logs_and_volumes_need() -> None:
     assert remedy.startswith("install volume driver vieux/sshfs on ")
     on.description.plugins.append("volume/vieux/sshfs")
     assert run_filter("plugins", waiting, on)[1]
+
+
+def test_tasks_cannot_reserve_the_memory_of_the_system() -> None:
+    on = node("a", memory_bytes=8 * GIB)
+    on.description.system_reserved.memory_bytes = GIB
+    assert run_filter("resources", task("t", memory_bytes=7 * GIB), on)[1]
+    _, passes, explained, remedy = run_filter("resources", task("t", memory_bytes=8 * GIB), on)
+    assert not passes
+    assert explained.endswith("7 GiB of 7 GiB are free, and 1 GiB are reserved for the system")
+    assert "lower its system reserve of 1 GiB" in remedy
+    assert "system" not in run_filter("resources", task("t", memory_bytes=9 * GIB), on)[3]

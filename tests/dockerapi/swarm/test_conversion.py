@@ -12,7 +12,7 @@ from swarmpy.dockerapi.swarm.stored import FORMAT, read_spec, to_record, write_s
 from swarmpy.dockerapi.swarm.to_native import to_native
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.specs_pb2 import DockerSpec, ServiceSpec
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, PUBLISH_MODE_ROUTED
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, PUBLISH_MODE_HOST, PUBLISH_MODE_ROUTED
 from tests.dockerapi.swarm.api import service
 
 GOLDEN = Path(__file__).with_name("golden")
@@ -197,3 +197,13 @@ def test_a_service_is_shown_in_its_own_stack_whatever_its_label_says():
     spec.docker.CopyFrom(to_record(written))
     assert read_spec(spec, {}, "a")["Labels"] == {label: "a"}
     assert read_spec(spec, {}, "")["Labels"] == {label: "b"}
+
+
+def test_a_loopback_port_is_hidden_and_survives_an_update():
+    """Docker's port has no address, so a copy of it would be published on all addresses."""
+    spec = stored()
+    spec.endpoint.loopback_ports.add(target=1, published=2, address="::1", mode=PUBLISH_MODE_HOST)
+    shown = read_spec(spec, IDS, "shop")
+    assert shown == WRITTEN
+    updated = write_spec(spec, {**shown, "EndpointSpec": {"Mode": "vip"}}, IDS, "shop")
+    assert updated.endpoint.loopback_ports == spec.endpoint.loopback_ports

@@ -1,7 +1,9 @@
 """Only documented and published ports are open, and they are all that the swarm needs."""
 
+import re
 import sys
 import time
+from contextlib import contextmanager
 
 import psutil
 import pytest
@@ -52,6 +54,11 @@ services:
     ports: [{target: 80, published: 8082, mode: host}]
     networks: [plain]
     deploy: {mode: global}
+  loopback:
+    <<: *who
+    ports: ["127.0.0.1:8083:80", "127.0.0.9:8084:80"]
+    networks: [plain]
+    deploy: {placement: {constraints: [node.labels.name == h2]}}
 networks:
   encrypted: {driver: overlay}
   plain: {driver: overlay, driver_opts: {encrypted: "false"}}
@@ -171,6 +178,47 @@ def test_a_route_to_the_container_does_not_reach_it(cluster):
     assert not run(*OUTSIDE, "curl", "-si", "-m", "2", f"http://{address}/", check=False)
 
 
+@contextmanager
+def loopback_routed_to(host):
+    """Make the client send packets for loopback addresses to a host, and that host accept them."""
+    device = run("ip", "-n", FABRIC, "route", "get", host.address).split()[2]
+
+    def change(verb, value):
+        for name in ("route_localnet", "accept_local"):
+            for namespace in (OUTSIDE, host.inside()):
+                run(*namespace, "sysctl", "-qw", f"net.ipv4.conf.all.{name}={value}")
+        for address in ("127.0.0.1", "127.0.0.9"):
+            hop = f"via {host.address} dev {device} src {CLIENT} table local"
+            run("ip", "-n", FABRIC, "route", verb, address, *hop.split())
+
+    change("prepend", 1)
+    try:
+        yield
+    finally:
+        change("del", 0)
+
+
+def test_a_loopback_port_is_reachable_only_from_its_node(cluster):
+    first, second, _ = cluster.hosts
+    ports = ("127.0.0.1:8083", "127.0.0.9:8084")
+
+    def answers(source, address):
+        return bool(run(*source, "curl", "-si", "-m", "1", f"http://{address}/", check=False))
+
+    until(lambda: all(answers(second.inside(), one) for one in ports), 30, "the node reaches them")
+    assert not any(answers(first.inside(), one) for one in ports)
+    assert not {"8083", "8084"} & set(
+        re.findall(r"\d+", second.docker("ps", "--format={{.Ports}}"))
+    )
+
+    in_mesh = "127.0.0.1:8085"
+    cluster.swarmpy(first, "service", "update", "--publish", f"{in_mesh}:80", "t_routed")
+    until(lambda: answers(second.inside(), in_mesh), 30, "the node reaches the mesh port")
+    with loopback_routed_to(second):
+        assert answers(OUTSIDE, "127.0.0.1:80"), "the ingress listens on all addresses"
+        assert [one for one in (*ports, in_mesh) if answers(OUTSIDE, one)] == []
+
+
 def test_everything_works_behind_a_firewall_with_only_the_documented_ports(cluster):
     run(*OUTSIDE, "nft", FIREWALL)
     check_serving(cluster)
@@ -218,6 +266,7 @@ def test_published_ports_work_and_others_stay_closed_while_a_daemon_restarts(clu
         assert fetch(first, 8081)
         assert fetch(second, 8080)
     assert not fetch(second, port)
+    assert run(*second.inside(), "curl", "-sf", "-m", "2", "http://127.0.0.1:8083/large")
 
 
 def test_docker_user_rules_apply_to_published_ports(cluster):

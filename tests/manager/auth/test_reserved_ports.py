@@ -84,3 +84,26 @@ async def test_a_cluster_setting_reserves_further_ports(swarm):
     cluster = await swarm.admin.update_cluster(ClusterSpec(reserved_ports=[""]))
     assert not cluster.spec.reserved_ports
     await swarm.ed.apply_objects(publishing(5432))
+
+
+def on_loopback(published, address="127.0.0.1", name="a_x"):
+    spec = builders.service_spec(name)
+    ports = spec.endpoint.loopback_ports
+    ports.add(target=80, published=published, address=address, mode=PUBLISH_MODE_HOST)
+    return spec
+
+
+async def test_a_loopback_port_is_reserved_like_any_other(swarm):
+    for spec in (on_loopback(22), on_loopback(53, "127.0.0.53"), on_loopback(6443, "::1")):
+        with pytest.raises(PermissionDenied, match="is reserved for"):
+            await swarm.ed.apply_objects(stack(services=[spec]))
+    for address in ("", "0.0.0.0", "10.0.0.1"):
+        with pytest.raises(InvalidInput, match=r"127\.0\.0\.0/8"):
+            await swarm.ed.apply_objects(stack(services=[on_loopback(5432, address)]))
+
+
+async def test_an_account_cannot_displace_the_loopback_port_of_another_namespace(swarm):
+    await swarm.admin.create_service(on_loopback(5432, name="db"))
+    with pytest.raises(PermissionDenied, match="5432/tcp is in use by namespace"):
+        await swarm.ed.apply_objects(publishing(5432))
+    assert (await swarm.ed.apply_objects(stack(services=[on_loopback(5432)]))).changes

@@ -24,3 +24,13 @@ async def test_disk_pressure_is_stored_and_each_change_records_one_event(swarm: 
         ("DiskPressure", f"not accepting new tasks: {FULL}"),
         ("DiskRoom", "disk pressure has ended"),
     ]
+
+
+async def test_memory_pressure_is_stored_and_each_change_records_one_event(swarm: Swarm) -> None:
+    agent = await swarm.connect("w1")
+    for pressure in ("low", "low", ""):
+        agent.send(disk=DiskReport(memory_pressure=pressure))
+        await settle()
+        assert swarm.ctx.store.view.nodes.get("w1").status.memory_pressure == pressure
+    reasons = [event.reason for event in swarm.ctx.store.view.events if "Memory" in event.reason]
+    assert reasons == ["MemoryPressure", "MemoryPressureEnded"]

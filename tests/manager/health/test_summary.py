@@ -172,6 +172,7 @@ PROBLEMS = [
         node(status={"state": t.NODE_STATE_DOWN, "incompatibility": "gossip 9"}),
     ),
     ("EngineUnavailable", CRITICAL, "timed out", node(status={"engine_silence": "timed out"})),
+    ("MemoryPressure", WARNING, "9 MiB", node(status={"memory_pressure": "only 9 MiB"})),
     ("DiskPressure", WARNING, "0.5 GiB", node(status={"disk_pressure": "0.5 GiB are free"})),
     ("AddressMissing", WARNING, "10.0.0.1", node(description={"missing_addresses": ["10.0.0.1"]})),
     ("PortUnavailable", WARNING, "80/tcp", node(status={"closed_ports": [{"port": 80}]})),

@@ -48,20 +48,34 @@ class Reservations(Filter):
                 f"{free:.1f} of {total:.1f} are free"
             )
         if requirements.memory_bytes:
-            has_bytes = info.total_memory_bytes
+            has_bytes, reserve = info.total_memory_bytes, _system_reserve(info)
             parts.append(
                 f"needs {format_binary_size(requirements.memory_bytes)} of memory; "
-                f"{format_binary_size(has_bytes - info.memory_bytes)} of "
+                f"{format_binary_size(max(0, has_bytes - info.memory_bytes))} of "
                 f"{format_binary_size(has_bytes)} are free"
+                + (f", and {reserve} are reserved for the system" if reserve else "")
             )
         return "; ".join(parts)
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
-        return capacity_remedy(
+        text = capacity_remedy(
             info,
             (requirements.nano_cpus, info.nano_cpus, info.total_nano_cpus, format_cpu_amount),
             (requirements.memory_bytes, info.memory_bytes, info.total_memory_bytes, _format_memory),
         )
+        needed_bytes = info.memory_bytes + requirements.memory_bytes
+        physical_bytes = info.node.description.resources.memory_bytes
+        if requirements.memory_bytes and info.total_memory_bytes < needed_bytes <= physical_bytes:
+            text += (
+                f", or lower its system reserve of {_system_reserve(info)} "
+                "(system_reserved_memory_bytes in its config.yaml)"
+            )
+        return text
+
+
+def _system_reserve(info: NodeInfo) -> str:
+    size_bytes = info.node.description.system_reserved.memory_bytes
+    return format_binary_size(size_bytes) if size_bytes else ""
 
 
 class MaxReplicas(Filter):

@@ -8,11 +8,14 @@ from ipaddress import ip_address
 from typing import TypeVar
 
 from swarmpy.core.model.protocol import PROTOCOLS, SUPPORTED_PROTOCOLS_TEXT, TCP
+from swarmpy.core.network.loopback import loopback_address
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.tree import MappingNode, Scalar, SourcePosition, Value, canonical_text
 from swarmpy.manifest.units import port_range
+from swarmpy.pb.specs_pb2 import EndpointSpec
 from swarmpy.pb.types_pb2 import (
+    PROTOCOL_SCTP,
     PROTOCOL_TCP,
     PUBLISH_MODE_HOST,
     PUBLISH_MODE_MESH,
@@ -43,10 +46,15 @@ class _PortRange:
     host: str
     host_place: SourcePosition
 
+    @property
+    def bare_host(self) -> str:
+        return self.host.strip("[]")
 
-def read_ports(service: Reader, context: Context) -> list[PortConfig]:
+
+def read_ports(service: Reader, context: Context) -> EndpointSpec:
     """Return one config per port. Of equal address, ports and protocol, the last one is kept."""
     ports: dict[tuple[str, int, int, int], PortConfig] = {}
+    loopback: dict[tuple[str, int, int, int], PortConfig] = {}
     for path, item in service.items("ports"):
         if isinstance(item, MappingNode):
             entry = _long(Reader(item, path, service.problems))
@@ -55,13 +63,45 @@ def read_ports(service: Reader, context: Context) -> list[PortConfig]:
         if entry is None:
             continue
         context.budget.charge(item.place, 5 * len(entry.pairs))
-        is_published = _bind(entry, path, service)
-        host = "" if entry.host in ANY_ADDRESS else entry.host.strip("[]")
+        address = loopback_address("127.0.0.1" if entry.host == "localhost" else entry.bare_host)
+        if not address:
+            _bind(entry, path, service)
+        elif entry.settings.mode == PUBLISH_MODE_ROUTED:
+            entry.pairs[:] = [(0, target) for _, target in entry.pairs]
+        else:
+            _add_loopback(entry, address, loopback, path, service)
+            continue
+        host = "" if entry.host in ANY_ADDRESS else entry.bare_host
         for published, target in entry.pairs:
-            config = PortConfig(target=target, published=published if is_published else 0)
+            config = PortConfig(target=target, published=published)
             config.MergeFrom(entry.settings)
             ports[host, published, target, config.protocol] = config
-    return list(ports.values())
+    return EndpointSpec(ports=ports.values(), loopback_ports=loopback.values())
+
+
+def _add_loopback(
+    entry: _PortRange,
+    address: str,
+    ports: dict[tuple[str, int, int, int], PortConfig],
+    path: str,
+    service: Reader,
+) -> None:
+    """Add the ports of an entry on a loopback address, or warn why they are not published."""
+    protocol, reason = entry.settings.protocol, ""
+    if service.text("network_mode") == "host":
+        reason = "a container on the host's network listens on the node itself; remove it"
+    elif protocol == PROTOCOL_SCTP:
+        reason = "SCTP does not work on a loopback address; use another address"
+    for published, target in () if reason else entry.pairs:
+        key = (address, published, 0 if published else target, protocol)
+        if key in ports and ports[key].target != target:
+            reason = f"port {published} already leads to {ports[key].target}; use another port"
+            continue
+        ports[key] = config = PortConfig(target=target, published=published)
+        config.MergeFrom(entry.settings)
+        config.address, config.mode = address, PUBLISH_MODE_HOST
+    if reason:
+        service.problems.warn(entry.host_place, path, f"is not published: {reason}")
 
 
 def _short(item: Value, path: str, service: Reader) -> _PortRange | None:
@@ -84,22 +124,15 @@ def _short(item: Value, path: str, service: Reader) -> _PortRange | None:
     return _PortRange(PortConfig(protocol=PROTOCOLS[protocol]), pairs, host, item.place)
 
 
-def _bind(entry: _PortRange, path: str, service: Reader) -> bool:
-    """Apply the host address. Return False for a loopback address, which is not published."""
-    host, place = entry.host, entry.host_place
-    if host in ANY_ADDRESS:
-        return True
+def _bind(entry: _PortRange, path: str, service: Reader) -> None:
+    """Apply the host address."""
+    if entry.host in ANY_ADDRESS:
+        return
     try:
-        address = ip_address("127.0.0.1" if host == "localhost" else host.strip("[]"))
+        entry.settings.address = str(ip_address(entry.bare_host))
     except ValueError:
-        service.problems.add(place, path, f"found {host!r}", f"an IP address, or {SHORT_SYNTAX}")
-        return True
-    if not address.is_loopback:
-        entry.settings.address = str(address)
-        return True
-    entry.settings.mode = PUBLISH_MODE_ROUTED
-    service.problems.warn(place, path, f"is not published: {host} is a loopback address")
-    return False
+        expected = f"an IP address, or {SHORT_SYNTAX}"
+        service.problems.add(entry.host_place, path, f"found {entry.host!r}", expected)
 
 
 def _pairs(published: str, target: str) -> list[tuple[int, int]] | None:

@@ -21,7 +21,6 @@ from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import (
     ContainerSpec,
     CronJobSpec,
-    EndpointSpec,
     ServiceSpec,
     TaskSpec,
 )
@@ -60,7 +59,7 @@ def read_service(
             containers=[container(name, service)],
             networks=read_attachments(service, declarations.networks, context),
         ),
-        endpoint=EndpointSpec(ports=read_ports(service, context)),
+        endpoint=read_ports(service, context),
         depends_on=read_dependencies(service, declarations.active_services, context),
     )
     if service.text("network_mode") == "none":

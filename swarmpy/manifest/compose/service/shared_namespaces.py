@@ -133,6 +133,7 @@ def _move(name: str, moved: ServiceSpec, host: ServiceSpec, context: Context) ->
     host.task.containers.append(container)
     host.task.init_containers.extend(moved.task.init_containers)
     host.endpoint.ports.extend(moved.endpoint.ports)
+    host.endpoint.loopback_ports.extend(moved.endpoint.loopback_ports)
     attachments = {item.network: item for item in host.task.networks}
     for own in moved.task.networks:
         if moved.container_name and own.network != context.stored_name(HOST):

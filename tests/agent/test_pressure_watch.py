@@ -1,8 +1,9 @@
-"""Disk pressure is reported at the start of each session and after each change."""
+"""Disk and memory pressure are reported at the start of each session and after each change."""
 
 from __future__ import annotations
 
 from swarmpy.agent.disk_pressure import GIB
+from swarmpy.agent.pressure_watch import PressureWatch
 from swarmpy.interfaces import DiskSpace
 from tests.agent.harness import AgentHarness, agent_test
 
@@ -22,3 +23,15 @@ async def test_disk_pressure_and_recovery_are_reported(harness: AgentHarness) ->
     await harness.stop_manager()
     await harness.start_manager()
     await harness.until(lambda: harness.manager.disks[3:] == [""])
+
+
+@agent_test
+async def test_memory_pressure_is_reported_once_it_lasts(harness: AgentHarness) -> None:
+    samples_mib = iter([900, 10, 900, 20, 30, 60, 900])
+    watch = PressureWatch(harness.runtime, harness.clock, lambda: (next(samples_mib) << 20, GIB))
+    report, reported = None, []
+    for _ in range(3):
+        report = await watch.report(report)
+        reported.append(report.memory_pressure)
+    assert reported == ["", "only 30 MiB of 1024 MiB of memory are available", ""]
+    assert next(samples_mib, None) is None
