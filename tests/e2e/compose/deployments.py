@@ -33,7 +33,10 @@ class Deployment(ABC):
 
     @abstractmethod
     def up(self, variables: Mapping[str, str]) -> None:
-        """Start or update the project. Its containers may still be starting afterwards."""
+        """Start or update the project. Its containers may still be starting afterwards.
+
+        The variable HOST is the host's address.
+        """
 
     @abstractmethod
     def down(self) -> None:
@@ -88,7 +91,11 @@ class ComposeDeployment(Deployment):
     def _compose(self, *args: str, **variables: str) -> None:
         program = tool("SWARMPY_TEST_DOCKER_COMPOSE")
         engine = self.host.docker_host
-        variables |= {"DOCKER_HOST": engine, "SOCKET": engine.removeprefix("unix://")}
+        variables |= {
+            "HOST": self.host.address,
+            "DOCKER_HOST": engine,
+            "SOCKET": engine.removeprefix("unix://"),
+        }
         result = subprocess.run(
             self.host.inside(program, "-p", self.name, "-f", str(self.file), *args),
             env={**os.environ, **variables},
@@ -111,6 +118,7 @@ class SwarmDeployment(Deployment):
 
     def up(self, variables: Mapping[str, str]) -> None:
         argv = ("stack", "deploy", "--detach", "--verbose", "-c", str(self.file), self.name)
+        variables = {"HOST": self.host.address, **variables}
         self.warnings = self._cluster.swarmpy(self.host, *argv, environment=variables).stderr
 
     def down(self) -> None:
