@@ -22,6 +22,7 @@ from swarmpy.pb.specs_pb2 import (
     VolumeSpec,
 )
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_FAILED
+from swarmpy.rpc import call_warnings
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
 from swarmpy.testing.fake_runtime import FakeRuntime
@@ -117,6 +118,22 @@ def simulated(scenario):
         run(main, 1)
 
     return test
+
+
+@simulated
+async def test_an_external_volume_is_reported_until_the_swarm_knows_it(scene):
+    async def warnings(**options):
+        request = api.DeployStackRequest(spec=StackSpec(name="s", services=[user()]), **options)
+        found = []
+        with call_warnings.handled_by(found.append):
+            await call_warnings.received(scene.swarm.client().DeployStack(request, timeout=15))
+        await scene.swarm.run_for(10)
+        return found
+
+    [planned] = await warnings(dry_run=True)
+    assert "external volume s_data" in planned
+    assert await warnings() == [planned]
+    assert await warnings() == []
 
 
 @simulated

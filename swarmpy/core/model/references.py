@@ -93,6 +93,9 @@ def resolve_references(spec: ServiceSpec, names: NameIndex) -> ServiceSpec:
         for i, attachment in enumerate(resolved.task.networks)
         if attachment.network not in names.networks
     ]
+    remedy = "create the missing objects, or correct the names"
+    if missing:
+        remedy += "; a network must come from swarmpy network create, not docker network create"
     key_errors: list[str] = []
     for field_path, kind, reference, is_optional in _references_with_paths(resolved.task):
         object_id = _resolve(kind, reference, names)
@@ -104,7 +107,7 @@ def resolve_references(spec: ServiceSpec, names: NameIndex) -> ServiceSpec:
             )
     lines = [f"{spec.name}: {line}" for line in (*missing, *key_errors)]
     if missing:
-        raise NotFound("\n".join(lines), remedy="create the missing objects, or correct the names")
+        raise NotFound("\n".join(lines), remedy=remedy)
     if key_errors:
         raise InvalidInput(
             "\n".join(lines), remedy="correct the key, or add it to the config or secret"

@@ -21,6 +21,15 @@ class VolumeNote(NamedTuple):
     """A service with one replica can start on an empty copy, and the user has not asked for it."""
 
 
+def unknown_volume_warning(name: str) -> str:
+    """Return the warning for an external volume that the swarm has no record of."""
+    return (
+        f"the swarm does not know the external volume {name}: a task uses the engine's volume of "
+        "that name on its node, and creates it empty if there is none; check the name, and "
+        "constrain the service to the node that has the data"
+    )
+
+
 def volume_note(
     volume: Volume, users: VolumeUsers, nodes: Mapping[str, Node], *, is_enabled: bool
 ) -> VolumeNote:

@@ -7,10 +7,11 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, VOLUME_MOVES, has_capability
+from swarmpy.core.container.template import is_template
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetVolumeError
 from swarmpy.core.model.events import service_event
 from swarmpy.core.model.volumes import follows_tasks, is_moving, mounted_volumes
-from swarmpy.core.stack.volume_notes import VolumeNote, volume_note
+from swarmpy.core.stack.volume_notes import VolumeNote, unknown_volume_warning, volume_note
 from swarmpy.core.volumes import binding
 from swarmpy.core.volumes.relocation import relocate
 from swarmpy.ids import IdSource
@@ -23,6 +24,7 @@ from swarmpy.manager.version_gate import gets_raft_log, managers_lacking
 from swarmpy.manager.volumes.controllers import cluster_state
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -56,7 +58,10 @@ def binding_actions(view: View, name: str, now_ms: int) -> tuple[Action, ...]:
 
 
 def planned_volumes(tx: Transaction, spec: StackSpec) -> list[VolumeNote]:
-    """Return a note for each declared volume that a stack, as written to `tx`, mounts."""
+    """Return a note for each known volume that a stack, as written to `tx`, mounts.
+
+    Warns about the others, which are external and may not exist at all.
+    """
     view, written = tx.view, {row.id: row for _, row in tx.services.written()}
     tasks = (*(item.task for item in spec.services), *(item.job.task for item in spec.cron_jobs))
     names = sorted({name for task in tasks for name in mounted_volumes(task)})
@@ -73,6 +78,8 @@ def planned_volumes(tx: Transaction, spec: StackSpec) -> list[VolumeNote]:
             kept = (row for row in view.services.by("volume", name) if row.id not in written)
             users = volume_users(view, name, (*kept, *changed[name]))
             notes.append(volume_note(volume, users, nodes, is_enabled=is_enabled))
+        elif not is_template(name):
+            warn(unknown_volume_warning(name))
     return notes
 
 
