@@ -28,12 +28,23 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.compose.deployments import ComposeDeployment, Deployment, SwarmDeployment
 from tests.e2e.hosts import Host
 from tests.e2e.kubernetes.real_clients import tool
+from tests.manifest.test_compose_schema import keys_of
 
 PROJECTS = sorted((Path(__file__).parent / "projects").glob("*.yaml"))
 DEFAULT_TIER = "shop"
 OBSERVE_S = 60.0
 AFTER_MISMATCH_S = 2.0
 """The timeout once the test has failed, so that it reports the other mismatches soon."""
+NOT_COMPARED = {
+    "Rejected, or only for Windows": "cpu_count cpu_percent credential_spec isolation models "
+    "provider umask",
+    "Needs hardware, or a feature of the kernel or the storage driver": "blkio_config "
+    "cgroup_parent cpu_rt_period cpu_rt_runtime gpus mem_swappiness oom_kill_disable storage_opt",
+    "Needs BuildKit, a registry or the default Docker socket": "build pull_refresh_after "
+    "use_api_socket",
+    "docker-compose skips it when it replaces a container": "pre_stop",
+}
+"""The keys of a service that no project uses, by reason."""
 
 
 @pytest.fixture(scope="module")
@@ -102,3 +113,10 @@ def test_a_project_behaves_as_under_docker_compose(cluster: Cluster, project: Pa
         results = {name: pool.submit(mismatches, one, project) for name, one in deployments.items()}
     lines = [f"{name}: {text}" for name, result in results.items() for text in result.result()]
     assert not lines, "\n".join(lines)
+
+
+def test_the_projects_use_every_key_of_the_specification() -> None:
+    files = [next(yaml.safe_load_all(path.read_text())) for path in PROJECTS]
+    used = {key for file in files for service in file["services"].values() for key in service}
+    unused = keys_of("service", "container_spec", "workload_spec").keys() - used
+    assert unused == set(" ".join(NOT_COMPARED.values()).split())

@@ -33,7 +33,7 @@ services:
     post_start: [{command: [touch, /tmp/started]}]
   terminal: {<<: *image, command: [sh], stdin_open: true, tty: true}
   piped: {<<: *image, command: [cat], stdin_open: true}
-  shared: {<<: *image, pid: host, ipc: host, uts: host}
+  shared: {<<: *image, labels: {tier: shared}, cgroup: host, pid: host, ipc: host, uts: host}
 ---
 - up: {}
 - {in: user, run: "id -u; id -G; pwd", prints: 1000 2000 3000 /new/directory}
@@ -52,3 +52,6 @@ services:
 - {in: terminal, run: "sleep 2; readlink /proc/1/fd/0", prints: /dev/pts/0}
 - {in: piped, run: "sleep 2; cat /proc/1/comm; readlink /proc/1/fd/0 | cut -d: -f1", prints: cat pipe}
 - {in: shared, run: "pidof dockerd >/dev/null && echo visible", prints: visible}
+- in: "@host"
+  run: docker inspect $(docker ps -qf label=tier=shared) -f '{{with .HostConfig}} {{.CgroupnsMode}} {{.IpcMode}} {{.UTSMode}} {{end}}'
+  prints: host host host

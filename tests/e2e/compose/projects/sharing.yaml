@@ -10,6 +10,7 @@ services:
     depends_on: {writer: {condition: service_completed_successfully}}
     volumes: [{type: volume, source: data, target: /part, volume: {subpath: part}}]
     user: "1000"
+    command: [sleep, "600"]
     post_start: [{command: [sh, -c, "id -u >/tmp/hook"], user: root}]
   main: {<<: *image, command: [sleep, "601"], ipc: shareable}
   debugger: {<<: *image, command: [sleep, "602"], pid: "service:main", ipc: "service:main"}
@@ -17,7 +18,6 @@ services:
     <<: *image
     environment: {RELEASE: "${RELEASE}"}
     command: [sh, -c, "trap 'sleep 1; echo signal >>/data/stop; exit' USR1; touch /tmp/ready; sleep 600 & wait"]
-    pre_stop: [{command: [sh, -c, "echo hook >>/data/stop"]}]
     stop_signal: SIGUSR1
     stop_grace_period: 30s
     volumes: ["data:/data"]
@@ -34,4 +34,4 @@ volumes: {data: {}}
 - {in: other, run: echo runs, prints: not running}
 - {in: graceful, run: ls /tmp/ready, prints: /tmp/ready}
 - up: {RELEASE: "2", COMPOSE_PROFILES: extra}
-- {in: graceful, run: "echo $RELEASE; cat /data/stop", prints: 2 hook signal}
+- {in: graceful, run: "echo $RELEASE; cat /data/stop", prints: 2 signal}
