@@ -13,7 +13,6 @@ from urllib.parse import urlencode
 
 import pytest
 from websockets.exceptions import InvalidStatus
-from websockets.sync.client import connect
 
 from swarmpy import SyncClient
 from swarmpy.errors import PermissionDenied
@@ -25,6 +24,7 @@ from swarmpy.testing.conformance.volume_data import plain_tar
 from tests.e2e.cluster import until
 from tests.e2e.kubernetes.test_kubernetes_api import KUBECTL
 from tests.e2e.loopback import loopback_swarm
+from tests.e2e.secure_websocket import connect
 
 pytestmark = pytest.mark.timeout(300)
 

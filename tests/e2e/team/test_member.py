@@ -64,8 +64,17 @@ class Member:
         return result.stdout
 
 
-def test_a_member_with_only_an_invitation_works_in_its_namespace_and_in_no_other(tmp_path):
-    alice = Member(tmp_path)
+@pytest.fixture
+def alice(tmp_path):
+    """Afterwards, remove the images that she built, because other tests share the engine."""
+    member = Member(tmp_path)
+    yield member
+    docker = ("docker", "--host", ENGINE, "image")
+    if images := set(member.tool(*docker, "ls", "--quiet", "shop-web").split()):
+        member.tool(*docker, "rm", "--force", *images)
+
+
+def test_a_member_with_only_an_invitation_works_in_its_namespace_and_in_no_other(alice, tmp_path):
     with local_swarm(workers=0) as swarm:
         for version in ("1", "2"):  # two revisions, so that only the permission stops a rollback
             other = UNBUILT.replace("echo 0", f"echo {version}")
