@@ -13,6 +13,7 @@ x-peer: &peer
     exec httpd -f -p 0.0.0.0:80 -h /www
 services:
   web: {<<: *image, command: *peer, ports: ["8080:80", "8090-8091:80-81", "80:80"]}
+  local: {<<: *image, environment: {GREETING: local}, ports: ["127.0.0.1:8105:80"]}
   client: {<<: *image, extra_hosts: ["host.docker.internal:host-gateway"]}
   onhost: {<<: *image, network_mode: host, environment: {GREETING: onhost, PORT: 8100}}
   onhostports: {<<: *image, network_mode: host, environment: {GREETING: onhostports, PORT: 8101}, ports: ["8101:8101"]}
@@ -51,6 +52,9 @@ networks: {inner: {internal: true}}
 - in: udp
   run: /usr/bin/python3 -c "from socket import *; s = socket(type=SOCK_DGRAM); s.settimeout(2); s.connect(('udp', 53)); s.send(b'x'); print(bool(s.recv(99)))"
   prints: "True"
+- {in: "@host", run: "get 127.0.0.1:8105 | cut -d' ' -f1; get $HOST:8105 || echo closed", prints: local closed}
+- {in: "@client", run: "get $HOST:8105 || echo closed", prints: closed}
+- {in: client, run: "get local | cut -d' ' -f1; get $HOST:8105 || echo closed", prints: local closed}
 - {in: isolated, run: "ls /sys/class/net", prints: lo}
 - {in: inside, run: "ping -c1 -W1 10.99.0.1 >/dev/null || echo cut off", prints: cut off}
 - {in: "@client", run: "sleep 2; get $HOST:8103 | cut -d' ' -f1", prints: ""}
