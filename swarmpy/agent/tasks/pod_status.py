@@ -12,6 +12,7 @@ from swarmpy.core.container.pod_container import (
 )
 from swarmpy.core.container.step import ObservedState, Report
 from swarmpy.core.model.pod import SANDBOX, all_containers
+from swarmpy.core.network.loopback import loopback_targets
 from swarmpy.pb.objects_pb2 import OfflineRestarts, Task, TaskStatus
 from swarmpy.pb.types_pb2 import (
     CONTAINER_STATE_ENDED,
@@ -162,7 +163,7 @@ def status_of(
     running = (entry for entry in observed.pod.containers.values() if entry.running)
     del status.loopback_targets[:]
     status.loopback_targets.extend(
-        next(filter(None, (entry.loopback_targets for entry in running)), ())
+        next(filter(None, (loopback_targets(task, entry) for entry in running)), ())
     )
     status.message = before.volume_error or _status_message(task, statuses)
     return status

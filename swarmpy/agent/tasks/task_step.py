@@ -43,6 +43,7 @@ from swarmpy.core.container.step import (
 )
 from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.requests import has_gpus
+from swarmpy.core.network.loopback import loopback_targets
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ACCEPTED,
@@ -147,13 +148,17 @@ def _while_running(task: Task, observed: ObservedState, container: Container, no
             return _report(observed, TASK_STATE_STARTING, now_ms)
         return AwaitExit()
     status = observed.status
+    targets = loopback_targets(task, container)
     has_changed = (
         tuple(status.ports) != container.ports
-        or tuple(status.loopback_targets) != container.loopback_targets
+        or tuple(status.loopback_targets) != targets
         or (status.unready and container.healthy is not False)
     )
     if state < TASK_STATE_RUNNING or has_changed:
-        return _report(observed, TASK_STATE_RUNNING, now_ms)
+        report = _report(observed, TASK_STATE_RUNNING, now_ms)
+        del report.status.loopback_targets[:]
+        report.status.loopback_targets.extend(targets)
+        return report
     return AwaitExit()
 
 
@@ -217,6 +222,7 @@ def _report(
         error=error,
         container_id=before.container_id,
         ports=before.ports,
+        loopback_targets=before.loopback_targets,
         started_at_ms=before.started_at_ms,
         image_digests=before.image_digests,
         has_anonymous_volumes=before.has_anonymous_volumes,
@@ -235,7 +241,6 @@ def _report(
         if container.running:
             del status.ports[:]
             status.ports.extend(container.ports)
-            status.loopback_targets.extend(container.loopback_targets)
         if container.exit is not None:
             status.exited = True
             status.exit_code = container.exit.code

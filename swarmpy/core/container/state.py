@@ -37,7 +37,7 @@ class Container:
     ports: tuple[PortBinding, ...] = ()
     """The task's port bindings. In a pod, only one container reports them."""
     loopback_targets: tuple[PortBinding, ...] = ()
-    """As in `TaskStatus`, and reported like `ports`."""
+    """As in `TaskStatus`. Only a container without an `address` reports them."""
     name: str = ""
     """The container's name within its pod; `SANDBOX` for the sandbox."""
     run_id: str = ""

@@ -16,16 +16,18 @@ from ipaddress import ip_address
 from typing import Final
 
 from swarmpy.core.cluster.capabilities import LOOPBACK_PORTS, has_capability
+from swarmpy.core.container.state import Container
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.task import has_node, is_live, is_serving, is_terminated, since_ms
 from swarmpy.core.network.ports import port_runs, protocol_suffix
 from swarmpy.core.network.routing import Endpoint, Listener
 from swarmpy.pb.objects_pb2 import Node, Service, Task
-from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, TASK_STATE_REMOVE, PortConfig
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, TASK_STATE_REMOVE, PortBinding, PortConfig
 
 CLAIM_KEPT_MS: Final = 10_000
 """How long a task that has ended keeps other services from taking its replacement's port."""
+UNREACHABLE: Final = "its task has no network, or is a process that an older version started"
 INGRESS: Final = "the ingress uses this port"
 
 
@@ -41,6 +43,17 @@ def loopback_address(text: str) -> str:
 
 def listener_of(port: PortConfig) -> Listener:
     return Listener(format_protocol(port.protocol), port.published, port.address)
+
+
+def loopback_targets(task: Task, container: Container) -> tuple[PortBinding, ...]:
+    """Return where the node reaches the targets of a task's loopback ports in a container."""
+    if not (task.loopback_ports and container.address):
+        return container.loopback_targets
+    keys = dict.fromkeys((one.port.protocol, one.port.target) for one in task.loopback_ports)
+    return tuple(
+        PortBinding(protocol=protocol, target=target, address=container.address)
+        for protocol, target in keys
+    )
 
 
 def stamp_claims(task: Task, siblings: Iterable[Task], now_ms: int) -> None:
@@ -92,10 +105,18 @@ def grants(tasks: Iterable[Task], reserved: Callable[[Listener], str], now_ms: i
             found = endpoints.setdefault((task.service_id, listener), [])
             found.extend(_endpoints(task, claim.port) if is_serving(task) else ())
 
+    serving = {(task.service_id, listener_of(one.port)) for one, task in claims if is_serving(task)}
+
     def conflict(service_id: str, listener: Listener) -> str:
         owner = owners[listener]
         taken = "" if owner.service_id == service_id else _published_by(owner.service_name)
-        return reserved(listener) or conflict_with(listener, on_host) or taken
+        is_unreachable = (service_id, listener) in serving and not endpoints[service_id, listener]
+        return (
+            reserved(listener)
+            or conflict_with(listener, on_host)
+            or taken
+            or (UNREACHABLE if is_unreachable else "")
+        )
 
     return [Grant(*key, tuple(sorted(found)), conflict(*key)) for key, found in endpoints.items()]
 

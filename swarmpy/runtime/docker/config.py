@@ -140,7 +140,6 @@ SERVICE_LABEL = "swarmpy.service"
 SERVICE_ID_LABEL = "com.docker.swarm.service.id"
 SLOT_LABEL = "swarmpy.slot"
 PORTS_LABEL = "swarmpy.ports"
-LOOPBACK_LABEL = "swarmpy.loopback-ports"
 IMAGE_LABEL = "swarmpy.image"
 DIGEST_LABEL = "swarmpy.digest"
 NANOSECONDS = 1_000_000_000
@@ -277,14 +276,12 @@ def swarm_labels(task: Task, node_id: str) -> dict[str, str]:
 
 
 def _labels(task: Task, node_id: str) -> dict[str, str]:
-    loopback = ",".join(dict.fromkeys(port_key(claim.port) for claim in task.loopback_ports))
     return {
         NODE_LABEL: node_id,
         TASK_LABEL: task.id,
         SERVICE_LABEL: task.service_name,
         SLOT_LABEL: str(task.slot),
         PORTS_LABEL: ",".join(map(port_key, task.ports)),
-        **({LOOPBACK_LABEL: loopback} if loopback else {}),
     }
 
 

@@ -98,7 +98,7 @@ def plan_member(
     """Return one container of a pod, in the namespaces of its sandbox."""
     single = _single_container_task(task, spec)
     _clear_shared_settings(single.spec.containers[0])
-    del single.ports[:], single.loopback_ports[:]
+    del single.ports[:]
     plan = plan_container(single, {}, files, node_id, "")
     body, host = plan.body, plan.body["HostConfig"]
     for key in ("Hostname", "ExposedPorts"):

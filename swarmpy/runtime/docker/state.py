@@ -17,7 +17,6 @@ from swarmpy.runtime.docker.client import open_stream
 from swarmpy.runtime.docker.config import (
     DIGEST_LABEL,
     IMAGE_LABEL,
-    LOOPBACK_LABEL,
     PORTS_LABEL,
     TASK_LABEL,
 )
@@ -87,7 +86,6 @@ def container_of(inspected: dict[str, Any]) -> Container:
         health_probe=health_probe(config) if healthy is False else None,
         health_output=_health_output(state) if unhealthy else "",
         ports=_ports(inspected) if running else (),
-        loopback_targets=_loopback_targets(inspected) if running else (),
         name=config["Labels"].get(CONTAINER_LABEL, ""),
         run_id=str(state["StartedAt"]) if was_started(inspected) else "",
         address=_address(inspected) if running else "",
@@ -178,17 +176,6 @@ def _ports(inspected: dict[str, Any]) -> tuple[PortBinding, ...]:
                 )
             )
     return tuple(bindings)
-
-
-def _loopback_targets(inspected: dict[str, Any]) -> tuple[PortBinding, ...]:
-    """Return the targets on the container's own address. The engine does not publish them."""
-    keys = inspected["Config"]["Labels"].get(LOOPBACK_LABEL, "")
-    if not keys or not (address := _address(inspected)):
-        return ()
-    return tuple(
-        PortBinding(protocol=PROTOCOLS[protocol], target=int(target), address=address)
-        for target, _, protocol in (key.partition("/") for key in keys.split(","))
-    )
 
 
 def unbound_ipv6_ports(inspected: dict[str, Any]) -> list[str]:

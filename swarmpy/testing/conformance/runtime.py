@@ -10,6 +10,7 @@ from itertools import count
 from typing import TypeAlias
 
 from swarmpy.core.container.state import Container
+from swarmpy.core.network.loopback import loopback_targets
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused, WrongState
 from swarmpy.interfaces import Dependencies, Runtime, Usage
 from swarmpy.pb.dispatcher_pb2 import ExecInput, LogOptions
@@ -136,7 +137,8 @@ async def a_loopback_port_gets_no_task_port(bench: Bench) -> None:
     await bench.runtime.prepare(task, NOTHING)
     started = await bench.runtime.start(task.id)
     assert started.ports == ()
-    assert [(one.target, bool(one.address)) for one in started.loopback_targets] == [(8080, True)]
+    targets = loopback_targets(task, started)
+    assert [(one.target, bool(one.address)) for one in targets] == [(8080, True)]
 
 
 async def nodes_do_not_see_each_other_s_containers(bench: Bench) -> None:
