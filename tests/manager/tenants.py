@@ -9,6 +9,7 @@ from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.core.cluster.capabilities import CAPABILITIES, KUBERNETES_OBJECTS
 from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.specs_pb2 import StackSpec
 from tests.manager.two_managers import two_managers
@@ -82,6 +83,16 @@ class Tenants:
     def __init__(self, managers, admin, ed):
         self.managers = managers
         self.store, self.admin, self.ed = managers.stores["m1"], admin, ed
+
+    def specs(self):
+        """Return what the stacks declare. Unlike the store's index, no controller changes it."""
+        view = self.store.view
+        found = {
+            (table, row.id): row.spec.SerializeToString(deterministic=True)
+            for table in KIND_OF_TABLE
+            for row in view.table(table)
+        }
+        return found, {row.name for row in view.stacks}, {row.id for row in view.stack_revisions}
 
     def service(self, name):
         return self.store.view.services.resolve(name)

@@ -69,10 +69,10 @@ async def swarm():
 
 
 async def assert_denied(swarm, call, message):
-    before = swarm.store.index
+    before = swarm.specs()
     with pytest.raises(PermissionDenied, match=message) as denied:
         await call
-    assert swarm.store.index == before
+    assert swarm.specs() == before
     return denied.value
 
 

@@ -53,11 +53,11 @@ def limit(memory, replicas=1):
 
 
 async def refused(swarm, request, message):
-    index = swarm.store.index
+    before = swarm.specs()
     for request.dry_run in (True, False):
         with pytest.raises(PermissionDenied, match=message):
             await swarm.ed.apply_objects(request)
-    assert swarm.store.index == index
+    assert swarm.specs() == before
 
 
 async def test_a_quota_binds_an_account_but_not_an_administrator(swarm):
