@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 
 from swarmpy.core.binds.tree import check_tree, has_content, is_directory
 from swarmpy.core.container.docker_socket import is_engine_socket
-from swarmpy.core.container.template import is_template
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.binds_pb2 import BindSource

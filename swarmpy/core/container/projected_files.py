@@ -14,13 +14,13 @@ from swarmpy.core.container.template import (
     expand_environment,
     expand_references,
     expand_variables,
-    is_template,
     render,
 )
 from swarmpy.core.model.binds import DIRECTORY_KEY
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import hostname_of
+from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.errors import InvalidInput, TaskRefused
 from swarmpy.pb.binds_pb2 import FileTree

@@ -26,6 +26,7 @@ from swarmpy.core.container.template_parser import Action, Constant, Node, Selec
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import is_one_off
+from swarmpy.core.model.template_text import is_template
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import NodeDescription, Task
 
@@ -99,24 +100,9 @@ STACK_LABEL = "com.docker.stack.namespace"
 """The label in which Swarm stores the name of a service's stack."""
 FUNCTIONS = ("config", "env", "secret")
 """The additional functions of configs and secrets."""
-ESCAPED_BRACES = '{{"{{"}}'
 _OWN_FIELD = re.compile(r"(?<!\w)\.(?:Service|Node|Task)\b")
 UNKNOWN = "\0"
 """Stands for text that is not known until the task has a node. See `render`."""
-
-
-def is_template(text: str) -> bool:
-    return "{{" in text
-
-
-def escape_template(text: str) -> str:
-    """Escape text so that template expansion leaves it unchanged."""
-    return text.replace("{{", ESCAPED_BRACES)
-
-
-def unescape_template(text: str) -> str:
-    """Reverse `escape_template`."""
-    return text.replace(ESCAPED_BRACES, "{{")
 
 
 def is_foreign_template(text: str) -> bool:

@@ -8,8 +8,9 @@ import re
 from collections.abc import Iterable
 
 from swarmpy.core.container.devices import parse_device
-from swarmpy.core.container.template import check_template, is_template
+from swarmpy.core.container.template import check_template
 from swarmpy.core.model.pod import CONTAINER_PREFIX
+from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.files import check_environment_from, check_files

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from ipaddress import ip_network
 from typing import Any
 
-from swarmpy.core.container.template import is_template
+from swarmpy.core.model.template_text import is_template
 from swarmpy.core.network.overlay import OVERLAY
 from swarmpy.dockerapi.importer.placement import adapt_placement
 from swarmpy.dockerapi.importer.source import DockerSwarm

@@ -9,7 +9,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
-from swarmpy.core.container.template import is_template
+from swarmpy.core.model.template_text import is_template
 from swarmpy.core.scheduler.constraint import HOSTNAME
 from swarmpy.dockerapi.swarm.schema import Json
 from swarmpy.dockerapi.swarm.to_native import ARCHITECTURES, CONSTRAINT, Conversion

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from swarmpy.core.container.template import is_template
+from swarmpy.core.model.template_text import is_template
 from swarmpy.core.network.overlay import MTU_OPTION
 from swarmpy.dockerapi.importer.inventory import KINDS, Inventory, UniqueNames, references
 from swarmpy.manifest.compose.networks import HOST

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.core.container.template import is_template
+from swarmpy.core.model.template_text import is_template
 from swarmpy.core.scheduler.constraint import HOSTNAME, is_key
 from swarmpy.core.update.strategies import set_update_all_at_once
 from swarmpy.core.validation.errors import REPLICAS_MAX

@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from swarmpy.core.container.devices import GPU
-from swarmpy.core.container.template import unescape_template
 from swarmpy.core.model.pod import all_containers, start_order
 from swarmpy.core.model.pod_identity import HASH_LETTERS, template_hash
 from swarmpy.core.model.protocol import format_protocol
+from swarmpy.core.model.template_text import is_template, unescape_template
 from swarmpy.core.network.kubernetes_service import HOST_NETWORK
 from swarmpy.core.scheduler.constraint import NODE_LABEL, OR
 from swarmpy.kubernetes.encode.metadata import (
@@ -276,8 +276,6 @@ def pod_spec(
 def _literal_hostname(hostname: str) -> str:
     if not hostname:
         return ""
-    from swarmpy.core.container.template import is_template  # noqa: PLC0415  slow to import
-
     return "" if is_template(hostname) else hostname
 
 

@@ -8,7 +8,8 @@ from functools import cached_property
 from typing import Any
 
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.container.template import FIELDS, is_template, render
+from swarmpy.core.container.template import FIELDS, render
+from swarmpy.core.model.template_text import is_template
 from swarmpy.core.network.reserved_ports import ReservedPorts
 from swarmpy.core.routes.host_claims import HostClaim, HostOwners, patterns_of
 from swarmpy.manager.auth.namespaces import Namespaces, name_of

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, VOLUME_MOVES, has_capability
-from swarmpy.core.container.template import is_template
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetVolumeError
 from swarmpy.core.model.events import service_event
+from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import follows_tasks, is_moving, mounted_volumes
 from swarmpy.core.stack.volume_notes import VolumeNote, unknown_volume_warning, volume_note
 from swarmpy.core.volumes import binding

@@ -12,7 +12,7 @@
 
 from __future__ import annotations
 
-from swarmpy.core.container.template import is_template
+from swarmpy.core.model.template_text import is_template
 from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.scalars import as_boolean

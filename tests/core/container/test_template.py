@@ -9,17 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarmpy.core.container.template import (
-    FIELDS,
-    FUNCTIONS,
-    check_template,
-    is_template,
-    render,
-    values_of,
-)
+from swarmpy.core.container.template import FIELDS, FUNCTIONS, check_template, render, values_of
 from swarmpy.core.container.template_evaluator import check, evaluate
 from swarmpy.core.container.template_functions import BUILTINS, Struct
 from swarmpy.core.container.template_parser import parse_template
+from swarmpy.core.model.template_text import is_template
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.auth.scope import VARIABLE
 from swarmpy.pb.objects_pb2 import NodeDescription, Task

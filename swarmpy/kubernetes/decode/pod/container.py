@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from swarmpy.core.container.template import escape_template
 from swarmpy.core.model.protocol import PROTOCOLS as PROTOCOLS_BY_NAME
+from swarmpy.core.model.template_text import escape_template
 from swarmpy.kubernetes.decode.pod.downward_api import read_field
 from swarmpy.kubernetes.decode.pod.probes import read_hooks, read_probes
 from swarmpy.kubernetes.decode.pod.resources import read_amount, read_resources

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from swarmpy.core.container.template import escape_template
 from swarmpy.core.model.pod_identity import (
     JOB_PREFIX,
     POD_INDEX_LABEL,
     REVISION_LABEL,
     TEMPLATE_HASH_LABEL,
 )
+from swarmpy.core.model.template_text import escape_template
 from swarmpy.kubernetes.decode.pod.scope import PodScope
 from swarmpy.kubernetes.pod_fields import (
     FIELDS,

@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
-from swarmpy.core.container.template import escape_template, is_foreign_template
+from swarmpy.core.container.template import is_foreign_template
+from swarmpy.core.model.template_text import escape_template
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.characters import describe_characters
 from swarmpy.manifest.compose.context import Context
