@@ -268,12 +268,19 @@ def test_kubernetes_api(case):
 
 
 @pytest.mark.parametrize(
-    ("state", "has_hint"), [(t.TASK_STATE_COMPLETE, True), (t.TASK_STATE_FAILED, False)]
+    ("state", "error", "hints"),
+    [
+        (t.TASK_STATE_COMPLETE, "", ['restart: "no"']),
+        (t.TASK_STATE_FAILED, "health check failed: connection refused", ["start_period"]),
+        (t.TASK_STATE_FAILED, "terminated with exit code 1", []),
+    ],
 )
-def test_every_view_gives_the_hint_for_a_command_that_should_run_once(state, has_hint):
+def test_every_view_gives_the_hint_for_a_restart_that_compose_would_not_make(state, error, hints):
     row = replicated(1)
     restarted = b.task(of=row, on="n1", state=t.TASK_STATE_STARTING)
-    restarted.previous.CopyFrom(o.PreviousAttempt(task_id="t", restarts=3, state=state))
+    restarted.previous.CopyFrom(
+        o.PreviousAttempt(task_id="t", restarts=3, state=state, error=error)
+    )
     replicas = Replicas(row, [restarted], {})
     [problem] = service_status(row, ServiceLookup({}.get, lambda _: replicas), NOW).problems
     texts = (
@@ -281,4 +288,12 @@ def test_every_view_gives_the_hint_for_a_command_that_should_run_once(state, has
         explain_service(row, ExplainInput(NODES, [row], [restarted], NOW)).summary,
         progress_of(replicas, since_version=0, asked_spec_version=1).hint,
     )
-    assert ['restart: "no"' in text for text in texts] == [has_hint] * 3
+    for text in texts:
+        assert [hint for hint in ('restart: "no"', "start_period") if hint in text] == hints
+
+
+def test_a_replica_that_passes_its_health_check_again_has_no_hint():
+    row = replicated(1)
+    recovered = b.task(of=row, on="n1", state=t.TASK_STATE_RUNNING)
+    recovered.previous.error = "health check failed"
+    assert Replicas(row, [recovered], {}).restart_hint == ""

@@ -102,7 +102,7 @@ class ServiceProgress:
     failing_task_id: str = field(default="", compare=False)
     """The task whose logs best explain a failure or delay; empty once it has converged."""
     hint: str = field(default="", compare=False)
-    """Advice if its tasks exit with code 0 and are restarted."""
+    """Advice if its tasks are restarted after exit code 0 or a failed health check."""
     has_loopback_ports: bool = field(default=False, compare=False)
 
     @property
@@ -212,7 +212,7 @@ def progress_of(
         if done
         else wait.failed_task_id or failing_task_id(replicas.all_tasks, asked_spec_version),
         is_job=is_job(service),
-        hint=replicas.run_once_hint,
+        hint=replicas.restart_hint,
     )
 
 

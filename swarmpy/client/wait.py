@@ -279,8 +279,8 @@ def _raise_if_failed(progress: Progress) -> None:
         if service.rollout == ROLLOUT_STATE_PAUSED:
             raise Unhealthy(
                 f"the update of {service.name} is paused: {service.rollout_message}",
-                remedy=service.hint
-                or f"continue with swarmpy service resume {service.name}, revert with swarmpy "
+                remedy=(f"{service.hint}; " if service.hint else "")
+                + f"continue with swarmpy service resume {service.name}, revert with swarmpy "
                 f"service rollback {service.name}, or update to a working spec",
                 fields=_task_field(service),
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from swarmpy.core.model.task import HEALTH_CHECK_FAILED
 from swarmpy.pb.types_pb2 import PortBinding, Probe
 
 
@@ -61,4 +62,4 @@ class Container:
         """The status message for an unhealthy container; "" for any other."""
         if not self.unhealthy:
             return ""
-        return "health check failed" + (f": {self.health_output}" if self.health_output else "")
+        return HEALTH_CHECK_FAILED + (f": {self.health_output}" if self.health_output else "")

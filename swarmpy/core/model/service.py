@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from math import ceil, floor
 
-from swarmpy.core.model.task import is_terminated
+from swarmpy.core.model.task import HEALTH_CHECK_FAILED, is_terminated
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -31,7 +31,12 @@ from swarmpy.pb.objects_pb2 import (
     Task,
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.pb.types_pb2 import RESTART_CONDITION_ANY, TASK_STATE_COMPLETE, Budget
+from swarmpy.pb.types_pb2 import (
+    RESTART_CONDITION_ANY,
+    TASK_STATE_COMPLETE,
+    TASK_STATE_RUNNING,
+    Budget,
+)
 
 NO_STACK = "default"
 """The namespace of services that belong to no stack."""
@@ -215,6 +220,19 @@ def run_once_hint(service: Service, task: Task) -> str:
         f"{service.spec.name} is restarted even after exit code 0; to run it once, set "
         'restart: "no" (--restart-condition none)'
     )
+
+
+def restart_hint(service: Service, task: Task) -> str:
+    """Return the advice for a restart that `docker compose up` would not have made, or ""."""
+    error = task.status.error if is_terminated(task) else task.previous.error
+    has_recovered = task.status.state == TASK_STATE_RUNNING
+    if error.startswith(HEALTH_CHECK_FAILED) and not (has_recovered or task.spec.HasField("pod")):
+        return (
+            f"{service.spec.name} is replaced when its health check, or its image's, fails; if it "
+            "starts slowly, raise healthcheck.start_period (--health-start-period), and otherwise "
+            f"compare the check with swarmpy service logs {service.spec.name}"
+        )
+    return run_once_hint(service, task)
 
 
 SETTLED_ROLLOUT_STATES = frozenset(

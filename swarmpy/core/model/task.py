@@ -34,6 +34,8 @@ from swarmpy.pb.types_pb2 import (
 )
 
 FAILED_STATES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
+HEALTH_CHECK_FAILED = "health check failed"
+"""How the error of a task that was stopped as unhealthy begins."""
 
 
 def is_valid_transition(current: TaskState.ValueType, next_state: TaskState.ValueType) -> bool:

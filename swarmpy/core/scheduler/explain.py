@@ -22,7 +22,7 @@ from swarmpy.core.model.service import (
     is_bare,
     is_skipped,
     is_stateful,
-    run_once_hint,
+    restart_hint,
     update_pause_reason,
 )
 from swarmpy.core.model.slots import slot_key
@@ -197,7 +197,7 @@ def explain_task(task: Task, state: ExplainInput) -> Explanation:
 
 
 def _hint(service: Service, tasks: Iterable[Task]) -> str:
-    return next((f"; {hint}" for task in tasks if (hint := run_once_hint(service, task))), "")
+    return next((f"; {hint}" for task in tasks if (hint := restart_hint(service, task))), "")
 
 
 def explain_service(service: Service, state: ExplainInput) -> Explanation:

@@ -27,7 +27,7 @@ from swarmpy.core.model.service import (
     may_complete,
     mode_of,
     recorded_job_status,
-    run_once_hint,
+    restart_hint,
     runs_to_completion,
 )
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key, slots_of
@@ -260,9 +260,9 @@ class Replicas:
         ]
 
     @property
-    def run_once_hint(self) -> str:
-        """The advice if a replica was last restarted because it exited with code 0, or ""."""
-        return next(filter(None, (run_once_hint(self.service, task) for task in self.tasks)), "")
+    def restart_hint(self) -> str:
+        """The advice if a replica exited with code 0 or failed its health check, or ""."""
+        return next(filter(None, (restart_hint(self.service, task) for task in self.tasks)), "")
 
     def state_of(self, task: Task) -> ReplicaState:
         return replica_state(self.service, task, self.nodes.get(task.node_id))

@@ -186,7 +186,7 @@ def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> li
         problems.append(Problem(severity, "JobFailed", service.job.message, remedy))
     elif failure := next(filter(None, failures), ""):
         remedy = f"swarmpy service ps {name}, and swarmpy service logs {name}"
-        remedy = replicas.run_once_hint or remedy
+        remedy = replicas.restart_hint or remedy
         problems.append(Problem(severity, "TasksFailing", f"{counts}; {failure}", remedy))
     elif not service.allocation_error and (delay := dependency_delay or _delay(replicas, now_ms)):
         remedy = f"swarmpy service ps {name}" if replicas.tasks else f"swarmpy why {name}"
