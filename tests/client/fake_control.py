@@ -410,6 +410,12 @@ class FakeControl(
         self.called("Exec")
         frames = aiter(requests)
         start = (await anext(frames)).start
+        if self.exit_before_attach is not None and not start.argv:
+            task = self.rows["tasks"][start.task_id]
+            task.status.MergeFrom(self.exit_before_attach)
+            self.put("tasks", task)
+            yield ExecOutput(error=f"task {task.id} is not running")
+            return
         yield ExecOutput(stdout=" ".join(start.argv).encode() + b"\n")
         if start.stdin:
             async for frame in frames:

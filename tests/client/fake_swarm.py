@@ -81,6 +81,8 @@ class FakeSwarm:
         self.stack_requests: list[api.DeployStackRequest] = []
         self.planned = api.DeployStackResponse()
         """The response to every dry-run deployment."""
+        self.exit_before_attach: TaskStatus | None = None
+        """The status that a task gets after the managers have accepted an attach call."""
         self.gossip: list[api.NodeGossip] = []
         self.probes: list[NodeProbe] = []
         self.silent_ids: list[str] = []

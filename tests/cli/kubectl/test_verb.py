@@ -10,6 +10,8 @@ from typer.core import TyperGroup
 from swarmpy.cli.kubectl import VERB_GROUPS, VERBS, KubectlGroup
 from swarmpy.cli.lazy import load_command
 from swarmpy.errors import PermissionDenied
+from swarmpy.pb.objects_pb2 import TaskStatus
+from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 from tests.cli.conftest import Run
 from tests.client.fake_control import FakeControl
 from tests.client.specs import web
@@ -102,3 +104,9 @@ def test_followed_logs_that_are_denied_end_with_a_message(
     result = run_with_web("logs", "-f", "deploy/web")
     assert result.exit_code == PermissionDenied.exit_code
     assert result.stderr.endswith("error: dev may not get pods/log\n")
+
+
+def test_attaching_to_a_container_that_has_just_exited_prints_its_logs(run_with_web, control):
+    control.exit_before_attach = TaskStatus(state=TASK_STATE_FAILED, exit_code=3)
+    result = run_with_web("attach", "deploy/web")
+    assert (result.exit_code, result.stdout.strip()) == (3, "hello 1"), result.output

@@ -13,7 +13,8 @@ from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
 from swarmpy.cli.output.terminal import exec_in_task
 from swarmpy.client.cache import ObjectCache
-from swarmpy.errors import Unhealthy, WrongState
+from swarmpy.core.model.task import is_terminated
+from swarmpy.errors import TaskRefused, TimedOut, Unhealthy, WrongState
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import pod_status_text
 from swarmpy.kubernetes.encode.kinds import find_kind
@@ -24,6 +25,8 @@ app = verb()
 
 STARTING_STATUSES = frozenset({"Pending", "ContainerCreating", "PodInitializing"})
 STARTED_STATUSES = frozenset({"Running", "Completed", "Error"})
+EXIT_REPORT_S = 10.0
+"""How long a node may take to report that a container has exited."""
 StdinOption = Annotated[bool, typer.Option("--stdin", "-i", help="Pass stdin to the container.")]
 TtyOption = Annotated[bool, typer.Option("--tty", "-t", help="Treat stdin as a TTY.")]
 
@@ -51,11 +54,25 @@ def attach_to_pod(
     uid = pod["metadata"]["uid"]
     try:
         exec_in_task(client, uid, (), interactive=interactive, tty=tty, container=container)
-    except WrongState:
+    except (WrongState, TaskRefused) as error:
+        # The node refuses if the container has exited and the managers do not know it yet.
+        if isinstance(error, TaskRefused) and not _ends_soon(client, uid):
+            raise
         for response in client.logs(uid, container=container):
             for line in response.lines:
                 render.echo_raw(line.data)
         raise typer.Exit(client.task(uid).status.exit_code) from None
+
+
+def _ends_soon(client: SyncClient, task_id: str) -> bool:
+    def has_ended(cache: ObjectCache) -> bool:
+        return task_id in cache.tasks and is_terminated(cache.tasks[task_id])
+
+    try:
+        wait_until(client, ["tasks"], has_ended, timeout_s=EXIT_REPORT_S, description="it ended")
+    except TimedOut:
+        return False
+    return True
 
 
 def wait_for_pod_start(
