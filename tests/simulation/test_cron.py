@@ -13,13 +13,15 @@ from swarmpy.testing.ticks import EVERY_MINUTE, Ticks, late
 
 pytestmark = pytest.mark.slow
 
-FAULT_PERIOD_S = 300.0
 MINUTE_MS = 60_000
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.long) for n in (1, 2))])
-def test_no_scheduled_time_runs_twice_or_is_skipped(seed: int) -> None:
-    outcome = run_seed(1000 + seed, trouble_s=FAULT_PERIOD_S)
+@pytest.mark.parametrize(
+    ("seed", "trouble_s"),
+    [(0, 150.0), *(pytest.param(n, 300.0, marks=pytest.mark.long) for n in range(3))],
+)
+def test_no_scheduled_time_runs_twice_or_is_skipped(seed: int, trouble_s: float) -> None:
+    outcome = run_seed(1000 + seed, trouble_s=trouble_s)
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])
 
 

@@ -100,7 +100,8 @@ def test_adding_a_peer_detects_and_repairs_a_removed_device(host: OverlayHost) -
     assert list(asyncio.run(host.overlay.found())) == [network()]
 
 
-def test_networks_that_come_and_go_leave_nothing(host: OverlayHost) -> None:
+@pytest.mark.parametrize("turns", [11, pytest.param(100, marks=pytest.mark.long)])
+def test_networks_that_come_and_go_leave_nothing(host: OverlayHost, turns: int) -> None:
     def left() -> tuple[str, str, int, set[str]]:
         mine = {path.name for path in DIRECTORY.glob(f"*{host.name}*")}
         return host.ip("link"), host.ip("route"), len(list(Path("/proc/self/fd").iterdir())), mine
@@ -109,7 +110,7 @@ def test_networks_that_come_and_go_leave_nothing(host: OverlayHost) -> None:
     host.install()
     gc.collect()  # descriptors left by other tests would otherwise close during the test
     before = left()
-    for turn in range(100):
+    for turn in range(turns):
         host.install(network(), network(1, is_encrypted=turn % 10 == 0))
         host.install()
     assert left() == before

@@ -265,6 +265,7 @@ def test_a_stack_is_edited_planned_and_deployed_against_the_plan(page: Page, swa
     check_page(page, "stack-history")
 
 
+@pytest.mark.long
 def test_every_list_is_accessible(page: Page) -> None:
     for route in ("stacks", "stacks/shop", "tasks", "nodes", "events"):
         go(page, route)
@@ -342,6 +343,7 @@ def test_a_node_is_drained_and_activated(page: Page) -> None:
     expect(status_of(page)).to_have_text("ready")
 
 
+@pytest.mark.long
 def test_the_tasks_of_a_dead_node_move(page: Page, swarm) -> None:
     node = page.locator(".node-map > li", has=page.get_by_role("link", name="n3", exact=True))
     expect(node.locator(".chip.ok").first).to_be_visible()

@@ -24,8 +24,9 @@ SERVICE_FILES = (
     "configs", "logging", "mounts", "networks", "options", "placement", "resources",
     "restart_config", "rollback_config", "secrets", "update_config",
 )  # fmt: skip
-FAST = ("docker_stack", "docker_swarm_service/misc")
+FAST = ("docker_stack",)
 SLOW = (
+    "docker_swarm_service/misc",
     "docker_config",
     "docker_node",
     "docker_node_info",
