@@ -1,8 +1,8 @@
-"""Repeats a cycle of work on a manager and a worker, and reports the growth per cycle.
+"""Repeats a cycle of work on two managers and a worker, and reports the growth per cycle.
 
     scripts/bench soak [--minutes N] [--output DIRECTORY]
 
-The first third of the time is the warm-up. The exit code is 1 if a step failed.
+The first half of the time is the warm-up. The exit code is 1 if a step failed.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tests.e2e.local_swarm import LocalSwarm, require_engine
 from tests.e2e.loopback import state_directory
 from tests.e2e.s3_server import s3_server
 
-CENSUS_AT = (1 / 3, 2 / 3, 1)
+CENSUS_AT = (1 / 2, 2 / 3, 5 / 6, 1)
 """Fractions of the duration after which objects are counted. The first ends the warm-up."""
 
 
@@ -32,14 +32,15 @@ def start_nodes(swarm: LocalSwarm, probe_dir: Path) -> None:
     swarm.environment |= probe
     swarm.bootstrap()
     swarm.add_worker()
+    swarm.join(3, "manager")
     for name in probe:  # commands start faster without it
         del swarm.environment[name]
-    swarm.until_all_ready()
+    swarm.until_ready(1, managers=2, nodes=3)
 
 
 def run_cycle(workload: Workload, cycle: int) -> int:
     """Run all steps at once, and return the number that failed."""
-    steps = workload.steps()
+    steps = workload.steps(cycle)
     with ThreadPoolExecutor(len(steps)) as pool:
         runs = [pool.submit(step, f"{step.__name__[:4]}{cycle}") for step in steps]
     errors = [error for run in runs if (error := run.exception())]

@@ -19,7 +19,7 @@ from swarmpy.runtime.disk_space import tree_bytes
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import LocalSwarm, docker
 
-NODES = {1: "manager", 2: "worker"}
+NODES = {1: "leader", 2: "worker", 3: "follower"}
 LISTINGS = {"container": ["--all"], "image": ["--all"], "network": [], "volume": []}
 PROBE_TIMEOUT_S = 60
 COUNTS_SHOWN = 40

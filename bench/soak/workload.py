@@ -5,16 +5,19 @@ from __future__ import annotations
 import json
 import os
 import select
+import shutil
 import socket
 import ssl
 import struct
 import subprocess
+import time
 from collections.abc import Callable
 from pathlib import Path
 
 from swarmpy import SyncClient
+from swarmpy.dashboard.auth.sessions import LOGINS_PER_S
 from tests.e2e.cluster import until
-from tests.e2e.command_line import SWARMPY
+from tests.e2e.command_line import SWARMPY, wipe
 from tests.e2e.dashboard.https_client import HttpsClient, code_of
 from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
 from tests.e2e.local_swarm import ENGINE, LocalSwarm, docker
@@ -22,6 +25,7 @@ from tests.e2e.s3_server import S3Server
 
 TIMEOUT_S = 120
 IMAGE = "swarmpy/hello:1"
+TEMPORARY_NODE, CYCLES_PER_NODE = 4, 10
 BASE_STACK = """
 services:
   web:
@@ -86,6 +90,7 @@ class Workload:
 
     def __init__(self, swarm: LocalSwarm, s3: S3Server, directory: Path) -> None:
         self._swarm, self._directory = swarm, directory
+        self._next_logins_s = 0.0
         swarm.environment["DOCKER_CONFIG"] = str(directory / "docker")
         self._kubectl = RealClient(tool("SWARMPY_TEST_KUBECTL"), write_kubeconfig(swarm, directory))
         swarm.must("docker-context", "--remote")
@@ -100,14 +105,33 @@ class Workload:
         swarm.must("cronjob", "create", "--name", "tick", "* * * * *", IMAGE, "--", "true")
         until(lambda: swarm.nodes[0].get(80, host="base.example"), TIMEOUT_S, "base is served")
 
-    def steps(self) -> list[Callable[[str], None]]:
+    def steps(self, cycle: int) -> list[Callable[[str], None]]:
+        if cycle % CYCLES_PER_NODE == 2:  # alone, because the other steps' tasks could run on it
+            return [self.node]
         return [
             self.stack, self.kubernetes, self.docker_api, self.crash_loop_and_cron_job,
             self.backups, self.streams, self.dashboard, self.ingress,
         ]  # fmt: skip
 
+    def node(self, name: str) -> None:
+        """Add a worker, kill its daemon, and remove it from the swarm."""
+        swarm, state_dir = self._swarm, self._swarm.dir(TEMPORARY_NODE)
+
+        def is_ready() -> bool:
+            nodes = swarm.rows("node", "ls")
+            return len(nodes) == 4 and all(node["status"]["state"] == "ready" for node in nodes)
+
+        swarm.join(TEMPORARY_NODE, "worker", "--hostname", name)
+        try:
+            until(is_ready, TIMEOUT_S, "the new node is ready")
+        finally:
+            swarm.kill(TEMPORARY_NODE)
+            wipe(state_dir)
+            shutil.rmtree(state_dir, ignore_errors=True)
+        swarm.must("node", "rm", "--force", name)
+
     def stack(self, name: str) -> None:
-        """Push an image, deploy it on both nodes, replace the secret, and remove everything."""
+        """Push an image, deploy it on all nodes, replace the secret, and remove everything."""
         swarm, image, context = self._swarm, f"{name}:1", self._directory / "image"
         context.mkdir(exist_ok=True)
         (context / "Dockerfile").write_text(f"FROM {IMAGE}\nCOPY data /data\n")
@@ -179,6 +203,9 @@ class Workload:
 
     def dashboard(self, _name: str) -> None:
         """Open two sessions. One logs out, and the other loses its connection."""
+        if time.monotonic() < self._next_logins_s:  # the manager limits the logins of a user
+            return
+        self._next_logins_s = time.monotonic() + 2 / LOGINS_PER_S
         for logs_out in (True, False):
             session = self._browser.log_in(code=code_of(self._swarm.must("dashboard", "login")))
             with session.websocket() as live:
