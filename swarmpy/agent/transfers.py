@@ -121,7 +121,8 @@ class NodeTransfers:
     ) -> FramedStream | None:
         """Return a stream on a direct connection, or None if there can be none."""
         now = self._clock.monotonic()
-        if self._port is None or not offer.address or now < self._retry_direct_at.get(node_id, now):
+        self._retry_direct_at = {key: at for key, at in self._retry_direct_at.items() if at > now}
+        if self._port is None or not offer.address or node_id in self._retry_direct_at:
             return None
         direct = FramedStream(f"node {node_id}")
         try:

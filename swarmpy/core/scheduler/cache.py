@@ -35,6 +35,8 @@ from swarmpy.pb.objects_pb2 import Node, Task
 
 SPLIT_ANYWHERE = range(1, 2 * MAX_ACTIONS_PER_DECISION)
 """A scheduling decision may be split after any action, even with events prepended."""
+MAX_ABSENT_NODES = 1000
+"""With more ids of removed nodes, the cache is rebuilt, which keeps only those that tasks name."""
 Occupancy: TypeAlias = tuple[str, bool]
 """What a task occupies: its node id, and whether it still occupies its slot."""
 
@@ -95,10 +97,10 @@ class SchedulerCache:
             self.node_infos[new.id].set_node(new)
 
     def add_node(self, node: Node) -> bool:
-        """Add a new node. Return False if tasks already refer to it, which needs a new cache."""
+        """Add a new node. Return False if that needs a new cache, as when tasks refer to it."""
         self._invalidate_nodes()
         self.node_infos[node.id] = NodeInfo(node)
-        return node.id not in self._absent_nodes
+        return node.id not in self._absent_nodes and len(self._absent_nodes) <= MAX_ABSENT_NODES
 
     def invalidate_context(self) -> None:
         """Discard the unfinished decision, because the scheduling context has changed."""

@@ -42,10 +42,17 @@ class ClockSkewMonitor:
             return
         now_s, first = self._ctx.clock.monotonic(), self._observed.get(node_id)
         if first is None or abs(skew_s - first.skew_s) > STEADY_WITHIN_S:
+            if first is None:
+                self._forget_removed_nodes()
             self._observed[node_id] = Observation(skew_s, now_s)
         elif now_s - first.since_s >= STEADY_FOR_S:
             self._reported.add(node_id)
             await self._report(node_id, skew_s)
+
+    def _forget_removed_nodes(self) -> None:
+        nodes = self._ctx.store.view.nodes
+        self._observed = {key: seen for key, seen in self._observed.items() if key in nodes}
+        self._reported = {key for key in self._reported if key in nodes}
 
     async def _report(self, node_id: str, skew_s: float) -> None:
         log.warning("clock_skew", node=node_id, skew_s=skew_s)

@@ -48,7 +48,7 @@ class LeaseKeeper:
         self._sessions = sessions
         self._renewals = renewals
         self._began_s: dict[str, float] = {}
-        """By lease id: when this leader last began a failover."""
+        """By lease id: when this leader began a failover, within the last RETRY_S."""
         self._plan_obstacles: dict[str, Obstacle | None] = {}
         self._planned_s = -math.inf
 
@@ -58,6 +58,8 @@ class LeaseKeeper:
             if ctx.clock.monotonic() - self._planned_s >= PLAN_CHECK_S:
                 self._planned_s, self._plan_obstacles = ctx.clock.monotonic(), {}
                 self._renewals.forget_others(ctx.store.view)
+                since_s = self._planned_s - RETRY_S
+                self._began_s = {key: at_s for key, at_s in self._began_s.items() if at_s > since_s}
             volumes = list(filter(concerns_leases, ctx.store.view.volumes))
             for volume in volumes:
                 try:
