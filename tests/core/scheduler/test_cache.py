@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION, AssignTask
-from swarmpy.core.scheduler.cache import SchedulerCache
+from swarmpy.core.scheduler.cache import MAX_ABSENT_NODES, SchedulerCache
 from swarmpy.core.scheduler.context import EMPTY_CONTEXT, SchedulingContext
 from swarmpy.core.scheduler.node_info import FAILURE_WINDOW_MS, NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import is_pending, place
@@ -205,6 +205,14 @@ def test_a_new_node_that_already_has_tasks_needs_a_new_cache() -> None:
     rows.put(task("t1", on="c", state=TASK_STATE_RUNNING))
     assert not rows.cache.add_node(node("b"))
     assert not rows.cache.add_node(node("c"))
+
+
+def test_a_cache_that_has_seen_many_nodes_leave_is_replaced() -> None:
+    cache = CachedState([]).cache
+    for number in range(MAX_ABSENT_NODES + 1):
+        assert cache.add_node(node(f"n{number}"))
+        cache.apply_node_change(node(f"n{number}"), None)
+    assert not cache.add_node(node("next"))
 
 
 # --- failures
