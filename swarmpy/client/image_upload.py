@@ -142,6 +142,9 @@ async def upload(
         async with aclosing(connection.converse(lambda c: c.PushImage, frames)) as responses:
             async for response in responses:
                 if response.HasField("result"):
+                    # Closing now would cancel the call, and its audited outcome would be unknown.
+                    with suppress(SwarmPyError):
+                        await anext(responses, None)
                     return response.result
                 missing[-1].set_result(list(response.missing.layers))
         raise OutcomeUnknown("the manager ended the call")

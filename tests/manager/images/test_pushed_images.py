@@ -36,7 +36,9 @@ from swarmpy.manager.dispatcher.assignments import assignments_for
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.images import keeper
 from swarmpy.manager.images.queries import UPGRADE_NOTICE, may_fetch
+from swarmpy.manager.server import ResponseWriter
 from swarmpy.manager.version_gate import require_can_manage
+from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_STARTED, AUDIT_OUTCOME_SUCCEEDED, AuditQuery
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_UPDATING, Task
 from swarmpy.pb.specs_pb2 import CronJobSpec, StackSpec
 from swarmpy.pb.types_pb2 import (
@@ -135,7 +137,7 @@ async def swarm(tmp_path, monkeypatch):
         node.description.ClearField("protocols")
         node.description.protocols.extend(to_wire(SUPPORTED))
 
-    async with two_managers() as managers, AsyncExitStack() as stack:
+    async with two_managers(audit_dir=tmp_path) as managers, AsyncExitStack() as stack:
         swarm = Swarm(managers, tmp_path, monkeypatch)
         await put(swarm.store, nodes=[builders.node("w2"), builders.node("w3")])
         for worker in swarm.workers.values():
@@ -164,6 +166,24 @@ async def test_only_missing_layers_travel_and_none_through_the_store(swarm, enco
         (ONE.content_id, True),
     ]
     assert sum(map(len, await swarm.store.snapshot())) < 100_000
+
+
+async def test_a_push_is_audited_as_succeeded(swarm, monkeypatch):
+    send = ResponseWriter.send
+
+    async def send_and_linger(self, message):
+        await send(self, message)
+        await asyncio.sleep(0.05)  # the client has the result before the handler returns
+
+    def outcomes():
+        entries = swarm.managers.audit_logs["m1"].read(AuditQuery()).entries
+        return {entry.outcome for entry in entries if "push" in entry.verb}
+
+    monkeypatch.setattr(ResponseWriter, "send", send_and_linger)
+    await swarm.push(ONE)
+
+    await until(lambda: len(outcomes()) == 2)
+    assert outcomes() == {AUDIT_OUTCOME_STARTED, AUDIT_OUTCOME_SUCCEEDED}
 
 
 async def test_a_task_gets_the_pinned_content_after_the_tag_has_moved(swarm):
