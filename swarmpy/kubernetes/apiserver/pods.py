@@ -12,7 +12,7 @@ from contextlib import aclosing
 from datetime import UTC, datetime
 from functools import partial
 
-from starlette.websockets import WebSocket, WebSocketDisconnect
+from starlette.websockets import WebSocket
 
 from swarmpy.client.client import Client
 from swarmpy.errors import SwarmPyError
@@ -103,8 +103,6 @@ async def serve_exec(client: Client, pod: Object, socket: WebSocket) -> None:
                     status = _exit_status(output.exit_code)
     except SwarmPyError as error:
         status = status_of(error)
-    except WebSocketDisconnect:
-        return
     await socket.send_bytes(bytes([STATUS]) + json.dumps(status).encode())
     await socket.close()
 

@@ -16,7 +16,7 @@ from starlette.middleware.trustedhost import TrustedHostMiddleware
 from starlette.requests import HTTPConnection, Request
 from starlette.responses import JSONResponse, Response, StreamingResponse
 from starlette.routing import Route, WebSocketRoute
-from starlette.websockets import WebSocket
+from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from swarmpy.client.client import Client
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
@@ -310,7 +310,8 @@ class ApiServer:
         except SwarmPyError as error:
             await socket.send_denial_response(_error_response(error))
             return
-        await serve(socket)
+        with suppress(WebSocketDisconnect):
+            await serve(socket)
 
 
 def _path(connection: HTTPConnection) -> str:

@@ -68,7 +68,7 @@ class SimulatedApi:
         address, metadata = f"{manager}:{API_PORT}", [(FOR_ACCOUNT, account_id)]
         self.client = Client(Connection([address], transport.channel, metadata=metadata))
         self.api = ApiServer(self.client, swarm.hosts["m1"].clock.now, feeds)
-        self._app = self.api.app()
+        self.app = self.api.app()
 
     @property
     def store(self):
@@ -142,7 +142,7 @@ class SimulatedApi:
         }
         incoming = asyncio.Queue()
         incoming.put_nowait({"type": "http.request", "body": body})
-        await self._app(scope, incoming.get, send)
+        await self.app(scope, incoming.get, send)
 
 
 def _named(name):
