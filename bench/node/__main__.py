@@ -1,6 +1,6 @@
 """Measures one node through its CLI, beside Docker on the same engine.
 
-    scripts/bench node [--quick] [--only cli|init|idle|stacks|logs]
+    scripts/bench node [--quick] [--only cli|init|idle|stacks|logs|edit]
     python -m bench.node --only quickstart
 
 All parts need the private network and engine that scripts/bench sets up. quickstart sets up its own
@@ -12,11 +12,12 @@ from __future__ import annotations
 import argparse
 import os
 
+from bench.node.edit_loop import edit
 from bench.node.logs import logs
 from bench.node.stacks import stacks
 from bench.node.startup import cli, idle, init, quickstart
 
-PARTS = {"cli": cli, "init": init, "idle": idle, "stacks": stacks, "logs": logs}
+PARTS = {"cli": cli, "init": init, "idle": idle, "stacks": stacks, "logs": logs, "edit": edit}
 
 
 def main() -> None:
