@@ -241,7 +241,9 @@ class Agent:
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
         routes.loopback = self._create_loopback_ports(dependencies, time)
         due = context.inventory_due
-        VolumeMoveHandlers(self.runtime, self.transfers, self.clock, context.images, due).register()
+        VolumeMoveHandlers(
+            self.runtime, self.transfers, self.clock, context.images, due, dependencies
+        ).register()
         serve_standbys(self.runtime, self.transfers, due)
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock, due)
         self._worker = worker = Worker(context, routes, volumes)

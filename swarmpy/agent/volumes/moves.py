@@ -51,7 +51,9 @@ class VolumeMoveHandlers:
         clock: Clock,
         images: PushedImages | None,
         inventory_due: asyncio.Event,
+        dependencies: DependencyCache,
     ) -> None:
+        self._dependencies = dependencies
         self._inventory_due = inventory_due
         self._runtime = runtime
         self._images = images
@@ -121,7 +123,7 @@ class VolumeMoveHandlers:
 
         async with in_background(keep_alive()):
             if self._images is not None:
-                await self._images.provide(first.task, await self._runtime.describe())
+                await self._images.provide(first.task, self._dependencies.node)
             await self._runtime.ensure_images(first.task, cache.for_task(first.task))
 
     async def _locate(self, request: bytes, _progress: Progress) -> SyncProgress:
