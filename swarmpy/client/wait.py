@@ -14,6 +14,7 @@ from swarmpy.client.progress import Progress, ServiceProgress, progress_of
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.stacks import StackCalls
 from swarmpy.client.streams import Changes, StreamCalls
+from swarmpy.core.model.task import is_live
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.errors import (
     CannotBePlaced,
@@ -43,6 +44,8 @@ UNPLACED_S = 10.0
 """How long tasks may stay unschedulable; longer than a node needs to come back."""
 STEADY_S = 0.5
 """How long the converged state must hold, so that a command that exits at once is noticed."""
+SETTLED_S = 2.0
+"""A deployment that changes nothing needs no such hold if the stack was stable for this long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +78,8 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         completed) for `steady_s`, its ports are allocated, no task of an older spec remains, and no
         rollout is in progress. A service that another one awaits to completion must complete. The
         error's `fields["task"]` is the id of the failing task, if there is one. The tasks of a
-        global service on down nodes are not awaited.
+        global service on down nodes are not awaited. After a deployment that changed nothing, the
+        time for which the tasks had already been running without a restart counts for `steady_s`.
 
         Raises:
             CannotBePlaced: tasks have been waiting for a node or a port for `unplaced_s`.
@@ -184,6 +188,12 @@ class _WaitTarget:
         )
         self.canary_s = sum(service.spec.update.canary.duration_s for service in services)
         """The time that canaries add, if they run one after the other."""
+        self._unchanged_at_ms = 0
+        """When a deployment changed nothing, on the leader's clock; otherwise 0."""
+        if isinstance(requested, DeployStackResponse) and all(
+            change.action == "unchanged" for change in requested.changes
+        ):
+            self._unchanged_at_ms = requested.deployed_at_ms
         self._known: dict[str, tuple[Service, dict[str, Task], ServiceProgress]] = {}
         """The last progress of each service, after the objects that it was computed from."""
         self._nodes: dict[str, Node] = {}
@@ -192,6 +202,20 @@ class _WaitTarget:
     def caught_up(self, cache: ObjectCache) -> bool:
         """Return whether the watch has reached the requested change; a follower may lag."""
         return cache.index >= self._version
+
+    def was_stable(self, cache: ObjectCache, for_s: float) -> bool:
+        """Return whether nothing has changed since `for_s` before the deployment.
+
+        A task that replaces a crashed one is not stable, because it may crash again.
+        """
+        if not self._unchanged_at_ms:
+            return False
+        tasks = [task for task in cache.tasks.values() if task.service_id in self._services]
+        rows: list[Service | Task] = [*tasks, *(cache.services[key] for key in self._services)]
+        since_ms = self._unchanged_at_ms - 1000 * for_s
+        return all(row.updated_at_ms <= since_ms for row in rows) and not any(
+            is_live(task) and task.previous.restarts for task in tasks
+        )
 
     def progress(self, cache: ObjectCache) -> Progress:
         """Return the current progress. Raises NotFound if one of the services was removed."""
@@ -242,6 +266,8 @@ async def _watch_progress(
         if progress != before:
             yield progress
         _raise_if_failed(progress)
+        if progress.done and target.was_stable(cache, max(SETTLED_S, limits.steady_s)):
+            return
         now = loop.time()
         done_since = (done_since or now) if progress.done else None
         unplaced_since = (unplaced_since or now) if progress.unplaced else None

@@ -2518,12 +2518,15 @@ class DeployStackResponse(_message.Message):
     VOLUME_NOTES_FIELD_NUMBER: _builtins.int
     BIND_NOTES_FIELD_NUMBER: _builtins.int
     PLANNED_BINDS_FIELD_NUMBER: _builtins.int
+    DEPLOYED_AT_MS_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """identifies the stack's state after the call; a dry run leaves it unchanged"""
     kept_content: _builtins.bool
     """keep_content was applied"""
     planned_binds: _builtins.bool
     """bind_sources was applied; an older leader ignores it"""
+    deployed_at_ms: _builtins.int
+    """the leader's time; 0 for a dry run and from an older leader"""
     @_builtins.property
     def stack(self) -> _objects_pb2.Stack: ...
     @_builtins.property
@@ -2554,10 +2557,11 @@ class DeployStackResponse(_message.Message):
         volume_notes: _abc.Iterable[_builtins.str] | None = ...,
         bind_notes: _abc.Iterable[_builtins.str] | None = ...,
         planned_binds: _builtins.bool = ...,
+        deployed_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "changes", b"changes", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

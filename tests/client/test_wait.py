@@ -42,6 +42,49 @@ async def test_a_stack_is_waited_for_as_a_whole(client: Client) -> None:
     assert await client.wait_done(await client.stack("shop"), steady_s=0) == progress
 
 
+async def redeploy(client, control, *, action="unchanged", age_s=7200, restarts=0, **options):
+    """Return the response of a deployment `age_s` after the last change to the stack."""
+    spec = StackSpec(name="shop", services=[web("shop_a", **options)])
+    response = await client.deploy(spec)
+    for task in control.rows["tasks"].values():
+        task.previous.restarts = restarts
+    response.changes[0].action = action
+    response.deployed_at_ms = age_s and response.services[0].updated_at_ms + 1000 * age_s
+    return response
+
+
+@pytest.mark.parametrize(
+    ("case", "is_held"),
+    [
+        ({}, False),
+        ({"action": "updated"}, True),
+        ({"age_s": 3000}, True),
+        ({"age_s": 0}, True),  # an older leader
+        ({"restarts": 1}, True),
+    ],
+)
+async def test_only_an_unchanged_and_stable_stack_is_not_watched_again(
+    client: Client, control: FakeControl, case: dict, is_held: bool
+) -> None:
+    response = await redeploy(client, control, **case)
+    waiting = client.wait(response, steady_s=3600)
+    assert (await anext(waiting)).done
+    service = control.find("services", "shop_a")
+    service.removing = True
+    control.put("services", service)
+    if is_held:
+        with pytest.raises(NotFound):
+            await anext(waiting)
+    else:
+        assert await anext(waiting, None) is None
+
+
+async def test_an_unchanged_stack_must_still_converge(client: Client, control: FakeControl) -> None:
+    response = await redeploy(client, control, fake="pending: no suitable node")
+    with pytest.raises(CannotBePlaced):
+        await client.wait_done(response, unplaced_s=0.05)
+
+
 async def test_an_unschedulable_task_raises_with_the_reason(client: Client) -> None:
     service = await client.create_service(web(fake="pending: needs 2.0 cpus, 0.5 are free"))
     with pytest.raises(CannotBePlaced, match=r"web\.1: needs 2\.0 cpus") as caught:

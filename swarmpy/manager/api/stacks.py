@@ -405,6 +405,7 @@ class Stacks:
         view = self._ctx.store.view
         stack = view.stacks.resolve(request.spec.name)
         response.stack.CopyFrom(stack)
+        response.deployed_at_ms = self._ctx.now_ms
         response.index = stack_revisions.index(view, stack.id)
         response.services.extend(
             row
