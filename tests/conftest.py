@@ -54,6 +54,7 @@ def _hide_user_contexts(config: pytest.Config) -> None:
     directory = tempfile.TemporaryDirectory(prefix="swarmpy-config-")
     config.add_cleanup(directory.cleanup)
     os.environ["XDG_CONFIG_HOME"] = directory.name
+    os.environ["XDG_CACHE_HOME"] = f"{directory.name}/cache"
     for name in ("SWARMPY_CONTEXT", "SWARMPY_HOST", "SWARMPY_IDENTITY"):
         os.environ.pop(name, None)
 

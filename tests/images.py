@@ -83,7 +83,10 @@ case $1 in
 version) echo linux/amd64 ;;
 image)
     [ -e "$here/archive" ] || { echo "No such image: $4" >&2; exit 1; }
-    case $3 in *.Os*) echo linux/amd64 a-name ;; *) echo sha256:0123456789abcdef ;; esac ;;
+    case $3 in
+    *.Os*) echo linux/amd64 "sha256:$(sha256sum <"$here/archive" | cut -c-64)" a-name ;;
+    *) echo sha256:0123456789abcdef ;;
+    esac ;;
 save) cat "$here/archive" ;;
 esac
 """
@@ -97,6 +100,7 @@ def install_docker(directory, monkeypatch, image, encode=lambda layer: layer):
         (directory / "docker").write_text(DOCKER)
         (directory / "docker").chmod(0o755)
         monkeypatch.setenv("PATH", f"{directory}:{os.environ['PATH']}")
+        monkeypatch.setenv("XDG_CACHE_HOME", str(directory / "cache"))
     if image is not None:
         (directory / "archive").write_bytes(image.archive(encode))
     return directory / "calls"

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Mapping, Sequence
+from concurrent.futures import Future
 from typing import TYPE_CHECKING
 
-from swarmpy import SyncClient
+from swarmpy import Client, SyncClient
 from swarmpy.cli.flags.resolve_image import digests_of
 from swarmpy.cli.output import render
 from swarmpy.cli.output.push_progress import push_with_progress
@@ -21,6 +22,7 @@ from swarmpy.core.container.images import (
 )
 from swarmpy.core.container.pushed_images import resolved_image, validate_name
 from swarmpy.core.stack.builds import (
+    Builder,
     plan_builds,
     platform_warnings,
     registry_platforms,
@@ -30,27 +32,34 @@ from swarmpy.errors import EngineUnavailable, NotFound, WrongState
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import Platform
+from swarmpy.task_group import raising_first_error
 
 if TYPE_CHECKING:
     from swarmpy.manifest.load import LoadedStack
 
 
 def prepare_images(
-    client: SyncClient, loaded: LoadedStack, *, mode: str, builds: bool, dry_run: bool
+    client: SyncClient,
+    loaded: LoadedStack,
+    *,
+    mode: str,
+    builder: Future[Builder] | None,
+    dry_run: bool,
 ) -> dict[str, str]:
     """Make the stack's spec refer to its images, and return the digests to deploy it with.
 
-    `mode` is the value of --resolve-image. Without `builds`, the images that the local engine
+    `mode` is the value of --resolve-image. Without a `builder`, the images that the local engine
     already has are used. With `dry_run`, nothing is sent to the swarm or to a registry.
     """
     spec = loaded.spec
     nodes = client.visible_nodes() if loaded.builds else []
-    tags, platforms = _build(loaded, nodes) if builds and loaded.builds else ({}, {})
+    tags, platforms = _build(loaded, nodes, builder.result()) if builder else ({}, {})
     built = _to_registries(loaded, tags, dry_run=dry_run)
     pushed: dict[str, PushedImage] = {}
     private: set[str] = set()  # names that no registry knows
-    for build in (one for one in loaded.builds if not has_registry(one.image)):
-        image = _to_swarm(client, spec.name, build, tags.get(build.image, ""), dry_run=dry_run)
+    for build, image in client.run(
+        _all_to_swarm(client.client, loaded, tags, nodes, dry_run=dry_run)
+    ):
         name = tags.get(build.image, build.image) if image is None else image.name
         replace_image(spec, build.image, name)
         if image is not None:
@@ -76,7 +85,7 @@ def prepare_images(
 
 
 def _build(
-    loaded: LoadedStack, nodes: Sequence[Node]
+    loaded: LoadedStack, nodes: Sequence[Node], builder: Builder
 ) -> tuple[dict[str, str], dict[str, list[Platform]]]:
     """Build the manifest's images. Return their local tags and `registry_platforms`, by image."""
     from swarmpy.runtime.docker import build as docker  # noqa: PLC0415
@@ -90,7 +99,6 @@ def _build(
     for build in loaded.builds:
         if not has_registry(build.image):
             validate_name(loaded.spec.name, build.image)
-    builder = docker.inspect_builder()
     jobs = plan_builds(loaded.builds, loaded.spec, nodes, builder, dockerfiles)
     platforms = registry_platforms(jobs, builder)
     for warning in platform_warnings(platforms, loaded.spec, nodes):
@@ -112,8 +120,37 @@ def _to_registries(
     return {build.image: registry_digest(build) for build in builds}
 
 
-def _to_swarm(
-    client: SyncClient, namespace: str, build: ImageBuild, tag: str, *, dry_run: bool
+async def _all_to_swarm(
+    client: Client,
+    loaded: LoadedStack,
+    tags: Mapping[str, str],
+    nodes: Sequence[Node],
+    *,
+    dry_run: bool,
+) -> list[tuple[ImageBuild, PushedImage | None]]:
+    """Call `_to_swarm` concurrently for the images that name no registry."""
+    builds, namespace = (
+        [one for one in loaded.builds if not has_registry(one.image)],
+        loaded.spec.name,
+    )
+    async with raising_first_error() as group:
+        pushes = [
+            group.create_task(
+                _to_swarm(client, namespace, one, tags.get(one.image, ""), nodes, dry_run=dry_run)
+            )
+            for one in builds
+        ]
+    return [(build, push.result()) for build, push in zip(builds, pushes, strict=True)]
+
+
+async def _to_swarm(
+    client: Client,
+    namespace: str,
+    build: ImageBuild,
+    tag: str,
+    nodes: Sequence[Node],
+    *,
+    dry_run: bool,
 ) -> PushedImage | None:
     """Push an image to the swarm, and return it unless that is not possible.
 
@@ -124,8 +161,12 @@ def _to_swarm(
     name, repository = tag or build.image, build.image if tag and not build.is_named else ""
     try:
         if dry_run:
-            return client.preview_push(name, namespace=namespace, repository=repository)
-        return push_with_progress(client, name, namespace, built=True, repository=repository)
+            return await client.preview_push(
+                name, namespace=namespace, repository=repository, nodes=nodes
+            )
+        return await push_with_progress(
+            client, name, namespace, built=True, repository=repository, nodes=nodes
+        )
     except WrongState as error:
         render.warn(f"{build.image} exists only on this host's engine: {error.message}")
     except (NotFound, EngineUnavailable):

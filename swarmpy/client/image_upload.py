@@ -13,10 +13,12 @@ import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import aclosing, asynccontextmanager, suppress
+from dataclasses import dataclass
 from typing import IO
 
 import grpc
 
+from swarmpy.client import offer_cache
 from swarmpy.client.connection import Connection
 from swarmpy.core.container.platforms import can_run, has_engine, parse_platform, platform_name
 from swarmpy.core.container.pushed_images import ENGINE_HOST
@@ -32,12 +34,65 @@ from swarmpy.errors import (
 )
 from swarmpy.image_archive import ImageArchive
 from swarmpy.pb.images_pb2 import (
+    ImageOffer,
     LayerChunk,
     PushImageRequest,
     PushImageResult,
     PushImageStart,
 )
 from swarmpy.pb.objects_pb2 import Node
+
+
+@dataclass(frozen=True, slots=True)
+class LocalImage:
+    """An image on the local engine, and what to export of it."""
+
+    name: str
+    id: str
+    platforms: tuple[str, ...]
+    """The platforms to try before its default one."""
+
+    @classmethod
+    async def inspect(cls, name: str, nodes: Iterable[Node]) -> LocalImage:
+        """Look up an image for these nodes. Raises as `exported`."""
+        template = "--format={{.Os}}/{{.Architecture}} {{.Id}}{{range .RepoTags}} {{.}}{{end}}"
+        default, *references = (await _docker(name, "image", "inspect", template, name)).split(" ")
+        if len(references) < 2:
+            raise NotFound(f"image {name} has no name", remedy="give it one with `docker tag`")
+        platforms = [node.description.platform for node in nodes if has_engine(node)]
+        if any(can_run(one, parse_platform(default)) for one in platforms):
+            platforms = []
+        counts = Counter(map(platform_name, platforms))
+        return cls(name, references[0], tuple(one for one, _ in counts.most_common()))
+
+    async def cached_offer(self) -> ImageOffer | None:
+        """Return the offer of an earlier export, without an engine tag."""
+        return None if self.platforms else await asyncio.to_thread(offer_cache.load, self.id)
+
+    @asynccontextmanager
+    async def export(self) -> AsyncIterator[tuple[ImageArchive, ImageOffer]]:
+        """Provide the archive and its offer, and cache the latter. Raises as `exported`."""
+        name, tag = self.name, f"{ENGINE_HOST}/upload:{secrets.token_hex(16)}"
+        await _docker(name, "tag", self.id, tag)  # by id, because the name may have moved
+        try:
+            with tempfile.TemporaryFile() as file:
+                for platform in self.platforms:
+                    with suppress(EngineUnavailable, NotFound):  # it lacks that one, or the flag
+                        await _docker(name, "save", f"--platform={platform}", tag, output=file)
+                        break
+                else:
+                    await _docker(name, "save", tag, output=file)
+                file.seek(0)
+                archive = await asyncio.to_thread(ImageArchive, file)
+                sizes = map(archive.max_size, archive.config.layers)
+                offer = ImageOffer(config=archive.config_data, layer_sizes=sizes)
+                if not self.platforms:  # otherwise a later pull may add a better platform
+                    await asyncio.to_thread(offer_cache.store, self.id, offer)
+                offer.engine_tag = tag
+                yield archive, offer
+        finally:
+            with suppress(SwarmPyError):
+                await _docker(name, "rmi", "--no-prune", tag)
 
 
 @asynccontextmanager
@@ -53,28 +108,8 @@ async def exported(
         EngineUnavailable: the docker CLI is missing or fails.
         StorageFull: the temporary directory is full.
     """
-    tag = f"{ENGINE_HOST}/upload:{secrets.token_hex(16)}"
-    template = "--format={{.Os}}/{{.Architecture}}{{range .RepoTags}} {{.}}{{end}}"
-    default, _, names = (await _docker(image, "image", "inspect", template, image)).partition(" ")
-    if not names:
-        raise NotFound(f"image {image} has no name", remedy="give it one with `docker tag`")
-    platforms = [node.description.platform for node in nodes if has_engine(node)]
-    if any(can_run(one, parse_platform(default)) for one in platforms):
-        platforms = []
-    await _docker(image, "tag", image, tag)
-    try:
-        with tempfile.TemporaryFile() as file:
-            for name, _ in Counter(map(platform_name, platforms)).most_common():
-                with suppress(EngineUnavailable, NotFound):  # it lacks that one, or the flag
-                    await _docker(image, "save", f"--platform={name}", tag, output=file)
-                    break
-            else:
-                await _docker(image, "save", tag, output=file)
-            file.seek(0)
-            yield await asyncio.to_thread(ImageArchive, file), tag
-    finally:
-        with suppress(SwarmPyError):
-            await _docker(image, "rmi", "--no-prune", tag)
+    async with (await LocalImage.inspect(image, nodes)).export() as (archive, offer):
+        yield archive, offer.engine_tag
 
 
 def _run(argv: list[str], output: IO[bytes] | None) -> subprocess.CompletedProcess[bytes]:
@@ -125,6 +160,24 @@ async def upload(
     on_progress: Callable[[int, int], None],
 ) -> PushImageResult:
     """Run one PushImage call. `on_progress` gets the archive bytes sent and to be sent."""
+    result = await _push(connection, start, archive, on_progress)
+    assert result is not None, "the layers were provided"
+    return result
+
+
+async def push_without_layers(
+    connection: Connection, start: PushImageStart
+) -> PushImageResult | None:
+    """Run one PushImage call, but abandon it and return None if the swarm asks for a layer."""
+    return await _push(connection, start, None, lambda _sent, _total: None)
+
+
+async def _push(
+    connection: Connection,
+    start: PushImageStart,
+    archive: ImageArchive | None,
+    on_progress: Callable[[int, int], None],
+) -> PushImageResult | None:
     loop = asyncio.get_running_loop()
     missing: list[asyncio.Future[list[str]]] = []  # one for each attempt of the call
     failures: list[SwarmPyError] = []
@@ -146,6 +199,8 @@ async def upload(
                     with suppress(SwarmPyError):
                         await anext(responses, None)
                     return response.result
+                if archive is None and response.missing.layers:
+                    return None
                 missing[-1].set_result(list(response.missing.layers))
         raise OutcomeUnknown("the manager ended the call")
     except SwarmPyError as error:
@@ -174,8 +229,10 @@ def _explained(error: SwarmPyError, name: str) -> SwarmPyError:
 
 
 async def _chunks(
-    archive: ImageArchive, layers: list[str], on_progress: Callable[[int, int], None]
+    archive: ImageArchive | None, layers: list[str], on_progress: Callable[[int, int], None]
 ) -> AsyncIterator[LayerChunk]:
+    if archive is None:
+        return
     sent_bytes, total_bytes = 0, sum(map(archive.size, layers))
     for layer in layers:
         pieces = archive.read(layer)

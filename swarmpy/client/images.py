@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+import asyncio
+from collections.abc import Callable, Collection, Iterable, Sequence
+from functools import cached_property
 
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.streams import StreamCalls
@@ -18,6 +20,7 @@ from swarmpy.pb.images_pb2 import (
     PushImageStart,
     RemovePushedImageRequest,
 )
+from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import StackSpec
 
 
@@ -78,6 +81,11 @@ class ImageCalls(StreamCalls, ServiceCalls):
         response.digests.update({image: kept[image] for image in images & known & kept.keys()})
         return response
 
+    @cached_property
+    def _exporting(self) -> asyncio.Lock:
+        """Images take turns, so that a shared layer is sent once and TMPDIR holds one archive."""
+        return asyncio.Lock()
+
     async def push_image(
         self,
         image: str,
@@ -86,12 +94,16 @@ class ImageCalls(StreamCalls, ServiceCalls):
         on_progress: Callable[[int, int], None] = lambda _sent, _total: None,
         built: bool = False,
         repository: str = "",
+        nodes: Sequence[Node] | None = None,
     ) -> PushImageResult:
         """Send an image from the local engine to a namespace. It needs the docker CLI.
 
         Only missing layers are sent, and `on_progress` gets their bytes sent and in total. A
         `built` image expires when nothing refers to it. With `repository`, the image is named
-        REPOSITORY:ID in the swarm, so that its name changes with its content.
+        REPOSITORY:ID in the swarm, so that its name changes with its content. `nodes` is the
+        result of `visible_nodes`, if the caller has it.
+
+        A `built` image that was exported before is exported again only if the swarm lacks a layer.
 
         Raises:
             NotFound: the local engine has no such image.
@@ -99,35 +111,44 @@ class ImageCalls(StreamCalls, ServiceCalls):
             WrongState: a node runs an older version, or no node has an engine.
             StorageFull, Unavailable: the image was not stored; the name keeps its old content.
         """
-        from swarmpy.client.image_upload import exported, upload  # noqa: PLC0415
-        from swarmpy.core.container.pushed_images import validate_name  # noqa: PLC0415
+        from swarmpy.client.image_upload import LocalImage, push_without_layers, upload  # noqa: PLC0415
+        from swarmpy.core.container.pushed_images import parse_config, validate_name  # noqa: PLC0415
+
+        def start(offer: ImageOffer) -> PushImageStart:
+            name = _pushed_name(image, repository, parse_config(offer.config).content_id)
+            return PushImageStart(namespace=namespace, name=name, offer=offer, built=built)
 
         validate_name(namespace, repository or image)
-        async with exported(image, await self.visible_nodes()) as (archive, engine_tag):
-            config = archive.config
-            offer = ImageOffer(
-                config=archive.config_data,
-                layer_sizes=map(archive.max_size, config.layers),
-                engine_tag=engine_tag,
-            )
-            name = _pushed_name(image, repository, config.content_id)
-            start = PushImageStart(namespace=namespace, name=name, offer=offer, built=built)
-            return await upload(self._connection, start, archive, on_progress)
+        nodes = await self.visible_nodes() if nodes is None else nodes
+        local = await LocalImage.inspect(image, nodes)
+        cached = await local.cached_offer() if built else None
+        if cached and (result := await push_without_layers(self._connection, start(cached))):
+            return result
+        async with self._exporting, local.export() as (archive, offer):
+            return await upload(self._connection, start(offer), archive, on_progress)
 
     async def preview_push(
-        self, image: str, *, namespace: str = NO_STACK, repository: str = ""
+        self,
+        image: str,
+        *,
+        namespace: str = NO_STACK,
+        repository: str = "",
+        nodes: Sequence[Node] | None = None,
     ) -> PushedImage:
         """Return the name, content id and platform that `push_image` would store. Nothing is sent.
 
         Raises as `push_image`.
         """
-        from swarmpy.client.image_upload import exported  # noqa: PLC0415
-        from swarmpy.core.container.pushed_images import check_nodes, validate_name  # noqa: PLC0415
+        from swarmpy.client.image_upload import LocalImage  # noqa: PLC0415
+        from swarmpy.core.container.pushed_images import check_nodes, parse_config, validate_name  # noqa: PLC0415
 
         validate_name(namespace, repository or image)
-        nodes = await self.visible_nodes()
-        async with exported(image, nodes) as (archive, _):
-            config = archive.config
+        nodes = await self.visible_nodes() if nodes is None else nodes
+        local = await LocalImage.inspect(image, nodes)
+        if (offer := await local.cached_offer()) is None:
+            async with self._exporting, local.export() as (_, fresh):
+                offer = fresh
+        config = parse_config(offer.config)
         preview = PushedImage(
             namespace=namespace,
             name=_pushed_name(image, repository, config.content_id),

@@ -119,7 +119,7 @@ class ImageOffer(_message.Message):
     """the image's config, which lists its layers"""
     engine_tag: _builtins.str
     """A random tag that the client gave the image on its engine. A node that finds it there shares
-    that engine, and needs no layers.
+    that engine, and needs no layers. It is empty if the client has not exported the image.
     """
     @_builtins.property
     def layer_sizes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:

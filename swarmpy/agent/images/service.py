@@ -205,7 +205,7 @@ class NodeImages:
         offer = await receive_message(stream, ImageOffer)
         check_offer(subject, offer)
         async with self._using(subject), self._lock(subject):
-            if await self._adopt(subject, offer):
+            if await self._needs_no_layers(subject, offer):
                 await stream.send(MissingLayers().SerializeToString())
                 size = 0
             else:
@@ -275,6 +275,15 @@ class NodeImages:
         if config is None:
             raise NotFound("it has no copy of the image")
         return config
+
+    async def _needs_no_layers(self, subject: str, offer: ImageOffer) -> bool:
+        """A client that has not exported the image sends no tag, and any copy here is enough."""
+        if offer.engine_tag:
+            return await self._adopt(subject, offer)
+        try:
+            return await self._holds(subject)
+        except EngineUnavailable:
+            return False
 
     async def _adopt(self, subject: str, offer: ImageOffer) -> bool:
         """Take an image from the engine if the client's random tag proves that it put it there."""

@@ -37,7 +37,7 @@ def push(
     from them. Running services keep their version until they are deployed or updated again.
     """
     with SyncClient.connect() as client:
-        render.echo(push_with_progress(client, image, namespace).content_id)
+        render.echo(client.run(push_with_progress(client.client, image, namespace)).content_id)
 
 
 @app.command("ls")

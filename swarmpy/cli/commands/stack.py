@@ -43,6 +43,9 @@ from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc import call_warnings
 
 if TYPE_CHECKING:
+    from concurrent.futures import Future
+
+    from swarmpy.core.stack.builds import Builder
     from swarmpy.manifest.load import LoadedStack
 
 app = group_app("Manage stacks.\n\nSTACK is the name of a stack.")
@@ -94,7 +97,18 @@ def _refuse_to_prune(planned: DeployStackResponse) -> None:
         render.warn(f"--prune=false does not keep {change.kind} {change.name}")
 
 
-def _submit(client: SyncClient, loaded: LoadedStack, flags: DeployFlags) -> DeployStackResponse:
+def _inspect_builder(loaded: LoadedStack, flags: DeployFlags) -> Future[Builder] | None:
+    """Start to inspect the builder if there is anything to build. Call it before connecting."""
+    if flags.no_build or not loaded.builds:
+        return None
+    from swarmpy.runtime.docker.build import inspect_builder_in_background  # noqa: PLC0415
+
+    return inspect_builder_in_background()
+
+
+def _submit(
+    client: SyncClient, loaded: LoadedStack, flags: DeployFlags, builder: Future[Builder] | None
+) -> DeployStackResponse:
     """Deploy a stack, or with `flags.dry_run` return what that would change."""
     from swarmpy.cli.stack_images import prepare_images  # noqa: PLC0415  slow to import
 
@@ -106,7 +120,7 @@ def _submit(client: SyncClient, loaded: LoadedStack, flags: DeployFlags) -> Depl
         if not flags.prune:
             _refuse_to_prune(planned)
     digests = prepare_images(
-        client, loaded, mode=flags.resolve_image, builds=not flags.no_build, dry_run=flags.dry_run
+        client, loaded, mode=flags.resolve_image, builder=builder, dry_run=flags.dry_run
     )
     if flags.dry_run:
         response = client.plan_stack(
@@ -144,8 +158,9 @@ def deploy(
         _show_plan(name, files, profiles, flags)
         return
     loaded = load_compose_files(files, name, profiles, verbose=flags.verbose)
+    builder = _inspect_builder(loaded, flags)
     with SyncClient.connect() as client:
-        response = _submit(client, loaded, flags)
+        response = _submit(client, loaded, flags, builder)
         for change in response.changes:
             render.echo(f"{change.action:9} {change.kind} {change.name}")
         for note in response.bind_notes:
@@ -247,8 +262,9 @@ def _show_plan(
 ) -> None:
     with _exit_1_on_error():
         loaded = load_compose_files(files, name, profiles, verbose=flags.verbose)
+        builder = _inspect_builder(loaded, flags)
         with SyncClient.connect() as client:
-            response = _submit(client, loaded, flags)
+            response = _submit(client, loaded, flags, builder)
     differs = show_changes(response.changes)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
@@ -283,7 +299,7 @@ def diff(
         if files or not name:
             flags = DeployFlags(dry_run=True, resolve_image=resolve_image, no_build=no_build)
             loaded = load_compose_files(files, name, profiles, verbose=verbose)
-            response = _submit(client, loaded, flags)
+            response = _submit(client, loaded, flags, _inspect_builder(loaded, flags))
         else:
             response = client.return_stack(
                 name, _latest_revision(client, name).number, dry_run=True

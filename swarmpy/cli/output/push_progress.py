@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Sequence
 
-from swarmpy import SyncClient
+from swarmpy import Client
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import format_size
 from swarmpy.pb.images_pb2 import PushedImage
+from swarmpy.pb.objects_pb2 import Node
 
 BAR_WIDTH = 30
 REDRAW_S = 0.1
@@ -40,14 +42,25 @@ class ProgressBar:
             render.redraw("")
 
 
-def push_with_progress(
-    client: SyncClient, image: str, namespace: str, *, built: bool = False, repository: str = ""
+async def push_with_progress(
+    client: Client,
+    image: str,
+    namespace: str,
+    *,
+    built: bool = False,
+    repository: str = "",
+    nodes: Sequence[Node] | None = None,
 ) -> PushedImage:
     """Call `push_image`, and print what was sent and the warnings."""
     bar = ProgressBar(f"pushing {repository or image}"[:36])
     try:
-        result = client.push_image(
-            image, namespace=namespace, on_progress=bar.update, built=built, repository=repository
+        result = await client.push_image(
+            image,
+            namespace=namespace,
+            on_progress=bar.update,
+            built=built,
+            repository=repository,
+            nodes=nodes,
         )
     finally:
         bar.clear()

@@ -39,11 +39,21 @@ def inspect_builder() -> Builder:
             return "" if result.returncode else result.stdout.decode(errors="replace").strip()
         return ""
 
-    native = os.environ.get("DOCKER_DEFAULT_PLATFORM") or output(
-        "version", "--format={{.Server.Os}}/{{.Server.Arch}}"
-    )
-    # Unlike `docker buildx inspect`, this selects the builder that `docker build` uses.
-    return parse_builder(native, output("builder", "inspect"))
+    with ThreadPoolExecutor(1, "builder") as pool:
+        # Unlike `docker buildx inspect`, this selects the builder that `docker build` uses.
+        inspection = pool.submit(output, "builder", "inspect")
+        native = os.environ.get("DOCKER_DEFAULT_PLATFORM") or output(
+            "version", "--format={{.Server.Os}}/{{.Server.Arch}}"
+        )
+    return parse_builder(native, inspection.result())
+
+
+def inspect_builder_in_background() -> Future[Builder]:
+    """Start `inspect_builder` in a thread."""
+    pool = ThreadPoolExecutor(1, "builder")
+    builder = pool.submit(inspect_builder)
+    pool.shutdown(wait=False)
+    return builder
 
 
 def parse_builder(native: str, inspection: str) -> Builder:
@@ -201,9 +211,11 @@ def _remedy(job: BuildJob, builder: Builder) -> str:
 
 
 def _tag_by_content(build: ImageBuild) -> str:
-    image_id = _docker(build, "image", "inspect", "--format={{.Id}}", build.image).strip()
+    template = "--format={{.Id}}{{range .RepoTags}} {{.}}{{end}}"
+    image_id, *tags = _docker(build, "image", "inspect", template, build.image).split()
     reference = f"{build.image}:{image_id.removeprefix('sha256:')[:TAG_LENGTH]}"
-    _docker(build, "tag", image_id, reference)
+    if reference not in tags:
+        _docker(build, "tag", image_id, reference)
     return reference
 
 

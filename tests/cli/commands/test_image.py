@@ -132,13 +132,13 @@ def test_errors_that_need_no_image_are_reported_before_building(deploy, control,
     assert "nowhere does not exist" in missing.stderr
     control.failures["DeployStack"] = [InUse("port 80 is published by service 'other'")]
     assert deploy("{build: .}").exit_code == 6
-    assert not docker_calls.exists()
+    assert "build" not in docker_calls.read_text().split()
 
 
 def test_a_plan_pushes_nothing_to_a_registry_and_predicts_the_digest(deploy, control, docker_calls):
     assert deploy("{build: ., image: r.example/app}", "--dry-run").exit_code == 0
     commands = [line.split()[0] for line in docker_calls.read_text().splitlines()]
-    assert commands == ["version", "builder", "build", "image"]
+    assert (sorted(commands[:2]), commands[2:]) == (["builder", "version"], ["build", "image"])
     planned = dict(control.stack_requests[-1].image_digests)
     assert deploy("{build: ., image: r.example/app}").exit_code == 0
     assert (

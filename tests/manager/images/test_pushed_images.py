@@ -186,6 +186,41 @@ async def test_a_push_is_audited_as_succeeded(swarm, monkeypatch):
     assert outcomes() == {AUDIT_OUTCOME_STARTED, AUDIT_OUTCOME_SUCCEEDED}
 
 
+def exports(swarm):
+    return (swarm.directory / "bin/calls").read_text().split().count("save")
+
+
+async def test_a_built_image_is_exported_again_only_if_the_swarm_lacks_it(swarm):
+    await swarm.push(ONE, built=True)
+    await swarm.push(TWO, built=True)
+    again = (await swarm.push(ONE, built=True)).image
+    assert (again.content_id, again.superseded, exports(swarm)) == (ONE.content_id, False, 2)
+    assert (await swarm.admin.preview_push("app:1")).content_id == ONE.content_id
+    assert exports(swarm) == 2
+
+    for path in swarm.files(f"{ONE.digests[1][7:]}.layer"):
+        path.unlink()
+    assert 0 < (await swarm.push(ONE, built=True)).sent_bytes < 1000
+    assert (await swarm.push(ONE, namespace="b", built=True)).sent_bytes > len(LARGE)
+    assert exports(swarm) == 4
+
+
+async def test_a_copy_in_the_engine_needs_no_export_until_it_is_pruned(swarm):
+    await swarm.push(ONE, built=True)
+    await swarm.deploy()
+    await swarm.images["w1"].provide(await swarm.assign("w1"), None)
+    for path in swarm.directory.glob("w1/v1/a/*.layer"):
+        path.unlink()
+    assert ((await swarm.push(ONE, built=True)).sent_bytes, exports(swarm)) == (0, 1)
+    swarm.engines["w1"].archives.clear()
+    assert (await swarm.push(ONE, built=True)).sent_bytes > len(LARGE)
+
+
+async def test_concurrent_pushes_send_a_layer_once(swarm):
+    results = await asyncio.gather(*(swarm.push(ONE, name, built=True) for name in ("x", "y")))
+    assert sorted(result.sent_bytes > 0 for result in results) == [False, True]
+
+
 async def test_a_task_gets_the_pinned_content_after_the_tag_has_moved(swarm):
     await swarm.push(ONE)
     await swarm.deploy()
