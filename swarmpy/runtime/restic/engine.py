@@ -36,6 +36,8 @@ LOCK_WAITS_S: Final = (0.0, 2.0, 4.0, 8.0, 16.0, 30.0)
 MAX_KEYS: Final = 10
 """restic tries the keys one by one, and at most 20."""
 IDS_PER_COMMAND: Final = 1000
+CACHED_SNAPSHOT_S: Final = 7 * 86400.0
+"""How long a snapshot's record stays in the cache. restic downloads it again if it needs it."""
 EMPTY_FILE: Final = ".swarmpy-empty"
 """restic refuses to save nothing, so the snapshot of an empty directory has this file."""
 
@@ -220,6 +222,7 @@ class Restic:
         directory: Path | None,
         stdin: BinaryIO | None,
     ) -> Saved:
+        await asyncio.to_thread(_expire_snapshots, self._cache, self._clock.now())
         if stdin is not None:
             os.lseek(stdin.fileno(), 0, os.SEEK_SET)
         async with running(
@@ -275,6 +278,14 @@ async def _summary(access: RepositoryAccess, command: Command) -> Mapping[str, A
     except TimeoutError:
         raise _timed_out("back up to", access, command, STALL_S) from None
     return summary
+
+
+def _expire_snapshots(cache: Path, now_s: float) -> None:
+    """Remove old records: restic 0.14 keeps those of snapshots that were forgotten elsewhere."""
+    for file in cache.glob("*/snapshots/*/*"):
+        with suppress(OSError):  # restic or another backup has removed it
+            if file.stat().st_mtime < now_s - CACHED_SNAPSHOT_S:
+                file.unlink()
 
 
 async def _empty_notice() -> AsyncGenerator[bytes, None]:

@@ -9,7 +9,7 @@ import pytest
 
 from swarmpy.errors import StorageCorrupt, StorageFull, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
-from swarmpy.runtime.restic.engine import Restic
+from swarmpy.runtime.restic.engine import CACHED_SNAPSHOT_S, Restic
 from swarmpy.runtime.restic.errors import failure
 from tests.conformance.test_backup_engine import AT_MS, NEEDS_RESTIC, SystemClock
 
@@ -52,6 +52,21 @@ async def test_the_lock_of_a_killed_restic_is_removed(engine, access, tmp_path):
     other.kill()
     await other.communicate()
     await engine.check(access)
+
+
+@real
+async def test_the_cache_drops_what_another_node_has_removed(engine, access, data, tmp_path):
+    removed = await engine.backup(access, data, {}, AT_MS)
+    (data / "file").write_bytes(os.urandom(1000))
+    kept = await engine.backup(access, data, {}, AT_MS + 1000)
+    leader = Restic(tmp_path / "other-cache", SystemClock())
+    await leader.forget(access, [removed.snapshot_id], prune=True)
+    for file in (tmp_path / "cache").rglob("*/*/*/*"):
+        os.utime(file, (0, file.stat().st_mtime - CACHED_SNAPSHOT_S - 1))
+    latest = await engine.backup(access, data, {}, AT_MS + 2000)
+    cached = {file.name for file in (tmp_path / "cache").glob("*/*/*/*")}
+    assert {kept.snapshot_id[:8], latest.snapshot_id[:8]} <= {name[:8] for name in cached}
+    assert cached <= {file.name for file in (tmp_path / "repository").rglob("*")}
 
 
 @real
