@@ -62,7 +62,10 @@ async def run(sock: socket.socket, on_bound: Callable[[], None] = lambda: None) 
             await writer.drain()
             return
         on_bound()
-        await process.run(reader)
+        try:
+            await process.run(reader)
+        except* ConnectionError:
+            pass  # the daemon has exited
     except (asyncio.IncompleteReadError, OSError):
         return  # the daemon has exited
     finally:

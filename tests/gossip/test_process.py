@@ -6,6 +6,7 @@ import asyncio
 import os
 import random
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable
@@ -18,6 +19,7 @@ import pytest
 from swarmpy.core.cluster.keyring import due_at_ms, next_ring
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput, Unavailable
+from swarmpy.gossip import pipe, process
 from swarmpy.gossip.child import spawn_gossip_process
 from swarmpy.gossip.epoch import EpochFile
 from swarmpy.gossip.supervisor import GossipConfig, GossipSupervisor
@@ -194,6 +196,22 @@ async def test_no_packet_is_dropped_during_key_rotation(tmp_path: Path) -> None:
 
 def has_task(task_id: str, seen: GossipSnapshot) -> bool:
     return any(entry.task_id == task_id for entry in seen.endpoints.values())
+
+
+async def test_it_ends_without_an_error_when_a_report_cannot_be_sent() -> None:
+    ours, its = socket.socketpair()
+    reader, writer = await asyncio.open_connection(sock=ours)
+    me = GossipMember(node_id="a", epoch=1)
+    start = GossipStart(cluster_id=CLUSTER_ID, listen_address=free_address(), me=me, keys=RING)
+    pipe.put(writer, GossipOrder(start=start))
+    async with asyncio.timeout(TIMEOUT_S):
+        serving = asyncio.create_task(process.run(its))
+        assert (await pipe.read_report(reader)).HasField("started")
+        pipe.put(writer, GossipOrder(description={"term": 2}))
+        writer.transport.pause_reading()
+        ours.shutdown(socket.SHUT_RD)
+        assert await serving is None
+    writer.close()
 
 
 async def test_probe_fails_before_the_process_starts(tmp_path: Path) -> None:
