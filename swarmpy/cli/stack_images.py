@@ -129,10 +129,8 @@ async def _all_to_swarm(
     dry_run: bool,
 ) -> list[tuple[ImageBuild, PushedImage | None]]:
     """Call `_to_swarm` concurrently for the images that name no registry."""
-    builds, namespace = (
-        [one for one in loaded.builds if not has_registry(one.image)],
-        loaded.spec.name,
-    )
+    namespace = loaded.spec.name
+    builds = [one for one in loaded.builds if not has_registry(one.image)]
     async with raising_first_error() as group:
         pushes = [
             group.create_task(

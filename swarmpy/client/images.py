@@ -9,7 +9,7 @@ from functools import cached_property
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.streams import StreamCalls
 from swarmpy.core.model.service import NO_STACK
-from swarmpy.errors import NotFound, WrongState
+from swarmpy.errors import NotFound, PermissionDenied, WrongState
 from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.pb.images_pb2 import (
     ImageOffer,
@@ -122,10 +122,22 @@ class ImageCalls(StreamCalls, ServiceCalls):
         nodes = await self.visible_nodes() if nodes is None else nodes
         local = await LocalImage.inspect(image, nodes)
         cached = await local.cached_offer() if built else None
-        if cached and (result := await push_without_layers(self._connection, start(cached))):
+        # An abandoned call is audited with an unknown outcome, so try only what should succeed.
+        if (
+            cached
+            and await self._has_image(namespace, parse_config(cached.config).content_id)
+            and (result := await push_without_layers(self._connection, start(cached)))
+        ):
             return result
         async with self._exporting, local.export() as (archive, offer):
             return await upload(self._connection, start(offer), archive, on_progress)
+
+    async def _has_image(self, namespace: str, content_id: str) -> bool:
+        try:
+            images = (await self.pushed_images(namespace)).images
+        except PermissionDenied:  # a user may push without the right to list
+            return False
+        return any(image.content_id == content_id for image in images)
 
     async def preview_push(
         self,

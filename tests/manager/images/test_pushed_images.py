@@ -168,7 +168,10 @@ async def test_only_missing_layers_travel_and_none_through_the_store(swarm, enco
     assert sum(map(len, await swarm.store.snapshot())) < 100_000
 
 
-async def test_a_push_is_audited_as_succeeded(swarm, monkeypatch):
+@pytest.mark.parametrize("was_exported", [False, True])
+async def test_a_push_is_audited_as_succeeded(swarm, monkeypatch, was_exported):
+    if was_exported:
+        await swarm.push(ONE, namespace="b", built=True)
     send = ResponseWriter.send
 
     async def send_and_linger(self, message):
@@ -180,7 +183,7 @@ async def test_a_push_is_audited_as_succeeded(swarm, monkeypatch):
         return {entry.outcome for entry in entries if "push" in entry.verb}
 
     monkeypatch.setattr(ResponseWriter, "send", send_and_linger)
-    await swarm.push(ONE)
+    await swarm.push(ONE, built=True)
 
     await until(lambda: len(outcomes()) == 2)
     assert outcomes() == {AUDIT_OUTCOME_STARTED, AUDIT_OUTCOME_SUCCEEDED}
