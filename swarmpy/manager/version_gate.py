@@ -8,7 +8,7 @@ data that the tables no longer have.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from swarmpy.core.cluster.capabilities import (
@@ -45,10 +45,11 @@ class VersionGate:
                 the state uses.
         """
         for table in tx.changed_tables():
-            for capability in self._by_table[table]:
-                rows = (row for _, row in tx.table(table).written())
-                if not _is_recorded(tx, capability) and _is_used(capability, table, rows):
-                    self._record(tx, capability)
+            if candidates := _unrecorded(tx, self._by_table[table]):
+                rows = [row for _, row in tx.table(table).written()]
+                for capability in _used(candidates, table, rows):
+                    if _unrecorded(tx, [capability]):  # an earlier one may have implied it
+                        self._record(tx, capability)
             for old, node in tx.nodes.written() if table == "nodes" else ():
                 if old is not None and node.spec.role == NODE_ROLE_MANAGER != old.spec.role:
                     require_can_manage(tx.view, f"node {node_display_name(node)}", _confirmed(node))
@@ -86,9 +87,8 @@ def required_capabilities(view: View) -> set[str]:
     """Return what the state uses. Release 0.2 recorded nothing, so the rows are searched too."""
     required = {name for cluster in view.clusters for name in cluster.required_capabilities}
     for table, capabilities in _capabilities_by_table().items():
-        for capability in capabilities:
-            if capability.name not in required and _is_used(capability, table, view.table(table)):
-                required.add(capability.name)
+        if candidates := [one for one in capabilities if one.name not in required]:
+            required.update(one.name for one in _used(candidates, table, list(view.table(table))))
     return required
 
 
@@ -108,18 +108,29 @@ def _capabilities_by_table() -> dict[str, list[Capability]]:
     }
 
 
-def _is_used(capability: Capability, table: str, rows: Iterable[Any]) -> bool:
-    has_value = (capability.values or {}).get(table, lambda _: False)
-    return any(
-        table in capability.tables or has_any(row, capability.fields) or has_value(row)
-        for row in rows
-    )
+def _used(candidates: list[Capability], table: str, rows: list[Any]) -> Iterator[Capability]:
+    """Yield the candidates that these rows of a table use.
+
+    Few rows use any, so each row is first searched once for the fields of all candidates.
+    """
+    fields = tuple(name for one in candidates for name in one.fields)
+    with_fields = [row for row in rows if has_any(row, fields)]
+    for one in candidates:
+        if (
+            (rows and table in one.tables)
+            or (with_fields and any(has_any(row, one.fields) for row in with_fields))
+            or (one.values and table in one.values and any(map(one.values[table], rows)))
+        ):
+            yield one
 
 
-def _is_recorded(tx: Transaction, capability: Capability) -> bool:
-    """Also true for the transaction that creates the swarm, which has no other manager."""
-    clusters = (tx.clusters.find(stored.id) or stored for stored in tx.view.clusters)
-    return all(capability.name in cluster.required_capabilities for cluster in clusters)
+def _unrecorded(tx: Transaction, capabilities: list[Capability]) -> list[Capability]:
+    """Empty for the transaction that creates the swarm, which has no other manager."""
+    if not capabilities or not tx.view.clusters:
+        return []
+    stored = tx.view.cluster
+    recorded = set((tx.clusters.find(stored.id) or stored).required_capabilities)
+    return [one for one in capabilities if one.name not in recorded]
 
 
 def _confirmed(node: Node) -> Collection[str]:

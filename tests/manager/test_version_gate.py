@@ -1,5 +1,7 @@
 """One registry entry keeps a later feature away from managers of release 0.2, on every path."""
 
+from dataclasses import replace
+
 import grpc
 import pytest
 
@@ -21,6 +23,7 @@ from tests.manager.fake_agent import FakeAgent
 from tests.manager.one_manager import hello, leader_context, manager_peer, put
 from tests.manager.stopped_clock import settle
 from tests.manager.two_managers import control, two_managers
+from tests.operation_count import counting_lines
 
 LATER = Capability("config-labels", "label a config", fields=("ConfigSpec.labels",))
 """It pretends that release 0.2 does not know this field."""
@@ -188,3 +191,23 @@ async def test_a_feature_of_tasks_needs_every_manager_and_the_node(name, contain
     filters = applicable_filters(NODE_FILTERS, need)
     nodes = node("old"), node("new", [name])
     assert [pass_all(filters, need, NodeInfo(one)) for one in nodes] == [False, True]
+
+
+async def test_a_row_that_uses_no_capability_is_searched_once_for_all_of_them(monkeypatch):
+    async def searches():
+        ctx = await leader_with()
+        with counting_lines() as lines:
+            await put(ctx.store, configs=[Config(id="plain", spec={"name": "plain"})])
+        return lines["has_any"]
+
+    before = await searches()
+    for number in range(10):
+        monkeypatch.setitem(CAPABILITIES, f"c{number}", replace(LATER, name=f"c{number}"))
+    assert await searches() == before > 0
+
+
+async def test_a_write_records_what_any_of_its_rows_uses_and_nothing_else():
+    ctx = await leader_with()
+    volumes = [Volume(id="a"), Volume(id="b", move={"id": "1"}), Volume(id="c", implicit=True)]
+    await put(ctx.store, volumes=volumes)
+    assert ctx.store.view.cluster.required_capabilities == ["bound-volumes", "volume-moves"]
