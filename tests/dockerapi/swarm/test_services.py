@@ -6,9 +6,11 @@ import json
 import yaml
 
 from swarmpy.dockerapi.swarm.networks import create_network, remove_network, services_on
+from swarmpy.pb.specs_pb2 import NetworkSpec
 from tests.dockerapi.swarm.api import Docker, service, simulated
 from tests.kubernetes.apiserver.simulated import APPS, manifests
 from tests.manager.tenants import tenants
+from tests.operation_count import counting_lines
 
 SHOP = {"com.docker.stack.namespace": "shop"}
 DATA = base64.b64encode(b"hush").decode()
@@ -321,3 +323,13 @@ async def test_a_verbose_inspection_lists_the_services_of_a_network(docker, api)
 async def test_a_join_token_is_replaced_by_the_command_that_creates_one(docker, api):
     tokens = (await docker.get("/swarm"))["JoinTokens"]
     assert tokens == dict.fromkeys(("Worker", "Manager"), "NOT-A-TOKEN:run-swarmpy-token-create")
+
+
+@simulated
+async def test_only_a_service_with_networks_needs_a_read_before_it_is_created(docker, api):
+    network = await api.client.create_network(NetworkSpec(name="net"))
+    for name, networks in (("plain", []), ("attached", [{"Target": "net"}])):
+        with counting_lines() as lines:
+            await docker.create(service(name, task={"Networks": networks}))
+        assert bool(lines["Watch.watch"]) == bool(networks)
+    assert (await docker.spec("attached"))["TaskTemplate"]["Networks"] == [{"Target": network.id}]
