@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import atexit
 import codecs
 import gc
 import importlib
 import io
 import os
 import sys
+import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Annotated, Any
 
 import typer
@@ -216,12 +218,29 @@ def _use_utf8_output() -> None:
             stream.reconfigure(encoding="utf-8", errors=errors)
 
 
+def _exit_without_teardown(code: int) -> None:
+    """Exit without freeing every module and object, which takes 5% of a listing's time.
+
+    Return if a thread must be joined or the output cannot be flushed. The normal exit handles both.
+    """
+    if all(thread.daemon or thread is threading.main_thread() for thread in threading.enumerate()):
+        atexit._run_exitfuncs()  # noqa: SLF001  there is no public equivalent
+        with suppress(OSError, ValueError):
+            for stream in filter(None, (sys.stdout, sys.stderr)):
+                stream.flush()
+            os._exit(code)
+
+
 def main() -> None:
-    """Run the CLI."""
+    """Run the CLI and end the process."""
     if sys.argv[1:2] == ["dial-stdio"]:  # runs for every SSH connection, so it skips the parser
         sys.exit(importlib.import_module("swarmpy.cli.local.dial_stdio").main(sys.argv[2:]))
     _use_utf8_output()
     try:
         app()
+    except SystemExit as end:
+        if isinstance(end.code, int):
+            _exit_without_teardown(end.code)
+        raise
     finally:
         gc.freeze()  # otherwise the interpreter scans every object several times on exit

@@ -27,7 +27,7 @@ NOT_FOR_LISTINGS = (
     "swarmpy.daemon.settings", "swarmpy.interfaces", "swarmpy.kubernetes.decode.kinds",
     "swarmpy.manager", "swarmpy.manifest.load", "swarmpy.runtime", "swarmpy.store",
     "swarmpy.core.container.template", "swarmpy.core.dns", "swarmpy.manifest.reader",
-    "swarmpy.dashboard",
+    "swarmpy.dashboard", "swarmpy.core.network.routing",
 )  # fmt: skip
 NOT_FOR_HELP = (*NOT_FOR_LISTINGS, "asyncio", "google", "grpc", "swarmpy.core")
 

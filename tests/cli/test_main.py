@@ -142,3 +142,38 @@ def test_output_is_utf8_under_an_ascii_locale(
 )
 def test_an_error_names_an_invisible_character(run: Run, args: tuple[str, ...]) -> None:
     assert "U+200B (zero width space), remove it" in run(*args).stderr
+
+
+EXITING = """
+import atexit, os, sys, threading
+from swarmpy.cli.main import main
+class Teardown:
+    def __del__(self, write=os.write):
+        write(2, b"teardown")
+sys.kept = Teardown()
+atexit.register(print, "handler", end="")
+"""
+
+
+def run_main(setup: str, *args: str, **streams: int) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-c", f"{EXITING}{setup}\nmain()", *args]
+    streams = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE} | streams
+    environment = os.environ | {"PYTHONUNBUFFERED": ""}
+    return subprocess.run(command, env=environment, text=True, check=False, **streams)
+
+
+@pytest.mark.parametrize(("argument", "code"), [("--version", 0), ("--unknown", 2)])
+def test_the_exit_runs_handlers_and_flushes_but_skips_teardown(argument: str, code: int) -> None:
+    result = run_main("", argument)
+    assert (result.returncode, result.stdout.endswith("handler")) == (code, True)
+    assert "teardown" not in result.stderr
+
+
+def test_the_exit_waits_for_a_thread() -> None:
+    thread = "threading.Thread(target=lambda: print(threading.main_thread().join())).start()"
+    assert run_main(thread, "--version").stdout.endswith("None\nhandler")
+
+
+def test_output_that_cannot_be_flushed_on_exit_is_an_error() -> None:
+    with Path("/dev/full").open("w") as full:
+        assert run_main("", "--unknown", stdout=full.fileno()).returncode == 120

@@ -13,13 +13,6 @@ from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgr
 from swarmpy.client.wait import Asked
 from swarmpy.core.container.unsupported import PROCESS
 from swarmpy.core.model.events import node_display_name, task_name
-from swarmpy.core.network.loopback import (
-    REMOTE_ENGINE,
-    ROOTLESS_ENGINE,
-    nodes_of,
-    port_note,
-    version_notes,
-)
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.errors import SwarmPyError, TimedOut, Unhealthy
 from swarmpy.pb.objects_pb2 import (
@@ -112,18 +105,20 @@ def _report_ports(client: SyncClient, progress: Progress) -> None:
     for one in progress.services:
         if not (has_closed or one.has_loopback_ports):
             continue
+        from swarmpy.core.network import loopback  # noqa: PLC0415  slow to import
+
         service = client.service(one.service_id)
         closed = closed_ports(service, nodes)
         for message in closed:
-            has_remedy = message.endswith((REMOTE_ENGINE, ROOTLESS_ENGINE))
+            has_remedy = message.endswith((loopback.REMOTE_ENGINE, loopback.ROOTLESS_ENGINE))
             render.warn(message if has_remedy else f"{message}; {PORT_REMEDY}")
         tasks = client.tasks(service=service.id) if one.has_loopback_ports else []
-        outdated = version_notes(service, tasks, nodes)
+        outdated = loopback.version_notes(service, tasks, nodes)
         for message in outdated:
             render.warn(f"{one.name}: {message}")
-        names = list(map(node_display_name, nodes_of(tasks, nodes)))
+        names = list(map(node_display_name, loopback.nodes_of(tasks, nodes)))
         if names and len(nodes) > 1 and not (closed or outdated):
-            render.note(f"{one.name}: {port_note(service.loopback_ports, names)}")
+            render.note(f"{one.name}: {loopback.port_note(service.loopback_ports, names)}")
 
 
 def _print_lines(snapshots: Iterator[Progress]) -> Progress:
