@@ -15,8 +15,8 @@ from swarmpy.agent.tasks.dependencies import DependencyCache
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.volumes import transfers as kinds
-from swarmpy.core.volumes.copies import as_copy, incoming_copy
 from swarmpy.core.volumes.identity import is_known
+from swarmpy.core.volumes.transfers import as_copy, incoming_copy
 from swarmpy.errors import AlreadyExists, InUse, SwarmPyError, Unavailable
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.transfer import Transfers, TransferStream

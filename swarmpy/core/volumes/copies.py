@@ -27,6 +27,7 @@ from swarmpy.core.model.task import (
 from swarmpy.core.model.volumes import engine_name, is_before_switch
 from swarmpy.core.update.update import DEFAULT_MONITOR_S
 from swarmpy.core.volumes.move_plan import ClusterState
+from swarmpy.core.volumes.transfers import as_copy
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.volume_move_pb2 import (
     COPY_STATE_INCOMING,
@@ -47,22 +48,6 @@ def changed_copy(
     changed.CopyFrom(copy)
     changed.state = copy.state if state is None else state
     changed.has_volume = copy.has_volume if has_volume is None else has_volume
-    return changed
-
-
-def incoming_copy(volume: Volume) -> VolumeCopy:
-    """Return the record of the copy on the target of the volume's move."""
-    key = (volume.move.id, volume.move.target_node_id)
-    return next((c for c in volume.copies if (c.move_id, c.node_id) == key), VolumeCopy())
-
-
-def as_copy(volume: Volume, copy: VolumeCopy) -> Volume:
-    """Return the volume with the engine name and the storage that one of its copies has."""
-    if not copy.engine_name:
-        return volume
-    changed = Volume()
-    changed.CopyFrom(volume)
-    changed.engine_name, changed.storage = copy.engine_name, copy.storage
     return changed
 
 

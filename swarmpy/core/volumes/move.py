@@ -45,7 +45,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.core.orchestrator.stop_first import stop_deadline_ms
-from swarmpy.core.volumes.copies import changed_copy, incoming_copy
+from swarmpy.core.volumes.copies import changed_copy
 from swarmpy.core.volumes.hold import writers
 from swarmpy.core.volumes.move_plan import (
     ClusterState,
@@ -66,6 +66,7 @@ from swarmpy.core.volumes.move_records import (
     take_hold,
 )
 from swarmpy.core.volumes.switch import after_switch, switch
+from swarmpy.core.volumes.transfers import incoming_copy
 from swarmpy.errors import SwarmPyError, TimedOut, Unavailable, WrongState, wire_name
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.volume_move_pb2 import (

@@ -27,13 +27,14 @@ from swarmpy.core.model.task import (
     since_ms,
 )
 from swarmpy.core.model.volumes import ANY_IDENTITY, engine_name
-from swarmpy.core.volumes.copies import changed_copy, incoming_copy
+from swarmpy.core.volumes.copies import changed_copy
 from swarmpy.core.volumes.hold import writers
 from swarmpy.core.volumes.move_plan import (
     ClusterState,
     mounts,
 )
 from swarmpy.core.volumes.move_records import copy_on, in_phase, is_unplanned, record, release
+from swarmpy.core.volumes.transfers import incoming_copy
 from swarmpy.errors import Unhealthy, WrongState
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.standby_pb2 import DivergedCopy, StandbyStatus

@@ -20,7 +20,7 @@ from swarmpy.core.model.volumes import engine_name
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.pb.standby_pb2 import VOLUME_STORAGE_SUBVOLUME
-from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING
+from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING, VolumeCopy
 
 IMAGES: Final = "volume.sync.images"
 LOCATE: Final = "volume.sync.locate"
@@ -67,3 +67,19 @@ def may_read(volume: Volume | None, caller_id: str, serving_id: str, subject: st
         and (caller_id, serving_id) == (volume.move.target_node_id, volume.move.source_node_id)
         and subject == source_subject(volume)
     )
+
+
+def incoming_copy(volume: Volume) -> VolumeCopy:
+    """Return the record of the copy on the target of the volume's move."""
+    key = (volume.move.id, volume.move.target_node_id)
+    return next((c for c in volume.copies if (c.move_id, c.node_id) == key), VolumeCopy())
+
+
+def as_copy(volume: Volume, copy: VolumeCopy) -> Volume:
+    """Return the volume with the engine name and the storage that one of its copies has."""
+    if not copy.engine_name:
+        return volume
+    changed = Volume()
+    changed.CopyFrom(volume)
+    changed.engine_name, changed.storage = copy.engine_name, copy.storage
+    return changed

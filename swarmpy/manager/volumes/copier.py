@@ -18,11 +18,12 @@ from swarmpy.core.model.events import task_name, volume_event
 from swarmpy.core.model.task import is_running
 from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.core.volumes import transfers as kinds
-from swarmpy.core.volumes.copies import as_copy, incoming_copy, is_authoritative, may_remove
+from swarmpy.core.volumes.copies import is_authoritative, may_remove
 from swarmpy.core.volumes.hold import writers
 from swarmpy.core.volumes.identity import is_known, mismatch
 from swarmpy.core.volumes.move import fail
 from swarmpy.core.volumes.move_plan import existing_data
+from swarmpy.core.volumes.transfers import as_copy, incoming_copy
 from swarmpy.errors import (
     AlreadyExists,
     CannotBePlaced,
