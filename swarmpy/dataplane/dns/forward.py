@@ -13,16 +13,15 @@ import asyncio
 import random
 import socket
 from collections.abc import Callable, Collection, Coroutine
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeAlias
 
-import dns.asyncquery
 import dns.exception
 import dns.flags
 import dns.message
 import dns.rcode
 import structlog
-from dns.asyncbackend import DatagramSocket, StreamSocket  # type: ignore[attr-defined]
 
 from swarmpy.core.dns.zone import bare_address
 from swarmpy.dataplane.dns.cache import Cache, Key
@@ -45,6 +44,7 @@ PID_POLL_S: Final = 0.02
 """A container can send a query before the agent has seen it start."""
 IN_FLIGHT_MAX: Final = 512
 DNS_PORT: Final = 53
+DATAGRAM_MAX_BYTES: Final = 65_535
 _RETRY_RCODES: Final = frozenset({dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP})
 _QUERY_ERRORS: Final = (OSError, EOFError, TimeoutError, ValueError, dns.exception.DNSException)
 
@@ -186,12 +186,12 @@ class Forwarder:
         connect, address = partial(open_socket, family), (server, self._port)
         try:
             async with asyncio.timeout(timeout_s):
-                response = await _exchange(query, connect(socket.SOCK_DGRAM), address)
+                response = await exchange(query, connect(socket.SOCK_DGRAM), address)
                 if response.rcode() == dns.rcode.FORMERR:  # the server does not support EDNS
                     query.use_edns(-1)
-                    response = await _exchange(query, connect(socket.SOCK_DGRAM), address)
+                    response = await exchange(query, connect(socket.SOCK_DGRAM), address)
                 if response.flags & dns.flags.TC:
-                    response = await _exchange(query, connect(socket.SOCK_STREAM), address)
+                    response = await exchange(query, connect(socket.SOCK_STREAM), address)
         except _QUERY_ERRORS as error:
             log.debug("resolver_failed", server=server, error=repr(error))
             return None
@@ -225,47 +225,46 @@ def _leave_to_engine(query: dns.message.Message, client: ServiceMember) -> Respo
     return response
 
 
-class _Socket(DatagramSocket, StreamSocket):
-    """Adapts a connected socket for dnspython, which opens its own in the daemon's namespace.
-
-    The caller limits the time of the whole query, so the timeouts are not used.
-    """
-
-    def __init__(self, sock: socket.socket) -> None:
-        super().__init__(sock.family, sock.type)
-        self._sock, self._loop = sock, asyncio.get_running_loop()
-
-    async def sendall(self, what: bytes, _timeout: object) -> None:
-        await self._loop.sock_sendall(self._sock, what)
-
-    async def recv(self, size: int, _timeout: object) -> bytes:
-        return await self._loop.sock_recv(self._sock, size)
-
-    async def recvfrom(self, size: int, timeout: object) -> tuple[bytes, None]:
-        return await self.recv(size, timeout), None
-
-
-async def _exchange(
+async def exchange(
     query: dns.message.Message, sock: socket.socket, server: tuple[str, int]
 ) -> dns.message.Message:
-    """Return the response, ignoring datagrams that do not match the query. Closes the socket."""
+    """Return the response to a query, and close the socket. The caller limits the time.
+
+    This replaces `dns.asyncquery`, which also loads DNSSEC, QUIC and zone transfers.
+
+    Raises:
+        OSError, EOFError, DNSException: the server is unreachable, or its stream is invalid.
+    """
+    loop = asyncio.get_running_loop()
     with sock:
         sock.setblocking(False)
-        # A connected UDP socket reports a closed port.
-        await asyncio.get_running_loop().sock_connect(sock, server)
-        adapter = _Socket(sock)
-        response: dns.message.Message
+        await loop.sock_connect(sock, server)  # a connected UDP socket reports a closed port
         if sock.type == socket.SOCK_DGRAM:
-            await adapter.sendall(query.to_wire(), None)
-            response, _, _ = await dns.asyncquery.receive_udp(
-                adapter, ignore_trailing=True, ignore_errors=True, query=query
-            )
-        else:
-            await dns.asyncquery.send_tcp(adapter, query)
-            response, _ = await dns.asyncquery.receive_tcp(adapter, ignore_trailing=True)
+            await loop.sock_sendall(sock, query.to_wire())
+            while True:
+                wire = await loop.sock_recv(sock, DATAGRAM_MAX_BYTES)
+                with suppress(Exception):  # an invalid datagram must not end the query
+                    return _parse_response(query, wire)
+        await loop.sock_sendall(sock, query.to_wire(prepend_length=True))
+        size = int.from_bytes(await _read_exactly(sock, 2))
+        return _parse_response(query, await _read_exactly(sock, size))
+
+
+def _parse_response(query: dns.message.Message, wire: bytes) -> dns.message.Message:
+    response = dns.message.from_wire(wire, ignore_trailing=True)
     if not query.is_response(response):
         raise dns.exception.FormError
     return response
+
+
+async def _read_exactly(sock: socket.socket, size: int) -> bytes:
+    data = b""
+    while len(data) < size:
+        part = await asyncio.get_running_loop().sock_recv(sock, size - len(data))
+        if not part:
+            raise EOFError
+        data += part
+    return data
 
 
 def _key(question: Question) -> Key:

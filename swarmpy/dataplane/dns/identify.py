@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import socket
 from typing import Final
 
-import dns.asyncquery
-import dns.exception
 import dns.message
 import dns.rdataclass
 import dns.rdatatype
 
+from swarmpy.dataplane.dns.forward import exchange
 from swarmpy.dataplane.dns.responder import IDENTITY_NAME
 
 TIMEOUTS_S: Final = (0.5, 1.5, 5.0)
@@ -19,9 +20,12 @@ TIMEOUTS_S: Final = (0.5, 1.5, 5.0)
 async def identify_server(address: str, port: int, timeout_s: float) -> str | None:
     """Return the swarm of the server at an address, "" for another server, or None for no reply."""
     query = dns.message.make_query(IDENTITY_NAME, dns.rdatatype.TXT, dns.rdataclass.CH)
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
-        response = await dns.asyncquery.udp(query, address, timeout_s, port)
-    except (OSError, dns.exception.DNSException):
+        async with asyncio.timeout(timeout_s):
+            sock = socket.socket(family, socket.SOCK_DGRAM)
+            response = await exchange(query, sock, (address, port))
+    except OSError:
         return None
     texts = [rdata.to_text() for rrset in response.answer for rdata in rrset]
     return texts[0].strip('"') if texts else ""
