@@ -26,6 +26,7 @@ from swarmpy.kubernetes.machinery.immutable import check_update
 from swarmpy.kubernetes.machinery.kind_rules import kind_errors
 from swarmpy.kubernetes.machinery.schema import Resource, custom_resources
 from swarmpy.kubernetes.machinery.validation import validate
+from swarmpy.kubernetes.migration_candidates import is_pod
 from swarmpy.kubernetes.webhooks.admission import Webhooks
 from swarmpy.kubernetes.webhooks.configuration import (
     configuration_errors,
@@ -125,7 +126,7 @@ class Backend:
         return controllers.dependents(row, objects)
 
     def is_from_manifest(self, service: Service) -> bool:
-        return migration.is_pod(service.spec)
+        return is_pod(service.spec)
 
     def unmigrated(self, view: View, namespace: str) -> Iterable[Object]:
         return migration.unmigrated(view, namespace)

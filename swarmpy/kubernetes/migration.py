@@ -11,12 +11,8 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from swarmpy.client.cache import ObjectCache
-from swarmpy.core.auth.users import is_of_user
-from swarmpy.core.model.claims import is_retained
 from swarmpy.core.model.kubernetes_object import LAST_APPLIED, Object
 from swarmpy.core.model.service import is_bare, kind_of
-from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
-from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.built_in import is_built_in
 from swarmpy.kubernetes.encode.cluster import ClusterView
@@ -33,33 +29,11 @@ from swarmpy.kubernetes.machinery.patch import (
     three_way_patch,
 )
 from swarmpy.kubernetes.machinery.schema import get_path
-from swarmpy.manager.auth.namespaces import name_of
-from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE, Part, owners_of
+from swarmpy.kubernetes.migration_candidates import KINDS_OF_TABLE, candidates
 from swarmpy.pb.objects_pb2 import Service, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_SLOT, ServiceSpec
+from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_SLOT
 from swarmpy.store.view import View
 
-KINDS_OF_TABLE: Final[Mapping[str, tuple[str, ...]]] = {
-    "configs": ("ConfigMap",),
-    "volumes": ("PersistentVolumeClaim",),
-    "load_balancers": ("Service",),
-    "routes": ("Ingress",),
-    "network_policies": ("NetworkPolicy",),
-    "accounts": ("ServiceAccount",),
-    "roles": ("Role", "ClusterRole"),
-    "role_bindings": ("RoleBinding", "ClusterRoleBinding"),
-    "cron_jobs": ("CronJob",),
-    "services": (
-        "HorizontalPodAutoscaler", "PodDisruptionBudget", "Deployment", "ReplicaSet",
-        "ReplicationController", "DaemonSet", "StatefulSet", "Job", "Pod",
-    ),
-}  # fmt: skip
-"""In the order of migration: an object comes after those that its derivation depends on.
-
-Secrets are not migrated, because their values were written on the promise of being write-only.
-"""
-DOCKER_STACK_LABEL: Final = "com.docker.stack.namespace"
-"""The Docker API creates objects with this label through ApplyObjects too."""
 FIELD_MANAGER: Final = "kubectl-client-side-apply"
 """kubectl moves this manager's fields to its own on the first server-side apply."""
 
@@ -67,64 +41,18 @@ FIELD_MANAGER: Final = "kubectl-client-side-apply"
 def unmigrated(view: View, namespace: str) -> Iterator[Object]:
     """Yield an object for what ApplyObjects created in a namespace, or at cluster scope for ""."""
     stacks = view.stacks.by("name", namespace)
-    if namespace and (not stacks or stacks[0].removing):
-        return
-    stack_id = stacks[0].id if stacks else ""
-    for table, kinds in KINDS_OF_TABLE.items():
-        if not namespace and table not in {"roles", "role_bindings"}:
-            continue
-        rows = _applied_rows(view, table, stack_id)
-        if not rows:
-            continue
+    for table, rows in candidates(view, namespace):
         swarm = _cluster_view({"stacks": stacks, table: rows})
         ids = {row.id: row for row in rows}
-        for kind in kinds:
+        for kind in KINDS_OF_TABLE[table]:
             for obj in _encoded(swarm, kind):
                 if row := ids.get(obj["metadata"]["uid"]):  # not a built-in role
                     manifest = _manifest(obj)
                     if kind == "StatefulSet":
                         _restore_claim_templates(
-                            manifest, row, view.volumes.by("stack_id", stack_id)
+                            manifest, row, view.volumes.by("stack_id", row.stack_id)
                         )
                     yield from _as_stored(manifest, row.created_at_ms)
-
-
-def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
-    """Return the rows that no stack file or `user add` defined and no stored object owns."""
-    revisions = view.stack_revisions.by("stack_id", stack_id)
-    stack = view.stacks.find(stack_id)
-    is_deployed = bool(revisions or (stack and stack.source))
-    deployed = {spec.name for revision in revisions for spec in getattr(revision.spec, table)}
-
-    def is_applied(row: Any) -> bool:
-        name = name_of(row)
-        if getattr(row, "removing", False) or name in deployed or is_further_part(name, deployed):
-            return False
-        is_from_docker = DOCKER_STACK_LABEL in getattr(row.spec, "labels", ())
-        if is_from_docker or (stack is not None and not name.startswith(f"{stack.name}_")):
-            return False
-        if table == "volumes":  # a stack's volumes outlive the revisions that defined them
-            is_per_slot = row.service_id or row.spec.scope == VOLUME_SCOPE_SLOT
-            return not (is_deployed or is_retained(row) or is_per_slot)
-        if table == "services":
-            return not row.cron_job_id and is_pod(row.spec)
-        if table == "cron_jobs":
-            return is_pod(row.spec.job)
-        is_downward_api = table == "configs" and row.spec.template  # it belongs to a workload
-        return not (is_downward_api or getattr(row, "made_from", ""))
-
-    rows = view.table(table).by("stack_id", stack_id)
-    if stack is not None:
-        rows = [row for row in rows if not is_of_user(row, stack.name)]
-    kind = KIND_OF_TABLE[table]
-    return [
-        row for row in rows if not owners_of(view, Part(kind, name_of(row))) and is_applied(row)
-    ]
-
-
-def is_pod(spec: ServiceSpec) -> bool:
-    """Return whether a service came from a Kubernetes manifest, which attaches a shared network."""
-    return any(attachment.network in SHARED_NETWORKS for attachment in spec.task.networks)
 
 
 def _cluster_view(tables: Mapping[str, Iterable[Any]]) -> ClusterView:

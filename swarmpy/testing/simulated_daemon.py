@@ -15,7 +15,7 @@ from swarmpy.core.network.reserved_ports import TRANSFER_PORT, TRANSFERS
 from swarmpy.core.network.routing import Listener
 from swarmpy.errors import SwarmPyError
 from swarmpy.ids import IdSource
-from swarmpy.kubernetes.backend import Backend
+from swarmpy.kubernetes.lazy import LazyBackend
 from swarmpy.manager.manager import Manager
 from swarmpy.pb.dispatcher_pb2 import JoinQuorumRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
@@ -174,7 +174,7 @@ class Daemon:
             ids=self._ids,
             rng=self._rng,
             neighbours=self._neighbours,
-            kubernetes=Backend(),
+            kubernetes=LazyBackend(),
             backup_engine=lambda: host.backup_engine,
             sender=host.sender,
         )

@@ -26,6 +26,7 @@ from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
+from swarmpy.kubernetes.lazy import load_backend
 from swarmpy.manager.auth.credential_check import FOR_CREDENTIAL, authenticate_token
 from swarmpy.manager.auth.oidc.gateway import SignInGateway
 from swarmpy.manager.forwarding import FOR_ACCOUNT
@@ -72,6 +73,7 @@ class ApiPorts:
 
     async def serve_kubernetes(self) -> None:
         async def start(listener: socket.socket, tls: ssl.SSLContext, thread: LoopThread) -> None:
+            load_backend()  # in this thread, so that the first write does not block the main loop
             from swarmpy.kubernetes.apiserver.tls_auth import serve  # noqa: PLC0415
 
             address = f"unix:{self._settings.socket_path}"

@@ -36,7 +36,7 @@ from swarmpy.dataplane.overlay.lan import read_subnets
 from swarmpy.errors import NoLeader, NotLeader, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Disk
-from swarmpy.kubernetes.backend import Backend
+from swarmpy.kubernetes.lazy import LazyBackend, preload_backend
 from swarmpy.manager.bootstrap import bootstrap_cluster
 from swarmpy.manager.manager import Manager
 from swarmpy.manager.queries.selectors import cluster_settings
@@ -138,7 +138,7 @@ class ManagerRole:
             on_store_loop=self._raft_loop.run_on_main,
             images=None if settings.runtime == "process" else self._images,
             audit=self._audit,
-            kubernetes=Backend(),
+            kubernetes=LazyBackend(),
             backup_engine=backup_engine_factory(settings, clock),
         )
         self._port.register(
@@ -250,6 +250,7 @@ class ManagerRole:
             group.create_task(self._maintain_membership(bootstrap_state), name="enter")
             group.create_task(self._follow_removals(), name="removals")
             group.create_task(self._record_capabilities(), name="capabilities")
+            group.create_task(preload_backend(self._store), name="kubernetes backend")
             advertising = advertise_manager(
                 self._neighbours, self._raft, self._settings.api_address
             )

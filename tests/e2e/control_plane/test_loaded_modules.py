@@ -32,12 +32,12 @@ services:
 """
 NOT_FOR_IDLE_NODES = {
     "acme", "charset_normalizer", "pygments", "pyroute2", "rich", "starlette", "typer", "uvicorn",
-    "lexicon",
+    "lexicon", "dns.query", "yaml", "swarmpy.kubernetes.backend", "swarmpy.kubernetes.encode",
     "swarmpy.cli", "swarmpy.dashboard", "swarmpy.dockerapi", "swarmpy.kubernetes.apiserver",
 }  # fmt: skip
 NOT_FOR_WORKERS = NOT_FOR_IDLE_NODES | {
-    "pysyncobj", "yaml", "swarmpy.client.client", "swarmpy.kubernetes", "swarmpy.manager",
-    "swarmpy.manifest", "swarmpy.raft.node", "swarmpy.store.store",
+    "pysyncobj", "swarmpy.client.client", "swarmpy.kubernetes", "swarmpy.manager",
+    "swarmpy.manifest", "swarmpy.raft.node", "swarmpy.store.store", "swarmpy.core.scheduler.place",
 }  # fmt: skip
 NOT_FOR_CHILDREN = NOT_FOR_WORKERS | {
     "cryptography.x509", "dns", "docker", "grpc", "prometheus_client", "structlog",
@@ -88,3 +88,20 @@ def test_the_backends_of_a_node_with_an_engine_add_nothing_unwanted() -> None:
     )
     assert result.stderr == ""
     assert set(result.stdout.split()) & NOT_FOR_WORKERS == set()
+
+
+def test_a_follower_loads_the_kubernetes_backend_once_an_object_is_stored(
+    swarm: LoopbackSwarm, tmp_path: Path
+) -> None:
+    (tmp_path / "sitecustomize.py").write_text(RECORDER)
+    swarm.init(1)
+    swarm.environment = {"PYTHONPATH": str(tmp_path), "NODE": "follower"}
+    swarm.join(2, "manager")
+    swarm.until_ready(1, managers=2, nodes=2)
+
+    def is_loaded() -> bool:
+        return "swarmpy.kubernetes.backend" in (tmp_path / "follower-swarmpy.daemon").read_text()
+
+    assert not is_loaded()
+    swarm.swarmpy(1, "kubectl", "create", "configmap", "settings", "--from-literal=a=b")
+    until(is_loaded, 60, "the follower loads the backend")

@@ -11,7 +11,7 @@ from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import PermissionDenied
 from swarmpy.ids import IdSource
-from swarmpy.kubernetes.backend import Backend
+from swarmpy.kubernetes.lazy import LazyBackend
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.orchestrators import CronController
 from swarmpy.manifest.load import load_stack_text
@@ -199,7 +199,7 @@ async def test_runs_of_an_accounts_cron_jobs_start_only_while_they_fit(swarm):
     await swarm.ed.run_cron_job("a_one")
     view = swarm.store.view
     controller = CronController(swarm.store, SystemClock(), None)
-    controller.kubernetes = Backend()
+    controller.kubernetes = LazyBackend()
 
     decided = {}
 

@@ -15,10 +15,10 @@ import yaml
 from google.protobuf.json_format import Parse
 
 from swarmpy.core.model.kubernetes_object import FORMAT, LAST_APPLIED, object_of
-from swarmpy.kubernetes.backend import Backend
+from swarmpy.kubernetes.lazy import LazyBackend
 from swarmpy.kubernetes.machinery.immutable import MIGRATED
 from swarmpy.kubernetes.machinery.patch import merge_patch, three_way_merge, with_last_applied
-from swarmpy.kubernetes.migration import KINDS_OF_TABLE
+from swarmpy.kubernetes.migration_candidates import KINDS_OF_TABLE
 from swarmpy.manager.api.objects import Objects
 from swarmpy.manager.api.stacks import Stacks
 from swarmpy.manager.kubernetes.controller import KubernetesController
@@ -50,7 +50,7 @@ NOT_MIGRATED = {("Namespace", "team"), ("Secret", "password")}
 
 
 async def leader():
-    return replace(await one_manager.leader_context(), kubernetes=Backend())
+    return replace(await one_manager.leader_context(), kubernetes=LazyBackend())
 
 
 async def released():
