@@ -171,6 +171,8 @@ class Agent:
     _hello: Hello | None = field(default=None, init=False)
     _detach_requested: asyncio.Event = field(default_factory=asyncio.Event, init=False)
     _detached: asyncio.Event = field(default_factory=asyncio.Event, init=False)
+    task_added: asyncio.Event = field(init=False, default_factory=asyncio.Event)
+    """See `Worker.task_added`."""
     _worker: Worker | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
@@ -246,7 +248,7 @@ class Agent:
         ).register()
         serve_standbys(self.runtime, self.transfers, due)
         volumes = VolumeSync(context.dependencies, self.runtime, self.clock, due)
-        self._worker = worker = Worker(context, routes, volumes)
+        self._worker = worker = Worker(context, routes, volumes, self.task_added)
         components = SessionComponents(
             worker=worker,
             reporter=reporter,

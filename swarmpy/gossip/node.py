@@ -169,12 +169,13 @@ class GossipNode:
             self.flush()
 
     def _set_timer(self) -> None:
-        """Schedule the next `tick`. An early tick is harmless."""
+        """Schedule the next `tick`, replacing one that is no longer needed, as after an ack."""
         if self._tasks is None:
             return
-        due = max(self.core.wake_at, self.now() + TICK_MIN_S)
+        wake_at = self.core.wake_at
+        due = max(wake_at, self.now() + TICK_MIN_S)
         if self._timer is not None:
-            if self._timer.when() <= due:
+            if wake_at <= self._timer.when() <= due:
                 return
             self._timer.cancel()
         self._timer = self._loop.call_at(due, self._tick)

@@ -198,9 +198,10 @@ class GossipProcess:
                 pipe.put(self._writer, report)
                 await self._writer.drain()
                 await asyncio.sleep(0)
-            await asyncio.sleep(REPORT_INTERVAL_S)
+            next_at = self._node.now() + REPORT_INTERVAL_S
             try:
                 async with asyncio.timeout(PULSE_INTERVAL_S):
                     await self._changed.wait()
             except TimeoutError:
                 continue
+            await asyncio.sleep(next_at - self._node.now())

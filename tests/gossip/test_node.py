@@ -107,6 +107,25 @@ async def test_the_timer_is_rescheduled_when_wake_at_moves_earlier() -> None:
     assert core.ticks[0] >= 0.05
 
 
+async def test_no_tick_runs_at_a_wake_at_that_has_moved_later() -> None:
+    a, core = new_node("a")
+    async with running(a):
+        for delay_s in (0.01, 0.05):
+            due = core.wakes_at = a.now() + delay_s
+            a.flush()
+        await until(lambda: core.ticks)
+    assert core.ticks[0] >= due - 0.001
+
+
+async def test_packets_do_not_postpone_a_tick_that_is_due() -> None:
+    a, core = new_node("a")
+    core.wakes_at = 0.0
+    async with running(a):
+        timer = a._timer
+        a.flush()
+        assert a._timer is timer is not None
+
+
 async def test_a_wake_at_in_the_past_does_not_starve_the_event_loop() -> None:
     a, core = new_node("a")
     core.tick = core.ticks.append  # type: ignore[method-assign, assignment]

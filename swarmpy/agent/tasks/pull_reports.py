@@ -23,8 +23,10 @@ class PullReports:
         self._reported: dict[str, str] = {}
 
     async def run(self) -> None:
-        """Report periodically until cancelled."""
+        """Report periodically while a task is not prepared yet, until cancelled."""
         while True:
+            while all(status.state > TASK_STATE_PREPARING for _, status in self._worker.statuses()):
+                await self._worker.task_added.wait()
             await self._context.clock.sleep(INTERVAL_S)
             self.report_progress()
 

@@ -34,7 +34,15 @@ SWEEP_RETRY_S = 5.0
 class Worker:
     """Holds this node's assignments and their task runners."""
 
-    def __init__(self, context: RunnerContext, routes: RouteSync, volumes: VolumeSync) -> None:
+    def __init__(
+        self,
+        context: RunnerContext,
+        routes: RouteSync,
+        volumes: VolumeSync,
+        task_added: asyncio.Event,
+    ) -> None:
+        self.task_added = task_added
+        """Wakes all current waiters when a task is added. It never stays set."""
         self._context = context
         self._routes = routes
         self._volumes = volumes
@@ -216,6 +224,8 @@ class Worker:
         runner = TaskRunner(task, self._context)
         self._runners[task.id] = self._context.gate.tasks[task.id] = runner
         self._group.create_task(self._run(task.id, runner), name=f"task {task.id}")
+        self.task_added.set()
+        self.task_added.clear()
 
     async def _run(self, task_id: str, runner: TaskRunner) -> None:
         await runner.run()

@@ -88,8 +88,11 @@ class NodeAttachments:
         """Allow these attachments to be removed if no container has their address."""
         self._pending.difference_update(names)
 
-    async def run(self) -> None:
+    async def run(self, task_added: asyncio.Event) -> None:
+        """Reconcile periodically while the node has attachments, until cancelled."""
         while True:
+            while not self._tasks(is_attachment):
+                await task_added.wait()
             await self._clock.sleep(POLL_S)
             await self.reconcile()
 

@@ -82,7 +82,7 @@ class DockerApi:
         """Serve the socket and maintain the attachments, until cancelled."""
         try:
             async with TaskGroup() as group:
-                group.create_task(self._attachments.run(), name="attachments")
+                group.create_task(self._attachments.run(self._agent.task_added), name="attachments")
                 if self._listener is not None:
                     group.create_task(self._serve(self._listener))
                     await self._update_mounts()

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from typing import Final
 
 import structlog
@@ -26,16 +27,30 @@ class Reachability:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.nodes: frozenset[str] = frozenset()
-        """Addresses of all candidate nodes. Set by the router."""
+        """Addresses of all candidate nodes."""
         self.reachable: frozenset[str] = frozenset()
         """Addresses of the nodes that responded to their last probe."""
+        self._changed = asyncio.Event()
+
+    def set_nodes(self, nodes: frozenset[str]) -> None:
+        """Replace the candidate nodes."""
+        if nodes != self.nodes:
+            self.nodes = nodes
+            self._changed.set()
 
     async def wait_for_change(self) -> None:
         """Wait until the set of reachable nodes changes."""
         probed_all_s, before = self._clock.monotonic(), self.reachable
         while self.reachable == before:
+            due_s = probed_all_s + PROBE_ALL_INTERVAL_S
+            if self.nodes <= self.reachable:  # nothing to retry until the last interval
+                self._changed.clear()
+                with suppress(TimeoutError):
+                    idle_s = due_s - PROBE_UNREACHABLE_INTERVAL_S - self._clock.monotonic()
+                    async with asyncio.timeout(idle_s):
+                        await self._changed.wait()
             await self._clock.sleep(PROBE_UNREACHABLE_INTERVAL_S)
-            if self._clock.monotonic() < probed_all_s + PROBE_ALL_INTERVAL_S:
+            if self._clock.monotonic() < due_s:
                 await self.probe(self.nodes - self.reachable)
             else:
                 probed_all_s = self._clock.monotonic()
@@ -57,4 +72,5 @@ class Reachability:
         if reachable != self.reachable:
             log.info("reachable_nodes_changed", nodes=sorted(reachable))
             self.reachable = reachable
+            self._changed.set()
         return round_trips

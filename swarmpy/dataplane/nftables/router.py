@@ -202,7 +202,7 @@ class NftablesRouter:
     async def _write(self) -> None:
         assert self._kernel is not None, "a table was installed before start()"
         assert self._table is not None, "only what was installed is written"
-        self._reachability.nodes = uniquely_marked_peers(self._table.nodes, self._node)
+        self._reachability.set_nodes(uniquely_marked_peers(self._table.nodes, self._node))
         peers = self._reachability.nodes, self._reachability.reachable
         rules, kernel = self._build_rules(self._table, *peers), self._kernel
         try:
