@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
-from swarmpy.gossip.reporter import ENTRIES_PER_MESSAGE
+from swarmpy.gossip.pipe import ENTRIES_PER_MESSAGE
 from swarmpy.pb.gossip_local_pb2 import (
     GossipChanges,
     GossipDescription,

@@ -8,8 +8,9 @@ from typing import Final
 from swarmpy.pb.gossip_local_pb2 import GossipOrder, GossipReport
 from swarmpy.rpc.frames import put_frame, read_frame
 
+ENTRIES_PER_MESSAGE: Final = 200
 MESSAGE_MAX_BYTES: Final = 4 << 20
-"""Far larger than a batch of 200 entries."""
+"""Far larger than a message with that many entries."""
 
 
 async def read_order(reader: asyncio.StreamReader) -> GossipOrder:

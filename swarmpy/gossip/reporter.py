@@ -10,6 +10,7 @@ import itertools
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, TypeVar
 
+from swarmpy.gossip.pipe import ENTRIES_PER_MESSAGE
 from swarmpy.gossip.swim.events import (
     EndpointChanged,
     EndpointHidden,
@@ -36,7 +37,6 @@ from swarmpy.pb.gossip_pb2 import GossipEndpoint
 
 K = TypeVar("K")
 
-ENTRIES_PER_MESSAGE: Final = 200
 RESYNC_INTERVAL_S: Final = 10.0
 """How often all members are reported again, because no event signals that one was dropped."""
 

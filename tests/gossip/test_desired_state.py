@@ -3,7 +3,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.gossip.desired_state import FORGOTTEN_MAX, JOIN_MAX, DesiredState
-from swarmpy.gossip.reporter import ENTRIES_PER_MESSAGE
+from swarmpy.gossip.pipe import ENTRIES_PER_MESSAGE
 from swarmpy.pb.gossip_local_pb2 import GossipDescription, GossipOrder
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipVersion
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from swarmpy.gossip.cache import MembershipCache
-from swarmpy.gossip.reporter import ENTRIES_PER_MESSAGE, RESYNC_INTERVAL_S, Reporter
+from swarmpy.gossip.pipe import ENTRIES_PER_MESSAGE
+from swarmpy.gossip.reporter import RESYNC_INTERVAL_S, Reporter
 from swarmpy.gossip.swim.events import (
     EndpointChanged,
     EndpointHidden,

@@ -14,9 +14,6 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from swarmpy.agent.network.listeners import NodeListeners
-from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
-from swarmpy.client.dialing import dial_local
 from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.core.network.kubernetes_service import HOST_NAMES, pod_network, service_address
 from swarmpy.core.network.reserved_ports import DASHBOARD, DOCKER_API, KUBERNETES_API
@@ -45,6 +42,7 @@ from swarmpy.task_group import TaskGroup
 if TYPE_CHECKING:
     from starlette.types import ASGIApp, Receive, Scope, Send
 
+    from swarmpy.client.client import Client
     from swarmpy.httpapi.accounts import Accounts
 
 PROTOCOL = "http/1.1"
@@ -76,8 +74,7 @@ class ApiPorts:
             load_backend()  # in this thread, so that the first write does not block the main loop
             from swarmpy.kubernetes.apiserver.tls_auth import serve  # noqa: PLC0415
 
-            address = f"unix:{self._settings.socket_path}"
-            async with Client(Connection([address], dial_local)) as client:
+            async with self._local_client() as client:
                 await serve(listener, tls, self._accounts(thread), client, _with_dashboard)
 
         await self._serve("kubernetes", self._settings.kubernetes_port, start)
@@ -158,9 +155,17 @@ class ApiPorts:
         )
 
     def _client_of(self, certificate: PeerCertificate) -> Client:
-        local_address = f"unix:{self._settings.socket_path}"
-        metadata = [(FOR_ACCOUNT, certificate.account_id), (FOR_CREDENTIAL, certificate.encode())]
-        return Client(Connection([local_address], dial_local, metadata=metadata))
+        return self._local_client(
+            (FOR_ACCOUNT, certificate.account_id), (FOR_CREDENTIAL, certificate.encode())
+        )
+
+    def _local_client(self, *metadata: tuple[str, str]) -> Client:
+        from swarmpy.client.client import Client  # noqa: PLC0415
+        from swarmpy.client.connection import Connection  # noqa: PLC0415
+        from swarmpy.client.dialing import dial_local  # noqa: PLC0415
+
+        address = f"unix:{self._settings.socket_path}"
+        return Client(Connection([address], dial_local, metadata=metadata))
 
 
 def _with_dashboard(api: ASGIApp, client: Client) -> ASGIApp:

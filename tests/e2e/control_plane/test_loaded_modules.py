@@ -34,9 +34,10 @@ NOT_FOR_IDLE_NODES = {
     "acme", "charset_normalizer", "pygments", "pyroute2", "rich", "starlette", "typer", "uvicorn",
     "lexicon", "dns.query", "yaml", "swarmpy.kubernetes.backend", "swarmpy.kubernetes.encode",
     "swarmpy.cli", "swarmpy.dashboard", "swarmpy.dockerapi", "swarmpy.kubernetes.apiserver",
+    "swarmpy.client.client",
 }  # fmt: skip
 NOT_FOR_WORKERS = NOT_FOR_IDLE_NODES | {
-    "pysyncobj", "swarmpy.client.client", "swarmpy.kubernetes", "swarmpy.manager",
+    "pysyncobj", "swarmpy.kubernetes", "swarmpy.manager",
     "swarmpy.manifest", "swarmpy.raft.node", "swarmpy.store.store", "swarmpy.core.scheduler.place",
 }  # fmt: skip
 NOT_FOR_CHILDREN = NOT_FOR_WORKERS | {
@@ -67,7 +68,7 @@ def test_each_process_of_a_node_loads_only_what_it_uses(
     until(lambda: responds(swarm.address(2), 8000), 60, "the worker's ingress responds")
 
     for process, own, unwanted in (
-        ("manager-swarmpy.daemon", "swarmpy.manager", NOT_FOR_IDLE_NODES),
+        ("manager-swarmpy.daemon", "swarmpy.manager", NOT_FOR_IDLE_NODES | {"swarmpy.gossip.swim"}),
         ("worker-swarmpy.daemon", "swarmpy.agent", NOT_FOR_WORKERS),
         ("worker-swarmpy.gossip", "swarmpy.gossip.node", NOT_FOR_CHILDREN),
         ("worker-swarmpy.ingress.worker", "ngh2", NOT_FOR_CHILDREN | {"asyncio", "cryptography"}),
