@@ -227,7 +227,8 @@ async def test_forwarded_calls_end_when_their_leader_is_deposed_and_unreachable(
         managers.quorum.proposing = asyncio.Event()  # m1 never responds
         async with asyncio.timeout(20), asyncio.TaskGroup() as group:
             call = group.create_task(_create_with_unknown_outcome(channel))
-            await asyncio.sleep(0.3)
+            while not managers.stores["m1"].is_writing:
+                await asyncio.sleep(0.01)
             managers.quorum.set_leader("m2")
             await asyncio.sleep(1.5)
             assert not call.done(), "a deposed leader that is still reachable reports the outcome"

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import threading
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import psutil
@@ -37,8 +38,12 @@ def server():
 
 
 def workers():
-    children = (one for one in psutil.Process().children() if one.status() != "zombie")
-    return [one for one in children if WORKER in one.cmdline()]
+    found = []
+    for one in psutil.Process().children():
+        with suppress(psutil.NoSuchProcess):  # it has just ended, or is a zombie
+            if WORKER in one.cmdline():
+                found.append(one)
+    return found
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ import gzip
 import random
 import shutil
 from contextlib import AsyncExitStack
+from dataclasses import replace
 
 import grpc
 import pytest
@@ -54,7 +55,7 @@ from tests.agent.test_transfers import Worker
 from tests.images import FakeImageStore, SampleImage, install_docker
 from tests.manager.one_manager import put
 from tests.manager.tenants import SETUP, manifest
-from tests.manager.two_managers import two_managers
+from tests.manager.two_managers import SETTINGS, two_managers
 
 LARGE = random.Random(1).randbytes(3_000_000)
 ONE, TWO = SampleImage(LARGE, b"one"), SampleImage(LARGE, b"two")
@@ -137,7 +138,8 @@ async def swarm(tmp_path, monkeypatch):
         node.description.ClearField("protocols")
         node.description.protocols.extend(to_wire(SUPPORTED))
 
-    async with two_managers(audit_dir=tmp_path) as managers, AsyncExitStack() as stack:
+    settings = replace(SETTINGS, missed_heartbeats=1000)  # these workers send none
+    async with two_managers(settings, tmp_path) as managers, AsyncExitStack() as stack:
         swarm = Swarm(managers, tmp_path, monkeypatch)
         await put(swarm.store, nodes=[builders.node("w2"), builders.node("w3")])
         for worker in swarm.workers.values():
