@@ -6,6 +6,8 @@ import contextlib
 import json
 import os
 import signal
+import subprocess
+import sys
 from collections import defaultdict
 from pathlib import Path
 from statistics import linear_regression
@@ -34,8 +36,11 @@ class Samples:
         self._censuses: dict[str, list[dict[str, int]]] = defaultdict(list)
 
     def take(self, cycle: int, *, with_census: bool) -> None:
-        listed = {kind: len(docker(kind, "ls", "-q", *flags)) for kind, flags in LISTINGS.items()}
-        self._add(cycle, "engine", {f"{kind}s": count for kind, count in listed.items()})
+        for kind, flags in LISTINGS.items():
+            try:
+                self._add(cycle, "engine", {f"{kind}s": len(docker(kind, "ls", "-q", *flags))})
+            except subprocess.CalledProcessError as error:  # one sample must not end the run
+                print(f"cycle {cycle}: cannot list {kind}s: {error.stderr}", file=sys.stderr)
         for number, node in NODES.items():
             pids = descendants(self._swarm.pid(number))
             self._add(cycle, node, {"processes": len(pids)})
