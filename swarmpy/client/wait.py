@@ -45,7 +45,7 @@ UNPLACED_S = 10.0
 STEADY_S = 0.5
 """How long the converged state must hold, so that a command that exits at once is noticed."""
 SETTLED_S = 2.0
-"""A deployment that changes nothing needs no such hold if the stack was stable for this long."""
+"""A deployment that changes nothing skips `STEADY_S` if the stack was stable for this long."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -230,7 +230,7 @@ async def exchange(
 ) -> dns.message.Message:
     """Return the response to a query, and close the socket. The caller limits the time.
 
-    This replaces `dns.asyncquery`, which also loads DNSSEC, QUIC and zone transfers.
+    `dns.asyncquery` is not used, because it loads DNSSEC, QUIC and zone transfers on every node.
 
     Raises:
         OSError, EOFError, DNSException: the server is unreachable, or its stream is invalid.
