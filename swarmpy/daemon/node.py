@@ -46,7 +46,7 @@ from swarmpy.daemon.roles.threads import DnsThread
 from swarmpy.daemon.roles.worker import WorkerRole
 from swarmpy.daemon.settings import Settings, record_capabilities
 from swarmpy.dataplane.api_relay import TcpApiRelay
-from swarmpy.dataplane.connections import accepted_connections
+from swarmpy.dataplane.connections import server_sockets
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.dataplane.nftables import NftablesRouter
@@ -207,7 +207,7 @@ class Node:
             cluster_domain=settings.cluster_domain,
             path_prober=host,
             connectivity_prober=ContainerProber(),
-            read_connections=accepted_connections,
+            read_connections=server_sockets,
             published_address=settings.published_on,
             metrics_address=settings.metrics_address,
             missing_addresses=addresses.missing,

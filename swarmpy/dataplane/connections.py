@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from contextlib import closing
 from typing import Final
 
-from swarmpy.core.container.requests import TcpConnection
+from swarmpy.core.container.requests import ServerSockets, TcpConnection
 from swarmpy.dataplane.netlink import Message, Netlink, attributes
 from swarmpy.dataplane.overlay.namespace import inside
 
 _SOCK_DIAG: Final = 4
 _BY_FAMILY: Final = 20
-_ESTABLISHED, _LISTEN = 1, 10
+_ESTABLISHED, _SYN_RECV, _CLOSE_WAIT, _LISTEN = 1, 3, 8, 10
 _INFO: Final = 2
 _REQUEST: Final = struct.Struct("=BBBxI48x")
 _SOCKET: Final = struct.Struct("!BB2xHH16s48x")
@@ -27,18 +27,29 @@ _TCP_INFO: Final = struct.Struct("=44xI4xII84xI4xII")
 """last_data_sent, last_data_recv, last_ack_recv, notsent_bytes, data_segs_in and data_segs_out."""
 
 
-async def accepted_connections(pid: int) -> list[TcpConnection]:
+async def server_sockets(pid: int) -> ServerSockets:
     """Implements `ConnectionReader`."""
     return await asyncio.to_thread(_read, pid)
 
 
-def _read(pid: int) -> list[TcpConnection]:
+def _read(pid: int) -> ServerSockets:
     with inside(f"/proc/{pid}/ns/net" if pid else None):
         netlink = Netlink(_SOCK_DIAG)
     with closing(netlink):
-        listening = {_SOCKET.unpack_from(body)[2] for body in _dump(netlink, _LISTEN)}
-        found = map(_connection, _dump(netlink, _ESTABLISHED))
-        return [one for one in found if one is not None and one.port in listening]
+        listening = set(map(_port, _dump(netlink, _LISTEN)))
+        # In the order of the states, so that a socket that advances meanwhile is not missed.
+        opening, established, half_closed = (
+            list(_dump(netlink, state)) for state in (_SYN_RECV, _ESTABLISHED, _CLOSE_WAIT)
+        )
+    found = map(_connection, established)
+    return ServerSockets(
+        connections=[one for one in found if one is not None and one.port in listening],
+        idle_ports=listening.difference(map(_port, (*opening, *established, *half_closed))),
+    )
+
+
+def _port(body: bytes) -> int:
+    return int(_SOCKET.unpack_from(body)[2])
 
 
 def _dump(netlink: Netlink, state: int) -> Iterator[bytes]:

@@ -10,7 +10,7 @@ from collections.abc import (
 )
 from typing import Protocol, TypeAlias
 
-from swarmpy.core.container.requests import TcpConnection
+from swarmpy.core.container.requests import ServerSockets
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.pb.http_pb2 import TaskTraffic
@@ -61,9 +61,9 @@ class DataPlane(Protocol):
 
 
 class ConnectionReader(Protocol):
-    """Lists the TCP connections that the programs in a network namespace have accepted."""
+    """Reads the TCP ports and the accepted connections of a network namespace."""
 
-    async def __call__(self, pid: int) -> Collection[TcpConnection]:
+    async def __call__(self, pid: int) -> ServerSockets:
         """Read the namespace of a process, or the node's own if `pid` is 0. Raises OSError."""
 
 

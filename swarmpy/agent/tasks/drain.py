@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from typing import NamedTuple
 
 import structlog
 
@@ -13,8 +14,16 @@ from swarmpy.core.dns.zone import bare_address
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.interfaces.dataplane import ConnectionReader
 from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.types_pb2 import PROTOCOL_TCP
 
 log = structlog.get_logger()
+
+
+class Traffic(NamedTuple):
+    """The fields of `ObservedState` that a check determines. The defaults mean unknown."""
+
+    has_open_requests: bool = False
+    has_no_clients: bool = False
 
 
 class RequestCheck:
@@ -31,20 +40,28 @@ class RequestCheck:
         """Ignore all further requests, because the task has begun to stop."""
         self._read = None
 
-    async def has_requests(self, task: Task, observed: ObservedState, now_ms: int) -> bool:
-        """Return whether the task should keep running for its connections."""
+    async def traffic(self, task: Task, observed: ObservedState, now_ms: int) -> Traffic:
+        """Read the task's sockets, and return what they show."""
         container = observed.container or observed.pod.containers.get(SANDBOX)
         if self._read is None or container is None or not container.running:
-            return False
+            return Traffic()
         try:
             found = await self._read(container.pid if container.address else 0)
         except OSError as error:
             log.info("connections_not_read", task=task.id, error=str(error))
             self.end()
-            return False
+            return Traffic()
         elapsed_s = (now_ms - (observed.stop_since_ms or now_ms)) / 1000 - task.drain_s
-        own = _from_clients(found, task, observed, container)
-        return has_requests(own, self.stream_ports, elapsed_s, drain_timeout_s(task))
+        own = _from_clients(found.connections, task, observed, container)
+        is_idle = bool(container.address) and all(
+            port.protocol == PROTOCOL_TCP and port.target in found.idle_ports for port in task.ports
+        )
+        return Traffic(
+            has_open_requests=has_requests(
+                own, self.stream_ports, elapsed_s, drain_timeout_s(task)
+            ),
+            has_no_clients=is_idle and observed.unrouted_at_ms is not None,
+        )
 
 
 def _from_clients(

@@ -244,8 +244,8 @@ class TaskRunner:
             await self._context.leases.observed(self._task, self._containers())
         self._observer.update(offline_since_ms=self._context.contact.lost_at_ms)
         if needs_drain(self._task, observed := self._observer.observed):
-            check = self._requests.has_requests(self._task, observed, self._context.time.now_ms())
-            self._observer.update(has_open_requests=await check)
+            check = self._requests.traffic(self._task, observed, self._context.time.now_ms())
+            self._observer.update(**(await check)._asdict())
         step = next_step(self._task, self._observer.observed, self._context.time.now_ms())
         if isinstance(step, Stop) and should_stop(self._task):
             self._requests.end()

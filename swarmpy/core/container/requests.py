@@ -42,6 +42,15 @@ class TcpConnection:
     unsent_bytes: int = 0
 
 
+@dataclass(frozen=True, slots=True)
+class ServerSockets:
+    """The TCP server sockets of a network namespace."""
+
+    connections: Collection[TcpConnection]
+    idle_ports: Collection[int]
+    """Listening ports without a client, even one that is still connecting or has half-closed."""
+
+
 def has_requests(
     connections: Iterable[TcpConnection],
     stream_ports: Collection[int],

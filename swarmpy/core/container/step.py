@@ -20,7 +20,10 @@ UNROUTE_MAX_S = 2.0
 DRAIN_POLL_S = 0.2
 """How often a draining task checks its connections."""
 IN_FLIGHT_S = 0.5
-"""Additional time for requests that have already arrived; many programs drop them on stop."""
+"""Additional time for requests that have already arrived; many programs drop them on stop.
+
+A task that is known to have no client does not get it.
+"""
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
 MOUNT_CHECK_S = 0.5
@@ -64,6 +67,8 @@ class ObservedState:
     """A router has reported requests in flight to the task."""
     has_open_requests: bool = False
     """The task's own connections show requests in flight."""
+    has_no_clients: bool = False
+    """After the task was removed from the routes, its published ports had no connections."""
     mount_check: MountCheck | None = None
     """The latest one; None before the first."""
     clock_offset_ms: int = 0
@@ -233,7 +238,7 @@ def drain_deadline_ms(task: Task, observed: ObservedState, now_ms: int) -> int:
     since_ms = now_ms if observed.stop_since_ms is None else observed.stop_since_ms
     until_ms = since_ms + int((task.drain_s or UNROUTE_MAX_S) * 1000)
     if observed.unrouted_at_ms is not None and not task.drain_s:
-        in_flight_ms = int(IN_FLIGHT_S * 1000) if task.ports else 0
+        in_flight_ms = int(IN_FLIGHT_S * 1000) if task.ports and not observed.has_no_clients else 0
         until_ms = min(until_ms, observed.unrouted_at_ms + in_flight_ms)
     timeout_ms = since_ms + int((task.drain_s + drain_timeout_s(task)) * 1000)
     if observed.has_routed_requests:

@@ -190,6 +190,9 @@ def test_an_unrouted_task_finishes_requests_in_flight_and_stops() -> None:
     stopping = task(TASK_STATE_SHUTDOWN, ports=[PortConfig(target=80)])
     assert step(TASK_STATE_RUNNING, UP, stopping, unrouted_at_ms=NOW) == Wait(NOW + 500)
     assert step(TASK_STATE_RUNNING, UP, stopping, unrouted_at_ms=NOW - 500) == Stop(4.0)
+    assert step(TASK_STATE_RUNNING, UP, stopping, unrouted_at_ms=NOW, has_no_clients=True) == Stop(
+        4.0
+    )
     late = {"stop_since_ms": NOW - 1900, "unrouted_at_ms": NOW}
     assert step(TASK_STATE_RUNNING, UP, stopping, **late) == Wait(NOW + 100)
     stopping.drain_s = 2.5
