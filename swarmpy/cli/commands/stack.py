@@ -26,6 +26,7 @@ from swarmpy.cli.flags.stack import (
     StackArgument,
     VerboseOption,
     load_compose_files,
+    may_have_builds,
 )
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
@@ -97,10 +98,21 @@ def _refuse_to_prune(planned: DeployStackResponse) -> None:
         render.warn(f"--prune=false does not keep {change.kind} {change.name}")
 
 
-def _inspect_builder(loaded: LoadedStack, flags: DeployFlags) -> Future[Builder] | None:
-    """Start to inspect the builder if there is anything to build. Call it before connecting."""
+def _load(
+    name: str | None, files: list[Path] | None, profiles: list[str] | None, flags: DeployFlags
+) -> tuple[LoadedStack, Future[Builder] | None]:
+    """Load the Compose files, and inspect the builder if there is anything to build.
+
+    Both take about as long, so the inspection starts first if it will probably be needed.
+    """
+    builder = _inspect_builder() if not flags.no_build and may_have_builds(files) else None
+    loaded = load_compose_files(files, name, profiles, verbose=flags.verbose)
     if flags.no_build or not loaded.builds:
-        return None
+        return loaded, None
+    return loaded, builder or _inspect_builder()
+
+
+def _inspect_builder() -> Future[Builder]:
     from swarmpy.runtime.docker.build import inspect_builder_in_background  # noqa: PLC0415
 
     return inspect_builder_in_background()
@@ -157,8 +169,7 @@ def deploy(
     if flags.dry_run:
         _show_plan(name, files, profiles, flags)
         return
-    loaded = load_compose_files(files, name, profiles, verbose=flags.verbose)
-    builder = _inspect_builder(loaded, flags)
+    loaded, builder = _load(name, files, profiles, flags)
     with SyncClient.connect() as client:
         response = _submit(client, loaded, flags, builder)
         for change in response.changes:
@@ -261,8 +272,7 @@ def _show_plan(
     name: str | None, files: list[Path] | None, profiles: list[str] | None, flags: DeployFlags
 ) -> None:
     with _exit_1_on_error():
-        loaded = load_compose_files(files, name, profiles, verbose=flags.verbose)
-        builder = _inspect_builder(loaded, flags)
+        loaded, builder = _load(name, files, profiles, flags)
         with SyncClient.connect() as client:
             response = _submit(client, loaded, flags, builder)
     differs = show_changes(response.changes)
@@ -297,9 +307,11 @@ def diff(
     """
     with _exit_1_on_error(), SyncClient.connect() as client:
         if files or not name:
-            flags = DeployFlags(dry_run=True, resolve_image=resolve_image, no_build=no_build)
-            loaded = load_compose_files(files, name, profiles, verbose=verbose)
-            response = _submit(client, loaded, flags, _inspect_builder(loaded, flags))
+            flags = DeployFlags(
+                dry_run=True, resolve_image=resolve_image, no_build=no_build, verbose=verbose
+            )
+            loaded, builder = _load(name, files, profiles, flags)
+            response = _submit(client, loaded, flags, builder)
         else:
             response = client.return_stack(
                 name, _latest_revision(client, name).number, dry_run=True

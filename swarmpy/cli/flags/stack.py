@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -16,6 +18,8 @@ if TYPE_CHECKING:
     from swarmpy.manifest.load import LoadedStack
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
+_BUILD_KEY = re.compile(rb"""^[^#\n]*?\bbuild["']?\s*:""", re.MULTILINE)
+PEEK_BYTES = 1 << 20
 
 StackArgument = Annotated[str, typer.Argument(metavar="STACK")]
 NameArgument = Annotated[
@@ -75,9 +79,8 @@ def load_compose_files(
     """Load the Compose files and print their warnings; the harmless ones only if `verbose`."""
     from swarmpy.manifest.load import load_stack  # noqa: PLC0415
 
-    paths = [path for given in files or () for path in _split_paths(given)]
     loaded = load_stack(
-        paths or _default_paths(),
+        _given_paths(files) or _default_paths(),
         name=name,
         environment=os.environ,
         profiles=profiles or [],
@@ -88,9 +91,28 @@ def load_compose_files(
     return loaded
 
 
+def may_have_builds(files: list[Path] | None) -> bool:
+    """Guess from the text of the Compose files whether a service has a build section."""
+    for path in _given_paths(files) or _first_default():
+        with suppress(OSError):
+            if path.is_file():  # a pipe can be read only once
+                with path.open("rb") as file:
+                    if _BUILD_KEY.search(file.read(PEEK_BYTES)):
+                        return True
+    return False
+
+
+def _given_paths(files: list[Path] | None) -> list[Path]:
+    return [path for given in files or () for path in _split_paths(given)]
+
+
+def _first_default() -> list[Path]:
+    return [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
+
+
 def _default_paths() -> list[Path]:
     """Return the default file, and warn about the other files that Compose would read."""
-    paths = [path for path in map(Path, DEFAULT_FILES) if path.is_file()][:1]
+    paths = _first_default()
     overrides = [path.with_suffix(f".override{path.suffix}") for path in map(Path, DEFAULT_FILES)]
     if os.environ.get("COMPOSE_FILE"):
         render.warn("COMPOSE_FILE is not read, unlike in Docker Compose; pass each file with -c")
