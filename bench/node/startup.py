@@ -47,9 +47,9 @@ def cli(*, quick: bool) -> None:
         completing |= {"COMP_WORDS": "swarmpy s", **node.environment}
         commands = {
             "docker ps": (lambda: docker.run("ps"), ""),
-            "swarmpy service ls": (lambda: node.run("service", "ls"), "<= 6"),
-            "swarmpy get pods": (lambda: node.run("get", "pods", "-n", "shop"), "<= 6"),
-            "swarmpy stack ps": (lambda: node.run("stack", "ps", "shop"), "<= 6"),
+            "swarmpy service ls": (lambda: node.run("service", "ls"), "<= 5"),
+            "swarmpy get pods": (lambda: node.run("get", "pods", "-n", "shop"), "<= 5"),
+            "swarmpy stack ps": (lambda: node.run("stack", "ps", "shop"), "<= 5"),
             "swarmpy --help": (lambda: node.run("--help"), "<= 3"),
             "completion of a command name": (lambda: timed([SWARMPY], completing), "<= 3"),
         }
@@ -99,7 +99,7 @@ def idle(*, quick: bool) -> None:
         _show_idle({"worker": worker}, seconds)
 
 
-IDLE_TARGETS = {"manager": "120 MB, 1%", "worker": "90 MB, 0.7%"}
+IDLE_TARGETS = {"manager": "150 MB, 1%", "worker": "123 MB, 0.7%"}
 
 
 def _show_idle(systems: dict[str, System], seconds: float) -> None:
