@@ -146,8 +146,12 @@ class Workload:
             until(lambda n=node: n.get(80, host=f"{name}.example"), TIMEOUT_S, "the route works")
         swarm.must("service", "logs", f"{name}_web")
         swarm.must("stack", "rm", name)
-        remove = ("image", "rm", "-n", name, image)
-        until(lambda: swarm.run(*remove).returncode == 0, TIMEOUT_S, "the image is removed")
+
+        def is_removed() -> bool:  # the leader also removes the image with its namespace
+            result = swarm.run("image", "rm", "-n", name, image)
+            return result.returncode == 0 or "has no image" in result.stderr
+
+        until(is_removed, TIMEOUT_S, "the image is removed")
         docker("rmi", "-f", image)
 
     def kubernetes(self, name: str) -> None:
