@@ -113,6 +113,7 @@ def test_a_leader_with_a_full_disk_is_replaced_and_catches_up_later():
 def test_a_single_manager_with_a_full_disk_refuses_writes_and_serves_reads():
     with loopback_swarm() as swarm, small_disk(swarm, 1) as disk:
         swarm.init(1)
+        swarm.until_ready(1, managers=1, nodes=1)  # a full disk cannot store the hostname
         filler = fill(disk)
         with SyncClient.connect(swarm.host(1)) as client:
             write_until_refused(client)
