@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -57,12 +57,22 @@ def convert_grpc_errors() -> Iterator[None]:
     try:
         yield
     except grpc.RpcError as error:
-        raise_from(error)
+        _drop_grpc_frames(error)
+        raise error_of(error) from error
 
 
-def raise_from(error: grpc.RpcError) -> NoReturn:
-    """Raise `error_of(error)`."""
-    raise error_of(error) from error
+def _drop_grpc_frames(error: grpc.RpcError) -> None:
+    """Remove gRPC's own frames from the traceback, so that a stored error does not keep the call.
+
+    A closed channel keeps its connection while one of its call objects exists. The traceback is
+    cut in place because enclosing context managers refer to it too.
+    """
+    error.__context__ = error.__cause__ = None
+    entry = error.__traceback__
+    while entry is not None and entry.tb_next is not None:
+        if entry.tb_next.tb_frame.f_globals.get("__name__", "").startswith("grpc."):
+            entry.tb_next = None
+        entry = entry.tb_next
 
 
 def error_of(error: grpc.RpcError) -> SwarmPyError:

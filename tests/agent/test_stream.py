@@ -6,6 +6,7 @@ import pytest
 
 from swarmpy.agent.stream import Stream
 from swarmpy.errors import SwarmPyError, Unavailable
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 
 
 @pytest.fixture
@@ -59,6 +60,17 @@ async def test_a_stored_error_does_not_keep_the_connection(relay, without_garbag
         with pytest.raises(SwarmPyError) as stored:
             await stream.read()
         stream.cancel()
+    await asyncio.wait_for(disconnected.wait(), 5)
+    assert stored.value.message == "no leader"
+
+
+async def test_a_stored_error_of_a_unary_call_does_not_keep_the_connection(
+    relay, without_garbage_collection
+):
+    address, disconnected = relay
+    async with grpc.aio.insecure_channel(address) as channel:
+        with pytest.raises(SwarmPyError) as stored, convert_grpc_errors():
+            await channel.unary_unary("/Test/Refuse")(b"one")
     await asyncio.wait_for(disconnected.wait(), 5)
     assert stored.value.message == "no leader"
 
