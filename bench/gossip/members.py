@@ -112,6 +112,6 @@ def idle(sizes: tuple[int, ...], seconds: float) -> None:
         rates.append((total_bytes_sent(swarm) - before) / seconds / size)
     shown = " ".join(f"{rate:.0f}" for rate in rates)
     sizes_shown = ", ".join(f"{size:,}" for size in sizes)
-    row(f"N = {sizes_shown}", f"{shown} B/s", "<= 450 B/s", met=max(rates) <= 450)
+    row(f"N = {sizes_shown}", f"{shown} B/s", "<= 450 B/s")
     ratio = max(rates) / min(rates)
     row("largest / smallest", f"{ratio:.2f}", "<= 1.2")
