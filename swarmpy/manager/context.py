@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from swarmpy.errors import Conflict, NotLeader
 from swarmpy.ids import IdSource
@@ -37,6 +37,12 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import TrackedView, View
 
 T = TypeVar("T")
+
+
+class Executor(Protocol):
+    """Runs a long computation without blocking the event loop. Simulations use no thread."""
+
+    def __call__(self, work: Callable[[], T], /) -> Awaitable[T]: ...
 
 
 @dataclass(eq=False, frozen=True, slots=True)
@@ -115,6 +121,7 @@ class ManagerContext:
     """None: Kubernetes objects cannot be written, and stored ones are not reconciled."""
     backup_engine: BackupEngineFactory = no_backup_engine
     sender: NotificationSender = field(default_factory=ProcessSender)
+    executor: Executor = asyncio.to_thread
     image_platforms: dict[str, list[str]] = field(default_factory=dict)
     """Digest -> node platforms, from recent lookups. A digest's platforms never change."""
     _writes: WriteSequencer = field(default_factory=WriteSequencer)

@@ -26,7 +26,7 @@ from swarmpy.manager.auth.audit import audited, denials_recorded
 from swarmpy.manager.auth.join import JoinServer, StoreLoopRunner, run_inline
 from swarmpy.manager.auth.oidc.gateway import SignInGateway
 from swarmpy.manager.auth.permission import require_manager
-from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.context import Executor, ManagerContext
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.dispatcher.agents import SessionHandler
 from swarmpy.manager.dispatcher.attachments import Attachments
@@ -85,6 +85,7 @@ class Manager:
         kubernetes: KubernetesBackend | None = None,
         backup_engine: BackupEngineFactory = no_backup_engine,
         sender: NotificationSender | None = None,
+        executor: Executor = asyncio.to_thread,
     ) -> None:
         """`rng` generates join token secrets, so it must be a `random.SystemRandom` in production.
         `on_store_loop` is needed when another event loop serves the cluster port.
@@ -103,6 +104,7 @@ class Manager:
             kubernetes,
             backup_engine,
             sender or ProcessSender(),
+            executor,
         )
         self._transport = transport
         self._controllers = controllers

@@ -126,5 +126,7 @@ def _peer_in_memory(auth: Mapping[str, Iterable[bytes]]) -> Peer:
     node_id, role, cluster_id = (
         b"".join(auth.get(key, ())).decode() for key in (NODE_ID_KEY, ROLE_KEY, CLUSTER_ID_KEY)
     )
+    if role == NodeRole.Name(NODE_ROLE_UNSPECIFIED):  # as in the certificate of an account
+        return account_peer(node_id, cluster_id)
     is_manager = role.lower().endswith("manager")
     return Peer(node_id, NODE_ROLE_MANAGER if is_manager else NODE_ROLE_WORKER, cluster_id)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from swarmpy.agent.agent import Agent
 from swarmpy.agent.network.listeners import EVERY_ROLE, NodeListeners
@@ -53,6 +53,12 @@ ASK_AGAIN_S = 1.0
 CALL_S = 20.0
 TRANSFER_S = 2.0
 ANNOUNCE_S = 5.0
+
+_T = TypeVar("_T")
+
+
+async def _run_inline(work: Callable[[], _T]) -> _T:
+    return work()
 
 
 class Daemon:
@@ -177,6 +183,7 @@ class Daemon:
             kubernetes=LazyBackend(),
             backup_engine=lambda: host.backup_engine,
             sender=host.sender,
+            executor=_run_inline,
         )
         self.store, self.raft, self.manager = store, raft, manager
         server = await transport.serve(f"{host.name}:{API_PORT}", manager.register)

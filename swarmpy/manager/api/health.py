@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
+from functools import partial
 
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.lookup import find_node, find_task
@@ -24,7 +24,7 @@ class HealthSummary:
         """Return the problems of the objects that the caller may read."""
         view, call = await self._ctx.read(), CALLER.get()
         rights = None if call is None else call.authorize(view)
-        return await asyncio.to_thread(health_of, take_snapshot(self._ctx), rights)
+        return await self._ctx.executor(partial(health_of, take_snapshot(self._ctx), rights))
 
 
 class Metrics:

@@ -34,8 +34,6 @@ from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
-INLINE_ROWS_MAX: Final = 200
-"""Up to this many tasks and services, the health summary is too cheap to need a thread."""
 IDLE_RATIO: Final = 20
 """In a large swarm, checks are spaced so that they take at most a twentieth of the time."""
 CHECK_MAX_S: Final = 30.0
@@ -74,10 +72,7 @@ class Notifier:
             for event in view.events
             if event.reason in EVENT_SEVERITIES
         ]
-        if len(view.tasks) + len(view.services) <= INLINE_ROWS_MAX:
-            health = health_of(snapshot)
-        else:
-            health = await asyncio.to_thread(health_of, snapshot)
+        health = await self._ctx.executor(partial(health_of, snapshot))
         self._problems, self._occurrences = health.problems, occurrences
         self._tracker.observe(health.problems, self._ctx.clock.monotonic())
         self._checked.set()
