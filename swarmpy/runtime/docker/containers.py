@@ -26,7 +26,14 @@ from swarmpy.errors import EngineUnavailable, TaskRefused
 from swarmpy.interfaces import Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.runtime.docker.anonymous_volumes.inheritance import AnonymousVolumes
+from swarmpy.runtime.anonymous_volumes import AnonymousVolumes
+from swarmpy.runtime.docker.anonymous_volumes.engine import (
+    DockerVolumeEngine,
+    find_targets,
+    mount_inherited,
+    volumes_of,
+)
+from swarmpy.runtime.docker.anonymous_volumes.records import RecordFile
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import (
     NODE_LABEL,
@@ -159,7 +166,9 @@ class Containers:
         self._pod_volumes = PodVolumes(self._files.with_name(f"{self._files.name}-subpaths"))
         self._pods = Pods(engine, node_id, address, self._files, self._networks, self._pod_volumes)
         self.anonymous_volumes = AnonymousVolumes(
-            engine, node_id, directory / "anonymous-volumes.json", clock, self.inspect
+            DockerVolumeEngine(engine, node_id, self.inspect),
+            RecordFile(directory / "anonymous-volumes.json"),
+            clock,
         )
         self._ids: dict[str, dict[str, str]] | None = None
         """Container ids by task id and name; None if they must be listed again."""
@@ -312,10 +321,8 @@ class Containers:
         names = await self.names(task_id)
         inspected = [await self.inspect(task_id, name) for name in names]
         for name, found in zip(names, inspected, strict=True):
-            keep_volumes = found is not None and await self.anonymous_volumes.release(found)
-            await self._remove(task_id, name, keep_volumes=keep_volumes)
-            if keep_volumes:
-                await self.anonymous_volumes.remove_superseded()
+            async with self.anonymous_volumes.removing(volumes_of(found)) as keep_volumes:
+                await self._remove(task_id, name, keep_volumes=keep_volumes)
         await self._networks.release(task_id, inspected)
         if SANDBOX in names:
             await self._pod_volumes.remove(task_id)
@@ -335,8 +342,7 @@ class Containers:
         remove_trees(self._files)
         await self._pod_volumes.remove_all()
         await self.remove_orphaned_volumes()
-        for slot in await self.anonymous_volumes.slots():
-            await self.anonymous_volumes.remove_slot(slot)
+        await self.anonymous_volumes.remove_all()
         await self._networks.remove_unused()
 
     async def remove_orphaned_volumes(self) -> None:
@@ -431,7 +437,7 @@ class Containers:
                     "inspect an image", lambda c: image_entrypoint(c, image.reference)
                 )
             await self.log_limits.apply(plan.body)
-        if spec is None or task.spec.HasField("pod"):
+        if spec is None:
             created_id = await self._create(task, name, plan, [])
         else:
             created_id = await self._create_in_slot(task, name, plan, dependencies)
@@ -444,15 +450,12 @@ class Containers:
         self, task: Task, name: str, plan: ContainerPlan, dependencies: Dependencies
     ) -> str | None:
         """Like `_create`, for a container that gets the anonymous volumes of its slot."""
-        volumes = self.anonymous_volumes
-        warnings = await volumes.inherit(task, name, plan.body, dependencies.concurrent_task_ids)
-        try:
-            created_id = await self._create(task, name, plan, warnings)
-            await volumes.record(task, name)
-        except BaseException:
-            volumes.rescan()
-            raise
-        return created_id
+        targets = partial(find_targets, self._engine, plan.body)
+        async with self.anonymous_volumes.creating(
+            task, name, targets, dependencies.concurrent_task_ids
+        ) as inherited:
+            mount_inherited(plan.body, inherited.volumes)
+            return await self._create(task, name, plan, inherited.warnings)
 
     async def _create(
         self, task: Task, name: str, plan: ContainerPlan, warnings: list[str]

@@ -10,11 +10,8 @@ from swarmpy.core.model.slots import SlotId
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
-from swarmpy.runtime.docker.anonymous_volumes.records import (
-    VolumeRecord,
-    load_records,
-    save_records,
-)
+from swarmpy.runtime.anonymous_volumes import VolumeRecord
+from swarmpy.runtime.docker.anonymous_volumes.records import load_records, save_records
 from swarmpy.runtime.docker.config import plan_container
 from tests.conformance.conftest import IMAGE
 

@@ -1,1 +1,1 @@
-"""Keeps the anonymous volumes of a slot for its next task."""
+"""The Docker side of runtime/anonymous_volumes.py: engine calls and the records file."""

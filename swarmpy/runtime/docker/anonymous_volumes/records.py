@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 from collections.abc import Iterable
@@ -10,7 +11,7 @@ from pathlib import Path
 
 import structlog
 
-from swarmpy.core.model.slots import SlotId
+from swarmpy.runtime.anonymous_volumes import VolumeRecord
 from swarmpy.runtime.docker.config import Json
 from swarmpy.runtime.docker.images.records import replace_json
 
@@ -23,26 +24,16 @@ GENERATED_NAME = re.compile(r"[0-9a-f]{64}")
 
 
 @dataclass(frozen=True, slots=True)
-class VolumeRecord:
-    name: str
-    service_id: str
-    slot: int
-    container: str
-    """The container's name in a pod; "" for a plain task."""
-    target: str
-    task_id: str
-    """The last task that was given the volume."""
-    used_at_s: float
-    """When that task got it; once its container is removed, when that last ran."""
+class RecordFile:
+    """Implements `RecordStore`."""
 
-    @property
-    def slot_id(self) -> SlotId:
-        return SlotId(self.service_id, self.slot)
+    path: Path
 
-    @property
-    def place(self) -> tuple[SlotId, str, str]:
-        """Where it is mounted. Start-first updates leave several volumes with the same place."""
-        return self.slot_id, self.container, self.target
+    def load(self) -> list[VolumeRecord]:
+        return load_records(self.path)
+
+    async def save(self, records: list[VolumeRecord]) -> None:
+        await asyncio.to_thread(save_records, self.path, records)
 
 
 def anonymous_mounts(inspected: Json) -> dict[str, str]:
