@@ -15,6 +15,7 @@ fake.stop_s              time to exit after the stop signal                    0
 fake.unreadable = WHY    reading its logs fails
 fake.log, fake.log_err   lines that it prints on start
 fake.bad_runs            only this many initial runs exit on their own         all
+fake.volumes             the image's VOLUME paths, separated by commas
 
 Probes in a pod:
 fake.ready_after_s       `ready` succeeds from this time on                    0
@@ -29,6 +30,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import posixpath
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from swarmpy.core.container.state import Container, Exit
@@ -58,10 +61,33 @@ class FakeContainer:
     runs: int = 0
     changed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the state changes for a reason other than the passage of time."""
+    _settings: Mapping[str, str] = field(default_factory=dict, init=False)
+    """From `FakeRuntime.settings_of`."""
+    _anonymous_targets: tuple[str, ...] = field(default=(), init=False)
+    _warnings: tuple[str, ...] = field(default=(), init=False)
+
+    def __post_init__(self) -> None:
+        self._configure({})
+
+    def _configure(self, settings: Mapping[str, str]) -> None:
+        """Apply the settings of the image. Another mount at a path replaces the image's VOLUME."""
+        self._settings, spec = settings, self.spec
+        paths = filter(None, map(str.strip, self.label("volumes").split(",")))
+        targets = set(map(posixpath.normpath, paths))
+        targets -= {posixpath.normpath(file.target) for file in spec.configs[:] + spec.secrets[:]}
+        for mount in spec.mounts[:]:
+            if mount.type == MOUNT_TYPE_VOLUME and not mount.source:
+                targets.add(posixpath.normpath(mount.target))
+            else:
+                targets.discard(posixpath.normpath(mount.target))
+        self._anonymous_targets = tuple(sorted(targets))
 
     def label(self, name: str, default: str = "") -> str:
-        """Return a setting. A manifest has no container labels, so it may be a variable too."""
-        key = f"fake.{name}"
+        """Return a setting from the labels, the environment or `FakeRuntime.settings_of`.
+
+        A manifest has no container labels, so it uses variables.
+        """
+        key, default = f"fake.{name}", self._settings.get(name, default)
         return self.spec.labels.get(key, self.spec.environment.get(key, default))
 
     def seconds(self, name: str, default: float) -> float:
@@ -74,7 +100,7 @@ class FakeContainer:
 
     @property
     def has_anonymous_volumes(self) -> bool:
-        return any(one.type == MOUNT_TYPE_VOLUME and not one.source for one in self.spec.mounts[:])
+        return bool(self._anonymous_targets)
 
     @property
     def is_bad_run(self) -> bool:
@@ -115,6 +141,7 @@ class FakeContainer:
             name=self.name,
             run_id=str(self.runs) if self.runs else "",
             pid=1 if running else 0,
+            warnings=self._warnings,
             stop_grace_s=stop_grace_period_s(self.spec),
             has_anonymous_volumes=self.has_anonymous_volumes,
         )

@@ -8,12 +8,20 @@ from __future__ import annotations
 
 import socket
 from collections import Counter
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Mapping, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Callable,
+    Collection,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
-from swarmpy.core.binds.sources import PROJECTS_DIRECTORY
-from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
+from swarmpy.core.container.mount_conflicts import MountConflict, is_same_slot, shared_source
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import all_containers, is_pod
 from swarmpy.core.model.slots import SlotId, slot_id
@@ -21,18 +29,14 @@ from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.volumes.identity import is_removed_with
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
-from swarmpy.pb.binds_pb2 import (
-    PATH_STATE_EMPTY,
-    PATH_STATE_MISSING,
-    PATH_STATE_PRESENT,
-    NewPath,
-    PathState,
-)
+from swarmpy.pb.binds_pb2 import NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions, TerminalSize
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
+from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.storage_pb2 import NodeStorage, StoredImage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.pause.pauses import Pauses
+from swarmpy.testing._fake_mounts import FakeMounts
 from swarmpy.testing.fake_container import SIGKILL_CODE, SIGTERM_CODE, FakeContainer
 from swarmpy.testing.fake_exec import run_fake
 from swarmpy.testing.fake_ports import FakePorts
@@ -49,7 +53,7 @@ class FakeRuntime:
     engine = "fake"
     is_rootless = False
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 - one statement for each test control
         self, node_id: str, clock: Clock, *, cpus: float = 4.0, memory_bytes: int = 8 * GIBIBYTE
     ) -> None:
         self.available = True
@@ -76,18 +80,28 @@ class FakeRuntime:
         self.files: set[str] = set()
         """Ids of the tasks whose configs and secrets are on the host."""
         self.paths: dict[str, PathState.ValueType] = {}
-        """Host paths that were created, or that a test has set."""
+        """Host paths that were created, or that a test has set. Files in `directories` make an
+        empty one present."""
+        self.directories: dict[str, dict[str, bytes]] = {}
+        """The files at each normalized host path. A regular file has its content under "".
+
+        A file is listed only under the deepest of these paths that contains it, so a mount of a
+        parent does not show it."""
         self.has_other_paths = True
         """Whether all other paths exist, apart from those that a deployment would create."""
         self.pulling: dict[str, str] = {}
         self.on_start: Callable[[Task], None] = lambda _task: None
         """Called just before a container of a task starts."""
+        self.settings_of: Callable[[ContainerSpec], Mapping[str, str]] = lambda _spec: {}
+        """Returns the settings that a new container gets from its image, without the "fake."
+        prefix. Labels and variables take precedence."""
         self._node_id = node_id
         self._clock = clock
         self._resources = Resources(nano_cpus=round(cpus * 1e9), memory_bytes=memory_bytes)
         self._resources.disk_bytes = self.space.total_bytes
         self._containers: dict[tuple[str, str], FakeContainer] = {}
         """By task id and container name, in creation order."""
+        self._mounts = FakeMounts(self, node_id, clock, self._check_available)
         self._ports = FakePorts()
         self.pauses: Counter[str] = Counter()
         """Pause count per task id."""
@@ -108,6 +122,39 @@ class FakeRuntime:
         states = (fake.at(self._clock.monotonic()) for fake in self._containers.values())
         return {state.container_id: state for state in states if state.running}
 
+    def container(self, task_id: str) -> FakeContainer:
+        """Return a task's first container, even if the engine is unavailable.
+
+        Raises:
+            KeyError: the task has no container here.
+        """
+        if (fake := self._lookup(task_id, "")) is None:
+            raise KeyError(f"task {task_id} has no container on {self._node_id}")
+        return fake
+
+    def files_at(self, task_id: str, target: str) -> dict[str, bytes]:
+        """Return the live files that a task sees at a mount, even if the engine is unavailable.
+
+        Mounts of the same storage give the same object. In a pod, the first container with such a
+        mount counts. For a sub-path of a volume, the result is a mutable view and not a `dict`.
+
+        Raises:
+            KeyError: no container of the task mounts a volume, host path or tmpfs there.
+        """
+        for fake in self._task_containers(task_id):
+            if (files := self._mounts.files_at(fake, target)) is not None:
+                return files
+        raise KeyError(f"task {task_id} has no mount at {target} on {self._node_id}")
+
+    def stored_files(self) -> Iterator[dict[str, bytes]]:
+        """Yield the files of each volume, host path, staging copy, snapshot and diverged copy."""
+        data = self.volume_data
+        yield from (data.copies[key] for key in self.volumes if key in data.copies)
+        yield from self._mounts.stored()
+        yield from (copy.files for copy in data.staging.values() if not copy.is_committed)
+        for pool in self.volume_snapshots.pools.values():
+            yield from (*pool.snapshots.values(), *pool.diverged.values())
+
     def is_paused(self, task_id: str) -> bool:
         return self._clock.monotonic() < self._paused_until.get(task_id, 0.0)
 
@@ -124,6 +171,7 @@ class FakeRuntime:
         """Delete a container without going through the agent, as a user might."""
         fake = self._get(task_id, container)
         del self._containers[task_id, fake.name]
+        self._mounts.forget(fake)
         fake.changed.set()
 
     def crash(self) -> None:
@@ -132,6 +180,7 @@ class FakeRuntime:
         for container in self._containers.values():
             if container.is_running(now):
                 container.end(now, Exit(SIGKILL_CODE, error="the host lost power"))
+        self._mounts.restart_daemon()
 
     # --- interfaces.Runtime
 
@@ -164,15 +213,10 @@ class FakeRuntime:
         return storage
 
     async def inspect_paths(self, paths: Sequence[str]) -> Mapping[str, PathState.ValueType]:
-        def state(path: str) -> PathState.ValueType:
-            exists = self.has_other_paths and not path.startswith(PROJECTS_DIRECTORY)
-            return self.paths.get(path, PATH_STATE_PRESENT if exists else PATH_STATE_MISSING)
-
-        return {path: state(path) for path in paths}
+        return {path: self._mounts.host_paths.state(path) for path in paths}
 
     async def create_path(self, new: NewPath) -> None:
-        if (await self.inspect_paths([new.path]))[new.path] == PATH_STATE_MISSING:
-            self.paths[new.path] = PATH_STATE_EMPTY
+        self._mounts.host_paths.create(new)
 
     async def remove_image(self, image_id: str) -> None:
         self._check_available()
@@ -201,18 +245,20 @@ class FakeRuntime:
                 raise ImageMissing(f"no registry has the image {fake.spec.image}")
             if fake.label("refuse"):
                 raise TaskRefused(fake.label("refuse"))
+            self._mounts.check_sources(fake)
         self.volume_data.create_for(task, needs.volumes)
         self._containers.update({(task.id, fake.name): fake for fake in created})
         self.prepared[task.id] = needs
         self.made[task.id] = task
-        if any(fake.has_anonymous_volumes for fake in created) and not task.spec.HasField("pod"):
-            self.anonymous_slots.add(slot_id(task))
+        for fake in created:
+            await self._mounts.create(fake, needs.concurrent_task_ids)
 
     async def ensure_images(self, task: Task, needs: Dependencies) -> None:
         self._check_available()
         await self._clock.sleep(self.pull_s)
         for spec in all_containers(task.spec):
-            if spec.image in self.missing_images or spec.labels.get("fake.image") == "missing":
+            setting = spec.labels.get("fake.image", self.settings_of(spec).get("image"))
+            if spec.image in self.missing_images or setting == "missing":
                 raise ImageMissing(f"no registry has the image {spec.image}")
             self.ensured_images.add(spec.image)
 
@@ -226,10 +272,12 @@ class FakeRuntime:
 
     async def mount_conflicts(self, task_id: str) -> list[MountConflict]:
         task, now = self._require(task_id, "").task, self._clock.monotonic()
+        own = {one for fake in self._task_containers(task_id) for one in self._mounts.sources(fake)}
         return [
             MountConflict(fake.task.id, fake.task.node_id, fake.at(now).container_id, source)
             for fake in self._containers.values()
-            if fake.is_running(now) and (source := conflicting_source(task, fake.task))
+            if fake.is_running(now) and fake.task.id != task_id and is_same_slot(task, fake.task)
+            if (source := shared_source(own, self._mounts.sources(fake)))
         ]
 
     async def start(self, task_id: str, container: str = "") -> Container:
@@ -307,18 +355,20 @@ class FakeRuntime:
     async def remove(self, task_id: str) -> None:
         self._check_available()
         for fake in self._task_containers(task_id):
-            self.lose(task_id, fake.name)
+            await self._mounts.remove(fake, partial(self.lose, task_id, fake.name))
+        self._mounts.remove_ephemeral(task_id)
         self.prepared.pop(task_id, None)
         self.remove_files(task_id)
 
     async def anonymous_volume_slots(self) -> frozenset[SlotId]:
         self._check_available()
-        return frozenset(self.anonymous_slots)
+        return await self._mounts.anonymous_volumes.slots() | self.anonymous_slots
 
     async def remove_anonymous_volumes(self, slot: SlotId) -> None:
         self._check_available()
+        await self._mounts.anonymous_volumes.remove_slot(slot)
         if all(slot_id(fake.task) != slot for fake in self._containers.values()):
-            self.anonymous_slots.discard(slot)
+            self.anonymous_slots.discard(slot)  # a test may have added it without a volume
 
     def remove_files(self, task_id: str) -> None:
         self.files.discard(task_id)
@@ -366,9 +416,11 @@ class FakeRuntime:
             self.volume_snapshots.drop_if_empty(volume.id)
 
     async def remove_all(self) -> None:
-        """Remove every container."""
+        """Remove every container and the anonymous volumes."""
         for task_id, _ in list(self._containers):
             await self.remove(task_id)
+        if self.anonymous_slots:
+            await self._mounts.anonymous_volumes.remove_all()
 
     async def logs(self, task_id: str, options: LogOptions) -> AsyncGenerator[LogLine, None]:
         container, at_ms = self._require(task_id, options.container), int(self._clock.now() * 1000)
@@ -434,7 +486,8 @@ class FakeRuntime:
         )
 
     async def close(self) -> None:
-        """Do nothing: containers outlive the agent."""
+        """Discard the state that a daemon has in memory. Containers outlive the agent."""
+        self._mounts.restart_daemon()
 
     # --- internals
 
@@ -481,12 +534,15 @@ class FakeRuntime:
     def _build_containers(self, task: Task) -> list[FakeContainer]:
         """Build a task's containers. The first main container comes first and has the ports."""
         named = is_pod(task.spec)
-        return [
+        created = [
             FakeContainer(
                 task, spec, spec.name if named else "", () if index else self._ports.bind(task)
             )
             for index, spec in enumerate([*task.spec.containers, *task.spec.init_containers])
         ]
+        for fake in created:
+            fake._configure(self.settings_of(fake.spec))  # noqa: SLF001
+        return created
 
     async def _start_container(self, task_id: str, name: str) -> None:
         fake = self._require(task_id, name)
@@ -495,6 +551,7 @@ class FakeRuntime:
         fake = self._require(task_id, name)
         if fake.label("refuse_start"):
             raise TaskRefused(fake.label("refuse_start"))
+        self._mounts.start(fake)
         self.starts[f"{task_id}/{name}" if name else task_id] += 1
         self.on_start(fake.task)
         if fake.runs and not name:  # a pod's ports belong to its sandbox, which keeps running

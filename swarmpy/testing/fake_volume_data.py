@@ -7,6 +7,7 @@ import hashlib
 import io
 import json
 import tarfile
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,7 +15,12 @@ from typing import TYPE_CHECKING, Any
 
 from swarmpy.core.container.volume_archive import MARKER, VERSION, ArchiveVerifier, trailer
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import EXTERNAL_IDENTITY, engine_name, mounted_volumes
+from swarmpy.core.model.volumes import (
+    EXTERNAL_IDENTITY,
+    engine_name,
+    mounted_volumes,
+    nonlocal_data_reason,
+)
 from swarmpy.errors import (
     AlreadyExists,
     InUse,
@@ -55,6 +61,10 @@ class FakeVolumeData:
         """By the keys of `FakeRuntime.volumes`. A volume that is not listed here is empty."""
         self._stored: dict[str, StoredVolume] = {}
         """By the same keys. A volume that is not listed here has the engine name NAME.ID."""
+        self._devices: dict[str, str] = {}
+        """By the same keys: the host path of each volume that is a bind mount."""
+        self._external_counts: Counter[str] = Counter()
+        """How often a volume of each name was created outside the swarm."""
         self._names: dict[str, str] = {}
         """Volume id -> engine name, of the volumes that this node has used."""
         self._engine_id = node_id
@@ -84,21 +94,36 @@ class FakeVolumeData:
         declared = self._runtime.prepared[task_id].volumes.get(source)
         return self._files(self.key_of(source if declared is None else engine_name(declared)))
 
-    def create_external(self, name: str, creator: str = "") -> Files:
-        """Create a volume outside the swarm unless it exists, and return its files."""
-        identity = f"{EXTERNAL_IDENTITY}{self._engine_id}/{creator}"
-        return self._files(self._create(name, name, StoredVolume(name, identity)))
+    def create_external(
+        self, name: str, creator: str = "", *, options: Mapping[str, str] | None = None
+    ) -> Files:
+        """Create a volume outside the swarm unless it exists, and return its files.
+
+        It is like one that `docker compose up` has left: tasks use it under its name, with its own
+        driver `options` and not the declared ones, and the swarm never removes it. If it is deleted
+        and created again, it has another identity.
+        """
+        if not self.key_of(name):
+            count = self._external_counts[name]
+            self._external_counts[name] += 1
+            suffix = f"/{count}" if count else ""
+            identity = f"{EXTERNAL_IDENTITY}{self._engine_id}/{creator}{suffix}"
+            stored = StoredVolume(name, identity, is_local=not options)
+            self._create(name, name, stored, options or {})
+        return self._files(self.key_of(name))
 
     def delete(self, name: str) -> None:
         """Delete the volume with this engine name, as `docker volume prune` does."""
         key = self.key_of(name)
-        for entries in (self._runtime.volumes, self.copies, self._stored):
+        for entries in (self._runtime.volumes, self.copies, self._stored, self._devices):
             entries.pop(key, None)
 
     def share_engine(self, other: FakeVolumeData) -> None:
         """Use the volumes of another node from now on, as in `swarmpy dev`."""
         self._runtime.volumes, self.copies = other._runtime.volumes, other.copies
         self._stored, self._engine_id, self._peers = other._stored, other._engine_id, other._peers
+        self._devices, self._external_counts = other._devices, other._external_counts
+        self._runtime.directories = other._runtime.directories
         self._peers.append(self._runtime)
 
     def append(self, task_id: str, path: str, data: bytes) -> bool:
@@ -147,9 +172,10 @@ class FakeVolumeData:
         if in_pool and not self.key_of(name):
             self._runtime.volume_snapshots.reserve_live(volume)
         self._names[volume.id] = name
-        stored = StoredVolume(name, f"{volume.id}:{creator}", volume.id, is_subvolume=in_pool)
+        identity, is_local = f"{volume.id}:{creator}", not nonlocal_data_reason(volume.spec)
+        stored = StoredVolume(name, identity, volume.id, is_local=is_local, is_subvolume=in_pool)
         key = name if volume.id in self._runtime.volumes else volume.id
-        return self._create(key, volume.spec.name, stored)
+        return self._create(key, volume.spec.name, stored, volume.spec.options)
 
     def users(self, name: str) -> list[FakeRuntime]:
         """Return the runtimes with a running task that mounts the volume."""
@@ -299,14 +325,23 @@ class FakeVolumeData:
         return self._files(key)
 
     def _files(self, key: str) -> Files:
+        if key in self._devices:
+            return self._runtime._mounts.host_paths.files(self._devices[key])  # noqa: SLF001
         return self.copies.setdefault(key, {}) if key else {}
 
-    def _create(self, key: str, name: str, stored: StoredVolume) -> str:
+    def _device_of(self, name: str) -> str:
+        """Return the host path that the volume with this engine name mounts, or ""."""
+        return self._devices.get(self.key_of(name), "") if self._devices else ""
+
+    def _create(self, key: str, name: str, stored: StoredVolume, options: Mapping[str, str]) -> str:
         """Return the key of the volume with that engine name, which is created if necessary."""
         if existing := self.key_of(stored.name):
             return existing
         self._runtime.volumes[key], self._stored[key] = name, stored
         self.copies.pop(key, None)
+        self._devices.pop(key, None)
+        if not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(",")):
+            self._devices[key] = options.get("device", "")
         return key
 
     def _begin(self, volume: Volume, staging_id: str) -> StagedFiles:
