@@ -1,0 +1,66 @@
+"""The command line of each step. The driver runs it, and a printed script contains it."""
+
+from __future__ import annotations
+
+from tests.operator_sim.scenario import OTHER_STACK, Step
+
+MEMBER = "alice"
+TIMEOUT = ("--timeout", "90s")
+REPOSITORY = ("repository", "add", "main")
+
+
+def command_line(step: Step, index: int, node: str, directory: str) -> list[str]:
+    """Return the arguments of `swarmpy`. `directory` has one project directory for each stack."""
+    stack, name = step.stack, f"{step.stack}_{step.name}"
+    reason = ("--reason", reason_of(index))
+    revision = ("--to", str(step.number)) if step.number else ()
+    lines = {
+        "deploy": ("stack", "deploy", *_file_flags(step, directory), *reason, *TIMEOUT, stack),
+        "plan": plan_line(step, directory),
+        "rollback": ("stack", "rollback", *revision, *reason, *TIMEOUT, stack),
+        "service-rollback": ("service", "rollback", *TIMEOUT, name),
+        "scale": ("service", "scale", *TIMEOUT, f"{name}={step.number}"),
+        "suspend": ("cronjob", "suspend", name),
+        "remove": ("stack", "rm", *TIMEOUT, stack),
+        "remove-volumes": ("stack", "rm", "--volumes", *TIMEOUT, stack),
+        "drain": ("node", "drain", "--force", node),
+        "activate": ("node", "update", "--availability", "active", node),
+        "demote": ("node", "demote", node),
+        "remove-node": ("node", "rm", "--force", node),
+        "move": ("volume", "move", name, node),
+        "failover": ("volume", "failover", "--force", name),
+        "backup": ("volume", "backup", name),
+        "restore": ("volume", "restore", "--force", name),
+        "restore-copy": ("volume", "restore", "--into", f"{name}_copy", name),
+        "invite": ("user", "add", "-q", "-n", stack, "--role", step.name, _user(step)),
+        "intrude": ("stack", "rm", *TIMEOUT, OTHER_STACK),
+        "apply": ("apply", "-n", stack, "-f", f"{directory}/workload.yaml"),
+    }
+    return list(lines[step.action])
+
+
+def plan_line(step: Step, directory: str) -> list[str]:
+    return ["stack", "plan", *_file_flags(step, directory), step.stack]
+
+
+def file_path(step: Step, directory: str) -> str:
+    return f"{directory}/{step.stack}/compose.yaml"
+
+
+def reason_of(index: int) -> str:
+    """The reason identifies a step's revision in the history."""
+    return f"step-{index + 1}"
+
+
+def user_of(step: Step) -> str:
+    """Return the member who runs a step, or "" for an administrator."""
+    return MEMBER if step.client == "member" or step.action == "intrude" else ""
+
+
+def _user(step: Step) -> str:
+    return MEMBER if step.name == "edit" else "reader"
+
+
+def _file_flags(step: Step, directory: str) -> tuple[str, ...]:
+    profile = ("--profile", step.file.profile) if step.file and step.file.profile else ()
+    return "-c", file_path(step, directory), *profile, "--resolve-image", "never"

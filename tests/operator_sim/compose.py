@@ -1,0 +1,142 @@
+"""Writes a scenario's files as text. Every service runs app.sh, which its variables control."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import yaml
+
+from tests.operator_sim.scenario import (
+    CRASH_AFTER_S,
+    READY_PATH,
+    SEEDED_PATH,
+    File,
+    Mount,
+    Service,
+    Volume,
+    is_volume,
+)
+
+APP = Path(__file__).with_name("app.sh").read_text()
+PROJECT_FILES = {"app.sh": APP, f"{SEEDED_PATH}/app.ini": "a=1\n", "./site/index.html": "ok\n"}
+STANDBY_EVERY_S = 10
+FAILOVER_AFTER_S = 20
+HEADER = """\
+x-app: &app {image: busybox, init: true, command: [sh, /app.sh], configs: [app.sh]}
+configs: {app.sh: {file: app.sh}}
+services:
+"""
+WORKLOAD = """\
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: cache}
+spec:
+  selector: {matchLabels: {app: cache}}
+  template:
+    metadata: {labels: {app: cache}}
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers: [{name: cache, image: busybox, imagePullPolicy: Never, command: [sleep, 1d]}]
+"""
+
+
+def compose_text(file: File) -> str:
+    migrations = [one.name for one in file.active if one.role == "migration"]
+    text = HEADER
+    for service in file.services:
+        text += f"  {service.name}:\n    <<: *app\n"
+        for key, value in _service(service, migrations).items():
+            text += f"    {key}: {_inline(value)}\n" if value else ""
+    if file.declared:
+        text += "volumes:\n"
+        text += "".join(f"  {one.name}: {_inline(_volume(one))}\n" for one in file.declared)
+    return text
+
+
+def _service(service: Service, migrations: list[str]) -> dict:
+    is_server = service.role == "server"
+    mounts = [_mount(mount) for mount in service.mounts]
+    if service.flaw == "missing-bind":
+        mounts.append("./confg:/etc/app:ro")
+    if service.flaw == "dependency":
+        mounts.append(f"{READY_PATH}:/ready:ro")
+    awaited = {"condition": "service_completed_successfully"}
+    route = {"host": service.host, "port": service.port}
+    return {
+        "restart": "always" if is_server else None,
+        "environment": _environment(service),
+        "volumes": mounts,
+        "ports": [_port(service)] if service.published else None,
+        "healthcheck": _health_check(service) if service.has_health_check else None,
+        "depends_on": dict.fromkeys(migrations, awaited) if is_server else None,
+        "profiles": [service.profile] if service.profile else None,
+        "mem_reservation": "640g" if service.flaw == "too-big" else None,
+        "deploy": _deploy(service),
+        "x-cron": "* * * * *" if service.role == "cron" else None,
+        "x-swarmpy": {"ingress": route} if service.host else None,
+    } | ({"restart": "no"} if service.role == "migration" else {})
+
+
+def _environment(service: Service) -> dict:
+    variables = {"VERSION": service.version}
+    if service.role != "server":
+        variables["EXIT_AFTER_S"] = service.start_s
+    elif service.start_s:
+        variables["START_S"] = service.start_s
+    if service.flaw in CRASH_AFTER_S:
+        variables |= {"EXIT_AFTER_S": CRASH_AFTER_S[service.flaw], "EXIT_CODE": 1}
+    if service.flaw == "dependency":
+        variables["NEEDS"] = "/ready/flag"
+    if service.stop_s:
+        variables["STOP_S"] = service.stop_s
+    if service.port != 80:
+        variables["PORT"] = service.port
+    return variables
+
+
+def _mount(mount: Mount) -> str | dict:
+    if mount.read_only and is_volume(mount.source):
+        return {"type": "volume", "source": mount.source, "target": mount.target, "read_only": True}
+    return ":".join(filter(None, (mount.source, mount.target, "ro" if mount.read_only else "")))
+
+
+def _port(service: Service) -> str | dict:
+    if service.is_host_port:
+        return {"published": service.published, "target": service.port, "mode": "host"}
+    return f"{service.published}:{service.port}"
+
+
+def _health_check(service: Service) -> dict:
+    test = ["CMD", "wget", "-qO-", f"http://127.0.0.1:{service.port}/"]
+    return {"test": test, "interval": "2s", "start_period": "1m"}
+
+
+def _deploy(service: Service) -> dict:
+    return _given(
+        replicas=service.replicas if service.replicas != 1 else None,
+        update_config=_given(order=service.order, failure_action=service.failure_action),
+        placement=service.node and {"constraints": [f"node.hostname == {service.node}"]},
+    )
+
+
+def _volume(volume: Volume) -> dict:
+    command = ["echo", "rows"] if volume.is_dumped else None
+    standby = {"every": f"{STANDBY_EVERY_S}s"}
+    if volume.standby == "auto":
+        standby |= {"failover": "auto", "failover_after": f"{FAILOVER_AFTER_S}s"}
+    extension = _given(
+        scope="pinned" if volume.is_pinned else None,
+        backup=_given(keep={"last": volume.keep}, command=command) if volume.keep else None,
+        standby=standby if volume.standby else None,
+    )
+    options = {"type": "none", "o": "bind", "device": volume.device} if volume.device else None
+    return _given(driver_opts=options, **{"x-swarmpy": extension})
+
+
+def _given(**values) -> dict:
+    return {key: value for key, value in values.items() if value not in (None, "", {})}
+
+
+def _inline(value) -> str:
+    text = yaml.safe_dump(value, default_flow_style=True, sort_keys=False, width=1000)
+    return text.removesuffix("...\n").strip()

@@ -1,0 +1,243 @@
+"""Runs a scenario on a swarm, while it sends requests and asks for the status."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from pathlib import Path
+from typing import Protocol
+
+from tests.operator_sim import commands
+from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text
+from tests.operator_sim.observations import (
+    Command,
+    Fault,
+    Records,
+    Request,
+    Run,
+    StepResult,
+    Task,
+    record_file,
+)
+from tests.operator_sim.scenario import OTHER_STACK, STACK, Step
+
+REQUEST_INTERVAL_S = 0.5
+REQUEST_TIMEOUT_S = 60
+"""As long as nginx waits for a connection."""
+STATUS_INTERVAL_S = 10
+FAULTS = {
+    "power-cut": "cut the power of {node} for {seconds} s",
+    "stop": "run swarmpy stop on {node}, and swarmpy start after {seconds} s",
+    "restart": "run swarmpy restart on {node}",
+    "unplug": "disconnect {node} from the network for {seconds} s",
+    "engine": "kill the dockerd of {node}, and start it after {seconds} s",
+    "firewall": "drop the packets between {node} and other nodes' tasks for {seconds} s",
+    "lose": "switch {node} off for good",
+    "kill": "kill the container of {name}",
+    "chaos": "inject random host, network and disk faults for {seconds} s",
+}
+LEFTOVER = record_file("compose", "/mnt/data")
+"""The file in a volume that `docker compose up` has left on a node."""
+
+
+class Swarm(Protocol):
+    """A running swarm whose nodes have the scenario's names and host paths."""
+
+    epoch_s: float
+    """The Unix time at which `now` was 0."""
+    repository: str
+    """A location for backups that all nodes reach."""
+    tasks: list[Task]
+    """Every container that has started, in that order. It is updated while they run."""
+
+    def now(self) -> float: ...
+
+    async def swarmpy(self, argv: list[str], user: str = "") -> Command:
+        """Run the CLI on a machine that is not a node, as an administrator or as a member."""
+
+    async def sdk_deploy(self, argv: list[str]) -> Command:
+        """Run sdk_deploy.py there."""
+
+    async def accept(self, user: str, invitation: str) -> None:
+        """Give a member the identity that an invitation stands for."""
+
+    async def request(self, node: str, entry: str) -> tuple[str, str]:
+        """Send a request to a node's port or route. Return the task's id, and the error."""
+
+    async def break_node(self, fault: str, node: str) -> None:
+        """Start one of the `FAULTS` that name a node."""
+
+    async def repair_node(self, fault: str, node: str) -> None: ...
+
+    async def kill(self, task: Task) -> None: ...
+
+    async def chaos(self, seconds: float) -> None:
+        """Inject random faults for that long, and return when all have ended."""
+
+    async def leave_volume(self, node: str, name: str, file: str) -> None:
+        """Create a volume as `docker compose up` does, with one record in a file."""
+
+    async def provide(self) -> None:
+        """Create the file `flag` in `READY_PATH` on every node."""
+
+    async def stored(self, nodes: list[str]) -> Records:
+        """Return the longest copy of every record file on these nodes' disks."""
+
+
+class Driver:
+    def __init__(self, swarm: Swarm, run: Run, directory: Path) -> None:
+        """`run` is filled as the scenario proceeds. `directory` gets the projects."""
+        self._swarm = swarm
+        self._run = run
+        self._scenario = run.scenario
+        self._directory = directory
+        self._entries: dict[str, None] = {}
+        self._backed_up = sorted(
+            {one.name for _, file in self._scenario.files for one in file.volumes if one.keep}
+        )
+        run.tasks, run.epoch_s = swarm.tasks, swarm.epoch_s
+
+    async def run(self) -> None:
+        await self._set_up()
+        async with asyncio.TaskGroup() as observers:
+            loops = [
+                observers.create_task(self._send_requests()),
+                observers.create_task(self._poll_status()),
+            ]
+            async with asyncio.TaskGroup() as background:
+                for index, step in enumerate(self._scenario.steps):
+                    result = StepResult(step, self._node_of(step), self._swarm.now())
+                    self._run.results.append(result)
+                    done = background.create_task(self._perform(index, result))
+                    if not step.in_background:
+                        await done
+                    await asyncio.sleep(step.wait_s)
+                    await self._inspect(result)
+            for loop in loops:
+                loop.cancel()
+
+    async def _set_up(self) -> None:
+        files = {"workload.yaml": WORKLOAD, "password": "example\n"}
+        for stack, (name, text) in itertools.product((STACK, OTHER_STACK), PROJECT_FILES.items()):
+            files[f"{stack}/{name}"] = text
+        for name, text in files.items():
+            (self._directory / name).parent.mkdir(parents=True, exist_ok=True)
+            (self._directory / name).write_text(text)
+        if self._backed_up:
+            password = ("--password-file", str(self._directory / "password"))
+            flags = (self._swarm.repository, *password, "--state-schedule", "off")
+            added = await self._swarm.swarmpy([*commands.REPOSITORY, *flags])
+            assert added.exit_code == 0, added.stderr
+
+    # --- steps
+
+    async def _perform(self, index: int, result: StepResult) -> None:
+        step, swarm = result.step, self._swarm
+        if step.action in FAULTS:
+            await self._inject(step, result.node)
+        elif step.action == "leftover":
+            await swarm.leave_volume(result.node, f"{step.stack}_{step.name}", LEFTOVER)
+        elif step.action == "provide":
+            await swarm.provide()
+        elif step.action != "wait":
+            await self._command(index, result)
+
+    async def _command(self, index: int, result: StepResult) -> None:
+        step, swarm, directory = result.step, self._swarm, str(self._directory)
+        path, user = commands.file_path(step, directory), commands.user_of(step)
+        if step.file:
+            Path(path).write_text(compose_text(step.file))
+            self._entries |= {entry: None for one in step.file.active for entry in one.entries}
+        if step.has_plan:
+            result.plan = await swarm.swarmpy(commands.plan_line(step, directory), user)
+        if step.client == "sdk":
+            arguments = (path, step.stack, commands.reason_of(index), step.file.profile)
+            result.command = await swarm.sdk_deploy(list(filter(None, arguments)))
+        else:
+            argv = commands.command_line(step, index, result.node, directory)
+            result.command = await swarm.swarmpy(argv, user)
+        if step.action in {"deploy", "rollback"}:
+            result.history_at_exit = await self._listing("stack", "history", step.stack)
+        if step.action == "invite" and result.command.exit_code == 0:
+            await swarm.accept(result.command.argv[-1], result.command.stdout)
+
+    async def _inject(self, step: Step, node: str) -> None:
+        swarm, fault = self._swarm, Fault(step.action, node, self._swarm.now())
+        is_overlapping = any(
+            other.node == node or "chaos" in {other.kind, step.action}
+            for other in self._active_faults()
+        )
+        if is_overlapping:
+            return
+        self._run.faults.append(fault)
+        if step.action == "chaos":
+            await swarm.chaos(step.number)
+        elif step.action == "kill":
+            if task := self._last_task(step.stack, step.name):
+                await swarm.kill(task)
+        else:
+            await swarm.break_node(step.action, node)
+            if step.action == "lose":
+                return
+            await asyncio.sleep(step.number)
+            await swarm.repair_node(step.action, node)
+        fault.ended_s = swarm.now()
+
+    def _node_of(self, step: Step) -> str:
+        if step.node == "@lost":
+            return next((one.node for one in self._run.faults if one.kind == "lose"), "none")
+        if step.node == "@drained":
+            drains = (one.node for one in reversed(self._run.results) if one.step.action == "drain")
+            return next(drains, self._scenario.nodes[-1])
+        if step.node.startswith("@"):
+            task = self._last_task(step.stack, step.node[1:])
+            return task.node if task else self._scenario.nodes[-1]
+        return step.node
+
+    def _last_task(self, stack: str, key: str) -> Task | None:
+        services = (one for _, file in self._scenario.files for one in file.services)
+        names = {(stack, one.name) for one in services if one.key == key}
+        tasks = reversed(self._swarm.tasks)
+        return next((task for task in tasks if (task.stack, task.service) in names), None)
+
+    def _active_faults(self) -> list[Fault]:
+        return [fault for fault in self._run.faults if fault.ended_s > self._swarm.now()]
+
+    # --- observations
+
+    async def _inspect(self, result: StepResult) -> None:
+        result.history = await self._listing("stack", "history", result.step.stack)
+        result.volumes = await self._listing("volume", "ls")
+        for name in self._backed_up:
+            result.snapshots[name] = await self._listing("volume", "snapshots", f"{STACK}_{name}")
+        lost = {fault.node for fault in self._run.faults if fault.kind == "lose"}
+        result.stored = await self._swarm.stored([n for n in self._scenario.nodes if n not in lost])
+        result.ended_s = self._swarm.now()
+
+    async def _listing(self, *argv: str) -> list[dict] | None:
+        command = await self._swarm.swarmpy([*argv, "--format", "json"])
+        return command.json() if command.exit_code == 0 else None
+
+    async def _poll_status(self) -> None:
+        while True:
+            await asyncio.sleep(STATUS_INTERVAL_S)
+            self._run.statuses.append(await self._swarm.swarmpy(["status", "--format", "json"]))
+
+    async def _send_requests(self) -> None:
+        """Take turns among the nodes. Like a load balancer, skip those that are known to be down."""
+        async with asyncio.TaskGroup() as requests:
+            for turn in itertools.count():
+                down = {one.node for one in self._active_faults() if one.kind != "firewall"}
+                nodes = [name for name in self._scenario.nodes if name not in down]
+                for entry in self._entries if nodes else ():
+                    requests.create_task(self._request(nodes[turn % len(nodes)], entry))
+                await asyncio.sleep(REQUEST_INTERVAL_S)
+
+    async def _request(self, node: str, entry: str) -> None:
+        sent_s = self._swarm.now()
+        try:
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
+                task_id, error = await self._swarm.request(node, entry)
+        except TimeoutError:
+            task_id, error = "", "timeout"
+        self._run.requests.append(Request(entry, node, sent_s, self._swarm.now(), task_id, error))

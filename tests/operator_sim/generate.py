@@ -1,0 +1,460 @@
+"""Draws a scenario from a seed.
+
+Each seed first chooses the kinds of mounts and of steps that it uses, so that a short history
+repeats and combines a few of them. Nothing here looks at what the swarm can handle.
+"""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+
+from tests.operator_sim.scenario import (
+    OTHER_STACK,
+    SEEDED_PATH,
+    File,
+    Mount,
+    Scenario,
+    Service,
+    Step,
+    Volume,
+    is_volume,
+    with_versions,
+)
+
+SIZES = {(1, 0): 20, (1, 1): 28, (2, 0): 3, (1, 2): 14, (3, 0): 25, (3, 2): 10}
+"""(managers, workers) -> weight. So are the other tables."""
+MOUNTS = {
+    Mount("/mnt/data", "data"): 10,
+    Mount("/mnt/media", "media"): 4,
+    Mount("/mnt/cache"): 3,
+    Mount("/mnt/files", "./files"): 3,
+    Mount("/mnt/db", "/srv/db"): 2,
+    Mount("/mnt/disk", "disk"): 1,
+    Mount("/mnt/site", "./site", read_only=True): 1,
+    Mount("/mnt/conf", SEEDED_PATH): 0.1,
+}
+FLAWS = {
+    "crash": 5,
+    "early-crash": 3,
+    "late-crash": 2,
+    "rare-crash": 0.7,
+    "too-big": 2,
+    "missing-bind": 2,
+    "dependency": 2,
+}
+OBSERVED_S = {"late-crash": 130, "rare-crash": 330}
+"""How long the operator looks on after it has deployed a flaw; 45 s for the others."""
+OUTAGES = {"power-cut": 4, "stop": 2, "unplug": 2, "engine": 2, "restart": 1, "firewall": 1}
+NAMES = ("web", "db", "worker", "api", "proxy")
+
+
+def generate(seed: int) -> Scenario:
+    rng = random.Random(seed)
+    managers, workers = _draw(rng, SIZES)
+    scenario = Scenario((), managers, workers, seed)
+    return with_versions(replace(scenario, steps=tuple(_Operator(rng, scenario).history())))
+
+
+def _draw(rng: random.Random, weights: dict):
+    return rng.choices(list(weights), list(weights.values()))[0]
+
+
+def _some_of(rng: random.Random, weights: dict, count: int) -> dict:
+    return {key: weights[key] for key in (_draw(rng, weights) for _ in range(count))}
+
+
+class _Operator:
+    def __init__(self, rng: random.Random, scenario: Scenario) -> None:
+        self._rng = rng
+        self._nodes = scenario.nodes
+        self._mounts = _some_of(rng, MOUNTS, rng.choice((1, 1, 2, 4)))
+        self._client = ""
+        self._serial = 1
+        self._file = self._first_file(scenario.managers)
+        """As it was last written."""
+
+    def history(self):
+        if self._chance(0.05):
+            yield Step("leftover", name="data", node=self._node(), wait_s=15)
+        if self._chance(0.08):
+            self._client = "member"
+            yield Step("invite", name="edit", wait_s=0)
+        yield self._deploy()
+        if self._chance(0.3):
+            yield from self._add_bystanders()
+        kinds = _some_of(self._rng, self._kinds(), self._rng.choice((2, 3, 6)))
+        for _ in range(self._rng.randint(2, 5)):
+            yield from _draw(self._rng, kinds)()
+        yield Step("wait", wait_s=self._rng.choice((20, 20, 90)))
+
+    def _kinds(self) -> dict:
+        has_backups = any(volume.keep for volume in self._file.volumes)
+        has_standby = any(volume.standby for volume in self._file.volumes)
+        return {
+            self._release: 10,
+            self._bad_release: 10,
+            self._edit: 12,
+            self._deploy_again: 3,
+            self._deploy_twice: 2,
+            self._roll_back: 4,
+            self._change_by_hand: 4,
+            self._drain: 4,
+            self._outage: 6,
+            self._chaos: 3,
+            self._recreate: 3,
+            self._as_member: 1.5,
+            self._move: 1.5,
+            self._lose_node: 15 if has_backups or has_standby else 1,
+            self._change_protection: 12 if has_backups or has_standby else 1,
+            self._back_up_and_restore: 15 if has_backups else 0,
+            self._fail_data_node: 15 if has_standby else 0,
+        }
+
+    # --- files
+
+    def _first_file(self, managers: int) -> File:
+        count = _draw(self._rng, {1: 8, 2: 6, 3: 3, 4: 1, 5: 1})
+        services = [self._service(index) for index in range(count)]
+        if count < len(NAMES) and self._chance(0.2):
+            services.append(self._job("migrate", "migration", self._rng.choice((1, 3, 15))))
+        if len(services) < len(NAMES) and self._chance(0.12):
+            services.append(self._job("report", "cron", 2))
+        if count > 1 and self._chance(0.15):
+            services[count - 1] = replace(services[count - 1], profile="extra")
+        volumes = [Volume("disk", device="/srv/disk")]
+        if any(mount.source == "data" for service in services for mount in service.mounts):
+            volumes.append(self._protected(Volume("data", is_pinned=self._chance(0.1)), managers))
+        return File(tuple(services), tuple(volumes), profile="extra")
+
+    def _service(self, index: int) -> Service:
+        rng = self._rng
+        published = 8080 + index if self._chance(0.85 if index == 0 else 0.4) else 0
+        is_host_port = bool(published) and self._chance(0.05)
+        return Service(
+            NAMES[index],
+            start_s=_draw(rng, {0: 12, 3: 10, 36: 1}),
+            stop_s=rng.choice((0, 0, 4)),
+            has_health_check=self._chance(0.65),
+            replicas=1 if is_host_port else _draw(rng, {1: 7, 2: 2, 3: 1}),
+            published=published,
+            is_host_port=is_host_port,
+            host=f"{NAMES[index]}.example" if self._chance(0.2) else "",
+            order="start-first" if self._chance(0.5 if is_host_port else 0.2) else "",
+            failure_action="rollback" if self._chance(0.25) else "",
+            mounts=self._some_mounts(may_read=index > 0),
+        )
+
+    def _job(self, name: str, role: str, run_s: int) -> Service:
+        return Service(name, role=role, start_s=run_s, mounts=self._some_mounts(may_read=False))
+
+    def _some_mounts(self, *, may_read: bool) -> tuple[Mount, ...]:
+        mounts = _some_of(self._rng, self._mounts, _draw(self._rng, {0: 3, 1: 6, 2: 2}))
+        return tuple(
+            replace(mount, read_only=True)
+            if may_read and mount.source and self._chance(0.3)
+            else mount
+            for mount in mounts
+        )
+
+    def _protected(self, volume: Volume, managers: int = 1) -> Volume:
+        keep = self._rng.choice((1, 2, 50)) if self._chance(0.4) else 0
+        standby = self._rng.choice(("manual", "auto", "auto")) if managers > 2 else "manual"
+        return replace(
+            volume,
+            keep=keep,
+            is_dumped=bool(keep) and self._chance(0.1),
+            standby=standby if len(self._nodes) > 1 and self._chance(0.35) else "",
+        )
+
+    def _change(self, service: Service, **changes) -> None:
+        services = (
+            replace(one, **changes) if one.key == service.key else one
+            for one in self._file.services
+        )
+        self._file = replace(self._file, services=tuple(services))
+
+    def _change_volume(self, volume: Volume) -> None:
+        others = (one for one in self._file.volumes if one.name != volume.name)
+        self._file = replace(self._file, volumes=(*others, volume))
+
+    def _correct(self) -> None:
+        for service in self._file.services:
+            self._change(service, flaw="")
+
+    def _new_code(self) -> None:
+        """Change one service, or all of them as when they share an image."""
+        self._correct()
+        self._serial += 1
+        for service in self._file.services if self._chance(0.5) else [self._some_service()]:
+            self._change(service, release=self._serial)
+
+    # --- edits
+
+    def _rename_service(self) -> None:
+        service = self._some_service()
+        self._serial += 1
+        self._change(service, name=f"{service.key}{self._serial}", renamed_from=service.key)
+        if self._chance(0.2):
+            self._change(service, flaw="crash")
+
+    def _rename_volume(self) -> None:
+        """Rename a volume or a directory, or give an anonymous volume a name."""
+        mounts = [mount for service in self._file.services for mount in service.mounts]
+        renamed = [one for one in mounts if not one.read_only and not one.source.startswith("/")]
+        if not renamed:
+            return
+        old = self._rng.choice(renamed)
+        self._serial += 1
+        source = f"{old.source or 'cache'}{self._serial}"
+        for service in self._file.services:
+            changed = (
+                replace(m, source=source) if m.source == old.source else m for m in service.mounts
+            )
+            self._change(service, mounts=tuple(changed))
+        if is_volume(old.source) and not self._file.volume(old.source).device:
+            self._change_volume(replace(self._file.volume(old.source), name=source))
+
+    def _change_port(self) -> None:
+        service = self._some_service()
+        if service.published and self._chance(0.3):
+            self._change(service, published=service.published + 100)
+        else:
+            flaw = "crash" if self._chance(0.3) else ""
+            self._change(service, port=service.port + 1, flaw=flaw)
+
+    def _drop_service(self) -> None:
+        if len(self._file.active) > 1 and sum(not one.profile for one in self._file.services) > 1:
+            dropped = self._some_service()
+            services = tuple(one for one in self._file.services if one != dropped)
+            self._file = replace(self._file, services=services)
+
+    def _toggle_profile(self) -> None:
+        self._file = replace(self._file, profile="" if self._file.profile else "extra")
+
+    def _change_replicas(self) -> None:
+        if not (service := self._some_service()).is_host_port:
+            self._change(service, replicas=self._rng.choice((0, 1, 2, 3)))
+
+    def _constrain(self) -> None:
+        self._change(self._some_service(), node=self._rng.choice(["", *self._nodes]))
+
+    def _add_mount(self) -> None:
+        service, mount = self._some_service(), _draw(self._rng, self._mounts)
+        if all(one.target != mount.target for one in service.mounts):
+            self._change(service, mounts=(*service.mounts, mount))
+
+    # --- kinds of steps
+
+    def _deploy(self, **settings) -> Step:
+        flaws = [service.flaw for service in self._file.active if service.flaw]
+        wait_s = max((OBSERVED_S.get(flaw, 45) for flaw in flaws), default=self._pause_s())
+        wait_s += max(
+            (one.start_s for one in self._file.active if not one.has_health_check), default=0
+        )
+        defaults = {"wait_s": wait_s, "has_plan": self._chance(0.4), "client": self._client}
+        return Step("deploy", file=self._file, **(defaults | settings))
+
+    def _release(self):
+        self._new_code()
+        yield self._deploy()
+
+    def _bad_release(self):
+        self._new_code()
+        service = self._rng.choice(
+            [one for one in self._file.active if one.role != "cron"] or [None]
+        )
+        if service is None:
+            return
+        flaw = _draw(self._rng, FLAWS) if service.role == "server" else "crash"
+        self._change(service, flaw=flaw)
+        yield self._deploy()
+        if flaw == "dependency":
+            yield Step("provide")
+            yield self._deploy(wait_s=20)
+        elif self._chance(0.2):
+            yield self._deploy()
+        elif self._chance(0.25):
+            self._serial += 1
+            self._change(service, release=self._serial)  # an attempted fix
+            yield self._deploy()
+        if self._chance(0.5):
+            yield from self._roll_back(service)
+
+    def _edit(self):
+        self._correct()
+        edits = {
+            self._rename_service: 4,
+            self._rename_volume: 2,
+            self._change_port: 3,
+            self._drop_service: 2,
+            self._toggle_profile: 4 if any(one.profile for one in self._file.services) else 0,
+            self._change_replicas: 2,
+            self._constrain: 2,
+            self._add_mount: 2,
+        }
+        _draw(self._rng, edits)()
+        yield self._deploy()
+
+    def _deploy_again(self):
+        is_sdk = not self._client and self._chance(0.3)
+        yield self._deploy(client="sdk", has_plan=False) if is_sdk else self._deploy()
+
+    def _deploy_twice(self):
+        self._new_code()
+        yield self._deploy(in_background=True, has_plan=False, wait_s=self._rng.choice((1, 2, 6)))
+        self._new_code()
+        yield self._deploy(has_plan=False)
+
+    def _roll_back(self, service: Service | None = None):
+        if self._chance(0.4):
+            yield Step("service-rollback", name=(service or self._some_service()).name, wait_s=30)
+        else:
+            yield Step("rollback", number=self._rng.choice((0, 0, 0, 1, 2)), wait_s=30)
+
+    def _change_by_hand(self):
+        service = self._some_service()
+        if service.role == "cron":
+            yield Step("suspend", name=service.name, wait_s=1)
+        elif service.role == "server":
+            yield Step("scale", name=service.name, number=self._rng.choice((0, 0, 2, 4)))
+        if service.role == "server" and self._chance(0.5):
+            yield Step("scale", name=service.name, number=service.replicas)
+        else:
+            yield self._deploy()
+
+    def _drain(self):
+        node = self._busy_node()
+        yield Step("drain", node=node, wait_s=self._rng.choice((2, 20, 30)))
+        if self._chance(0.3):
+            yield from self._release()
+        if self._chance(0.8):
+            yield Step("activate", node="@drained")
+
+    def _outage(self):
+        if self._chance(0.2):
+            yield Step("kill", name=self._some_service().key)
+        else:
+            yield from self._outage_of(self._busy_node())
+
+    def _outage_of(self, node: str):
+        kind = _draw(self._rng, OUTAGES)
+        seconds = 0 if kind == "restart" else self._rng.choice((5, 30, 90))
+        if self._chance(0.25):
+            yield Step(kind, node=node, number=seconds, in_background=True, wait_s=2)
+            yield from self._release()
+        else:
+            yield Step(kind, node=node, number=seconds, wait_s=25)
+
+    def _chaos(self):
+        yield Step("chaos", number=30, in_background=True, wait_s=3)
+        for _ in range(2):
+            yield from self._rng.choice((self._release, self._edit, self._drain, self._move))()
+        yield Step("wait", wait_s=40)
+
+    def _recreate(self):
+        yield Step(self._rng.choice(("remove", "remove", "remove-volumes")), wait_s=15)
+        self._correct()
+        yield self._deploy()
+
+    def _as_member(self):
+        role = self._rng.choice(("view", "edit"))
+        yield Step("invite", name=role, wait_s=0)
+        if role == "edit":
+            self._client = self._rng.choice(("", "member"))
+            yield from self._add_other_stack()
+            yield Step("intrude", wait_s=5)
+        yield from self._release()
+
+    def _move(self):
+        if volumes := self._file.declared:
+            yield Step("move", name=self._rng.choice(volumes).name, node=self._node())
+
+    def _lose_node(self):
+        if len(self._nodes) < 2:
+            return
+        volume, node = self._main_volume()
+        if volume.keep and self._chance(0.8):
+            yield Step("backup", name=volume.name, wait_s=self._rng.choice((2, 15)))
+        yield Step("wait", wait_s=25)
+        yield Step("lose", node=node, wait_s=80)
+        if volume.standby == "manual":
+            yield Step("failover", name=volume.name, wait_s=20)
+        yield Step("demote", node="@lost", wait_s=1)
+        yield Step("remove-node", node="@lost", wait_s=5)
+        if volume.keep and not volume.standby:
+            yield Step("restore", name=volume.name, wait_s=20)
+
+    def _fail_data_node(self):
+        volume, node = self._main_volume()
+        yield Step("wait", wait_s=25)
+        if self._chance(0.2):
+            yield Step("failover", name=volume.name)
+        else:
+            yield from self._outage_of(node)
+
+    def _change_protection(self):
+        volume, _ = self._main_volume()
+        if volume.device or not self._file.declared:
+            return
+        self._correct()
+        standby = volume.standby if self._chance(0.7) else self._protected(volume).standby
+        volume = replace(volume, keep=self._rng.choice((0, 1, 50, 50)), standby=standby)
+        self._change_volume(volume)
+        yield self._deploy(wait_s=20)
+        for _ in range(self._rng.randint(0, 3) if volume.keep else 0):
+            yield Step("backup", name=volume.name, wait_s=2)
+        yield from self._roll_back() if self._chance(0.6) else self._release()
+        if volume.keep:
+            yield Step("backup", name=volume.name)
+
+    def _back_up_and_restore(self):
+        volume, _ = self._main_volume()
+        for _ in range(self._rng.randint(1, 3)):
+            yield Step("backup", name=volume.name, wait_s=3)
+        if self._chance(0.5):
+            yield from self._release()
+        yield Step("restore-copy" if self._chance(0.25) else "restore", name=volume.name, wait_s=20)
+        if self._chance(0.5):
+            yield self._deploy()
+
+    def _add_bystanders(self):
+        if self._chance(0.6):
+            yield from self._add_other_stack()
+        if self._chance(0.6):
+            yield Step("apply", stack=self._rng.choice(("shop", "default")), wait_s=3)
+
+    def _add_other_stack(self):
+        """It may be a staging copy that was given the same host by mistake."""
+        hosts = [service.host for service in self._file.active if service.host]
+        host = hosts[0] if hosts and self._chance(0.4) else "blog.example"
+        mounts = (Mount("/mnt/data", "data"),)
+        service = Service("web", has_health_check=True, published=9090, host=host, mounts=mounts)
+        yield Step("deploy", OTHER_STACK, File((service,)), wait_s=5)
+
+    # --- choices
+
+    def _chance(self, probability: float) -> bool:
+        return self._rng.random() < probability
+
+    def _pause_s(self) -> int:
+        return self._rng.choice((0, 12, 12, 12, 20))
+
+    def _some_service(self) -> Service:
+        return self._rng.choice(self._file.active)
+
+    def _node(self) -> str:
+        return self._rng.choice(self._nodes)
+
+    def _busy_node(self) -> str:
+        return f"@{self._some_service().key}" if self._chance(0.8) else self._node()
+
+    def _main_volume(self) -> tuple[Volume, str]:
+        """Return the volume that is protected best, and the node of a service that mounts it."""
+        volume = max(
+            self._file.declared, key=lambda one: (one.standby, one.keep), default=Volume("data")
+        )
+        for service in self._file.active:
+            if any(mount.source == volume.name for mount in service.mounts):
+                return volume, f"@{service.key}"
+        return volume, self._busy_node()

@@ -1,0 +1,124 @@
+"""Everything that a run of a scenario has seen. The oracle reads nothing else.
+
+Times are seconds on the clock of the run.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from dataclasses import dataclass, field
+
+from tests.operator_sim.scenario import Scenario, Step
+
+Records = dict[str, int]
+"""File name -> number of records. `record_file` names the file that a task writes at a path."""
+
+
+def record_file(task_id: str, target: str) -> str:
+    return f"{task_id}.{target.rpartition('/')[2]}.rec"
+
+
+@dataclass
+class Line:
+    at_s: float
+    text: str
+    is_stderr: bool = False
+
+
+@dataclass
+class Command:
+    argv: list[str]
+    started_s: float
+    ended_s: float = math.inf
+    exit_code: int | None = None
+    lines: list[Line] = field(default_factory=list)
+
+    @property
+    def stdout(self) -> str:
+        return "\n".join(line.text for line in self.lines if not line.is_stderr)
+
+    @property
+    def stderr(self) -> str:
+        return "\n".join(line.text for line in self.lines if line.is_stderr)
+
+    def json(self):
+        """Return the document that it printed, or None."""
+        return json.loads(self.stdout) if self.stdout.strip() else None
+
+
+@dataclass
+class Task:
+    """One run of a container."""
+
+    id: str
+    stack: str
+    service: str
+    """Its name in the file. The runs of a cron job have that of the job."""
+    version: int
+    """0 if it does not run app.sh."""
+    slot: int
+    node: str
+    started_s: float
+    ended_s: float = math.inf
+    exit_code: int | None = None
+    found: dict[str, Records] = field(default_factory=dict)
+    """What it found at each mount path, before its first write."""
+    writes_s: list[float] = field(default_factory=list)
+    """When it added a record at each of its writable paths."""
+
+
+@dataclass
+class Request:
+    entry: str
+    node: str
+    sent_s: float
+    ended_s: float
+    task_id: str = ""
+    """The task that answered."""
+    error: str = ""
+    """"refused", "timeout" or an HTTP status, if none did."""
+
+
+@dataclass
+class Fault:
+    kind: str
+    node: str
+    """Empty if it can affect any node."""
+    started_s: float
+    ended_s: float = math.inf
+
+
+@dataclass
+class StepResult:
+    step: Step
+    node: str
+    """The step's node, by name."""
+    started_s: float
+    ended_s: float = math.inf
+    """When the next step began."""
+    plan: Command | None = None
+    command: Command | None = None
+    history_at_exit: list[dict] | None = None
+    """`stack history` when a deployment returned. Each listing is None if its command failed."""
+    history: list[dict] | None = None
+    """`stack history` at `ended_s`, like the following."""
+    volumes: list[dict] | None = None
+    snapshots: dict[str, list[dict] | None] = field(default_factory=dict)
+    """By the volume's name in the file."""
+    stored: Records = field(default_factory=dict)
+    """The longest copy of each file on any host that has not been lost."""
+
+
+@dataclass
+class Run:
+    scenario: Scenario
+    epoch_s: float = 0.0
+    """The Unix time at which the run's clock was 0."""
+    results: list[StepResult] = field(default_factory=list)
+    tasks: list[Task] = field(default_factory=list)
+    requests: list[Request] = field(default_factory=list)
+    statuses: list[Command] = field(default_factory=list)
+    faults: list[Fault] = field(default_factory=list)
+    crash: str = ""
+    """The violated invariant or the exception that ended a simulation early."""

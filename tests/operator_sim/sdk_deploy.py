@@ -1,0 +1,26 @@
+"""Deploys a file as the SDK's manual does: sdk_deploy.py FILE STACK REASON [PROFILE]."""
+
+import os
+import sys
+from pathlib import Path
+
+from swarmpy import SyncClient
+from swarmpy.errors import SwarmPyError
+from swarmpy.manifest.load import load_stack
+
+
+def main(file, stack, reason, *profiles):
+    try:
+        loaded = load_stack([Path(file)], name=stack, environment=os.environ, profiles=profiles)
+        with SyncClient.connect() as client:
+            response = client.deploy(loaded.spec, reason=reason)
+            for change in response.changes:
+                print(change.action, change.kind, change.name)
+            client.wait_done(response, timeout_s=90)
+    except SwarmPyError as error:
+        print("error:", error.message, file=sys.stderr)
+        sys.exit(error.exit_code)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

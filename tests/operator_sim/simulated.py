@@ -1,0 +1,317 @@
+"""The driver's swarm in virtual time: real managers, agents and CLI, and a model of app.sh."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import itertools
+import math
+import tempfile
+import traceback
+from pathlib import Path
+
+from swarmpy.client.connection import Connection
+from swarmpy.core.network.routing import Listener
+from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
+from swarmpy.rpc.peer import Peer
+from swarmpy.testing import simulation, virtual_loop
+from swarmpy.testing.clock import EPOCH_S
+from swarmpy.testing.fake_ingress import FakeIngress
+from swarmpy.testing.fault_schedule import FaultSchedule
+from swarmpy.testing.memory_transport import MemoryTransport
+from swarmpy.testing.simulated_daemon import API_PORT, CLUSTER_ID
+from swarmpy.testing.story import Broken
+from swarmpy.testing.workload_specs import TAINT
+from tests.operator_sim import sdk_deploy
+from tests.operator_sim.driver import Driver
+from tests.operator_sim.observations import Command, Records, Run, Task, record_file
+from tests.operator_sim.scenario import HOST_PATHS, READY_PATH, Scenario
+from tests.operator_sim.virtual_cli import cli, run_program, virtual_clients
+
+POLL_S = 0.25
+RESTART_S = 2.0
+LIMIT_S = 3600
+"""No scenario takes this long, unless a command never returns."""
+
+
+def simulate(scenario: Scenario) -> Run:
+    run = Run(scenario)
+
+    async def main(_rng) -> None:
+        swarm = SimulatedSwarm(scenario)
+        with virtual_clients():
+            async with swarm.cluster, asyncio.timeout(LIMIT_S), asyncio.TaskGroup() as group:
+                await swarm.remove_taint()
+                background = group.create_task(swarm.run_tasks())
+                await Driver(swarm, run, Path(directory)).run()
+                background.cancel()
+
+    with tempfile.TemporaryDirectory() as directory:
+        try:
+            virtual_loop.run(main, scenario.seed)
+        except Exception as error:  # noqa: BLE001  reported as a violation, so that it shrinks
+            run.crash = _describe(error)
+    return run
+
+
+def _describe(error: BaseException) -> str:
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    if isinstance(error, Broken):
+        return str(error).partition("\n")[0].partition(": ")[2]
+    return "".join(traceback.format_exception(error, limit=-3)).strip()
+
+
+class SimulatedSwarm:
+    """Implements `driver.Swarm`."""
+
+    epoch_s = EPOCH_S
+    repository = "/backups"
+
+    def __init__(self, scenario: Scenario) -> None:
+        self.cluster = simulation.Swarm(scenario.seed, scenario.managers, scenario.workers)
+        self.tasks: list[Task] = []
+        self._hosts = self.cluster.hosts
+        self._running: dict[str, _App] = {}
+        """By the swarm's id of the task."""
+        self._accounts: dict[str, str] = {}
+        self._behind_firewall: set[str] = set()
+        self._is_provided = False
+        self._turns = itertools.count()
+        for host in self._hosts.values():
+            host.ingress = FakeIngress()
+            runtime = host.runtime
+            runtime.has_other_paths = False
+            runtime.directories.update({path: {} for path in (*HOST_PATHS, READY_PATH)})
+            runtime.settings_of = self._settings_of
+            runtime.on_start = functools.partial(self._start, host, runtime.on_start)
+
+    def now(self) -> float:
+        return asyncio.get_running_loop().time()
+
+    # --- clients
+
+    async def remove_taint(self) -> None:
+        await self.swarmpy(["node", "update", "--taint-rm", TAINT.key, self.cluster.tainted])
+
+    async def swarmpy(self, argv: list[str], user: str = "") -> Command:
+        return await run_program(cli, argv, functools.partial(self._connect, user))
+
+    async def sdk_deploy(self, argv: list[str]) -> Command:
+        return await run_program(sdk_deploy.main, argv, functools.partial(self._connect, ""))
+
+    async def accept(self, user: str, invitation: str) -> None:
+        """The in-memory transport needs no certificate, only the account's id."""
+        accounts = self.cluster.newest_view().accounts
+        self._accounts[user] = next(one.id for one in accounts if one.spec.name == user)
+
+    def _connect(self, user: str) -> Connection:
+        managers = sorted(self.cluster.world.managers, key=lambda name: not self._hosts[name].is_up)
+        peer = self._hosts[managers[0]].identity()
+        if user:
+            peer = Peer(self._accounts.get(user, user), NODE_ROLE_UNSPECIFIED, CLUSTER_ID)
+        transport = MemoryTransport(self.cluster.network, simulation.PEOPLE, lambda: peer)
+        return Connection([f"{name}:{API_PORT}" for name in managers], transport.channel)
+
+    # --- tasks
+
+    def _settings_of(self, spec) -> dict[str, str]:
+        """Return what app.sh does with a container's variables."""
+        given = spec.environment
+        settings = {
+            "healthy_after_s": str(float(given.get("START_S", "0")) + _App.STARTUP_S),
+            "stop_s": given.get("STOP_S", "0"),
+            "exit_code": given.get("EXIT_CODE", "0"),
+        }
+        if "EXIT_AFTER_S" in given:
+            settings["exit_after_s"] = str(float(given["EXIT_AFTER_S"]) + _App.STARTUP_S / 2)
+        if "NEEDS" in given and not self._is_provided:
+            settings |= {"exit_after_s": str(_App.STARTUP_S / 2), "exit_code": "1"}
+        return settings
+
+    def _start(self, host, check_invariants, task) -> None:
+        check_invariants(task)
+        if earlier := self._running.pop(task.id, None):
+            earlier.observe_exit(self.now())
+        app = _App(host, task, f"t{len(self.tasks) + 1}", self.now())
+        self._running[task.id] = app
+        self.tasks.append(app.seen)
+
+    async def run_tasks(self) -> None:
+        """Let the tasks write until cancelled. Raises Broken if an invariant is violated."""
+        while True:
+            await asyncio.sleep(POLL_S)
+            self.cluster.raise_if_broken()
+            for task_id, app in list(self._running.items()):
+                if app.observe_exit(self.now()):
+                    del self._running[task_id]
+                elif self.now() >= app.seen.writes_s[-1] + 1:
+                    app.write(self.now())
+
+    async def kill(self, task: Task) -> None:
+        for task_id, app in self._running.items():
+            if app.seen is task and task_id in app.host.running():
+                app.host.runtime.kill(task_id)
+
+    # --- requests
+
+    async def request(self, node: str, entry: str) -> tuple[str, str]:
+        """Follow the tables that the node's agent has installed, as the kernel and ingress do."""
+        if entry.isdecimal():
+            backends = await self._port_backends(node, Listener("tcp", int(entry)))
+        else:
+            backends = await self._route_backends(node, entry)
+        if not backends:
+            return "", "refused" if entry.isdecimal() else "503"
+        backend = backends[next(self._turns) % len(backends)]
+        for delay_s in _retransmissions():
+            if self._reaches(node, backend.host):
+                break
+            await asyncio.sleep(delay_s)
+        app = self._running.get(backend.task_id)
+        if app is None or not app.answers(backend.port, self.now()):
+            return "", "refused" if entry.isdecimal() else "502"
+        return app.seen.id, ""
+
+    async def _port_backends(self, node: str, listener: Listener):
+        data_plane = self._hosts[node].data_plane
+        for delay_s in _retransmissions():
+            is_held = data_plane.tables and listener in data_plane.tables[-1].held
+            if (endpoints := data_plane.reachable(listener.port)) or not is_held:
+                return endpoints
+            await asyncio.sleep(delay_s)  # the kernel drops the SYN
+        raise AssertionError
+
+    async def _route_backends(self, node: str, host: str):
+        ingress = self._hosts[node].ingress
+        while ingress.running and ingress.tables:
+            rule = ingress._matcher.find(host.encode(), b"/", b"GET", b"", "192.0.2.9")
+            table = ingress.tables[-1]
+            shares = table.routes[rule.route].shares if rule else ()
+            pools = [table.pools[share.pool_id] for share in shares]
+            upstreams = [upstream for pool in pools for upstream in pool.upstreams]
+            if upstreams or not any(pool.hold for pool in pools):
+                return upstreams
+            await asyncio.sleep(POLL_S)
+        return []
+
+    def _reaches(self, node: str, other: str) -> bool:
+        network = self.cluster.network
+        return node == other or (
+            self._behind_firewall.isdisjoint((node, other))
+            and network.passes(node, other)
+            and network.passes(other, node)
+        )
+
+    # --- faults
+
+    async def break_node(self, fault: str, node: str) -> None:
+        cluster = self.cluster
+        if fault in {"power-cut", "lose"}:
+            await cluster.crash(node)
+        elif fault == "stop":
+            await cluster.stop(node)
+        elif fault == "restart":
+            await cluster.stop_for_restart(node)
+            await asyncio.sleep(RESTART_S)
+        elif fault == "engine":
+            cluster.engine(node, answers=False)
+        elif fault == "firewall":
+            self._behind_firewall.add(node)
+        else:
+            for other in (*self._hosts, simulation.PEOPLE):
+                if other != node:
+                    cluster.partition(node, other)
+
+    async def repair_node(self, fault: str, node: str) -> None:
+        if fault == "engine":
+            self.cluster.engine(node, answers=True)
+        elif fault == "firewall":
+            self._behind_firewall.remove(node)
+        elif fault == "unplug":
+            for other in (*self._hosts, simulation.PEOPLE):
+                self.cluster.mend(node, other)
+        else:
+            self.cluster.restart(node)
+
+    async def chaos(self, seconds: float) -> None:
+        if len(self._hosts) > 1:
+            await FaultSchedule(self.cluster).run(seconds)
+
+    # --- disks
+
+    async def leave_volume(self, node: str, name: str, file: str) -> None:
+        self._hosts[node].runtime.volume_data.create_external(name)[file] = b"\n"
+
+    async def provide(self) -> None:
+        self._is_provided = True
+
+    async def stored(self, nodes: list[str]) -> Records:
+        longest: Records = {}
+        for node in nodes:
+            for files in self._hosts[node].runtime.stored_files():
+                for name, count in _records(files).items():
+                    longest[name] = max(count, longest.get(name, 0))
+        return longest
+
+
+class _App:
+    """One run of app.sh in a fake container."""
+
+    STARTUP_S = 0.05
+
+    def __init__(self, host, task, run_id: str, now_s: float) -> None:
+        self.host = host
+        self._task_id = task.id
+        self._container = host.runtime.container(task.id)
+        spec = task.spec.containers[0]
+        self._variables = spec.environment
+        self._mounts = [one for one in spec.mounts if one.target.startswith("/mnt/")]
+        stack, service = names_of(task.service_name)
+        version = int(self._variables.get("VERSION", "0"))
+        self.seen = Task(run_id, stack, service, version, task.slot, host.name, now_s)
+        for mount in self._mounts:
+            self.seen.found[mount.target] = _records(host.runtime.files_at(task.id, mount.target))
+        self._append(now_s)
+
+    def write(self, now_s: float) -> None:
+        if not self.host.runtime.is_paused(self._task_id):
+            self._append(now_s)
+
+    def _append(self, now_s: float) -> None:
+        self.seen.writes_s.append(now_s)
+        for mount in self._mounts:
+            if not mount.read_only:
+                files = self.host.runtime.files_at(self._task_id, mount.target)
+                name = record_file(self.seen.id, mount.target)
+                files[name] = files.get(name, b"") + b"\n"
+
+    def observe_exit(self, now_s: float) -> bool:
+        """Record the end of the container, and return whether it has ended."""
+        container = self._container
+        if container.is_running(now_s) and self._task_id in self.host.runtime.prepared:
+            return False
+        self.seen.ended_s = min(container.ended_at, now_s)
+        self.seen.exit_code = container.exit.code if container.ended_at < math.inf else None
+        return True
+
+    def answers(self, host_port: int, now_s: float) -> bool:
+        ready_s = self.seen.started_s + float(self._variables.get("START_S", "0")) + self.STARTUP_S
+        targets = [one.target for one in self._container.ports if one.host_port == host_port]
+        is_listening = self._container.is_running(now_s) and now_s >= ready_s
+        return is_listening and int(self._variables.get("PORT", "80")) in targets
+
+
+def names_of(service_name: str) -> tuple[str, str]:
+    """Return the stack and the name in its file. A run of a cron job has a suffix."""
+    stack, _, name = service_name.rpartition("_")
+    return stack, name.partition("-")[0]
+
+
+def _records(files: dict[str, bytes]) -> Records:
+    return {name: len(data) for name, data in files.items() if name.endswith(".rec")}
+
+
+def _retransmissions():
+    """Yield the delays after which Linux repeats an unanswered SYN."""
+    return (2**attempt for attempt in itertools.count())

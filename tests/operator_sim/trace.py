@@ -1,0 +1,73 @@
+"""Formats a run as a timeline."""
+
+from __future__ import annotations
+
+import itertools
+import math
+import re
+from collections.abc import Iterator
+
+from tests.operator_sim.compose import compose_text
+from tests.operator_sim.observations import Command, Run
+
+Event = tuple[float, str]
+
+
+def timeline(run: Run) -> list[str]:
+    events = [*_steps(run), *_tasks(run), *_requests(run), *_statuses(run)]
+    return [
+        re.sub(r"/\S*?/(?=shop/|blog/|workload\.yaml)", "", f"{at_s:7.2f} {text}")
+        for at_s, text in sorted(events, key=lambda event: event[0])
+        if at_s < math.inf
+    ]
+
+
+def _steps(run: Run) -> Iterator[Event]:
+    for number, result in enumerate(run.results, start=1):
+        step = result.step
+        details = " ".join(filter(None, (step.name, result.node, step.client)))
+        text = "\n" + compose_text(step.file).partition("services:\n")[2] if step.file else ""
+        yield result.started_s, f"== step {number}: {step.action} {details}{text}".rstrip()
+        for command in filter(None, (result.plan, result.command)):
+            yield from _command(command)
+        outcomes = [f"{row['number']} {row['outcome']}" for row in result.history or ()]
+        yield result.ended_s, f"history of {step.stack}: {', '.join(outcomes[-3:])}"
+    for fault in run.faults:
+        yield fault.ended_s, f"end of the fault {fault.kind} {fault.node}"
+
+
+def _command(command: Command) -> Iterator[Event]:
+    yield command.started_s, f"$ swarmpy {' '.join(command.argv)}"
+    yield from ((line.at_s, f"  | {line.text}") for line in command.lines)
+    yield command.ended_s, f"  exit code {command.exit_code}"
+
+
+def _tasks(run: Run) -> Iterator[Event]:
+    for task in run.tasks:
+        name = f"task {task.id} ({task.stack}_{task.service}.{task.slot} v{task.version})"
+        found = "".join(
+            f"; {target} has {', '.join(f'{k[:-4]}={n}' for k, n in files.items()) or 'nothing'}"
+            for target, files in task.found.items()
+        )
+        yield task.started_s, f"{name} starts on {task.node}{found}"
+        yield task.ended_s, f"{name} exits with {task.exit_code} after {len(task.writes_s)} writes"
+
+
+def _requests(run: Run) -> Iterator[Event]:
+    versions = {task.id: f"{task.stack}_{task.service} v{task.version}" for task in run.tasks}
+    ordered = sorted(run.requests, key=lambda one: (one.entry, one.sent_s))
+    results = itertools.groupby(
+        ordered, lambda one: (one.entry, one.error or versions[one.task_id])
+    )
+    for (entry, result), requests in results:
+        first, *others = requests
+        yield first.sent_s, f"{len(others) + 1} requests to {entry}: {result}"
+
+
+def _statuses(run: Run) -> Iterator[Event]:
+    def problems(status: Command) -> str:
+        found = ((status.json() or {}).get("swarm") or {}).get("problems", ())
+        return "; ".join(f"{one['reason']} {one['name']}" for one in found) or status.stderr
+
+    for text, statuses in itertools.groupby(run.statuses, problems):
+        yield next(statuses).ended_s, f"status: {text or 'no problem'}"
