@@ -10,6 +10,7 @@ from typing import Protocol
 from tests.operator_sim import commands
 from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text
 from tests.operator_sim.observations import (
+    LEFTOVER,
     Command,
     Fault,
     Records,
@@ -17,7 +18,6 @@ from tests.operator_sim.observations import (
     Run,
     StepResult,
     Task,
-    record_file,
 )
 from tests.operator_sim.scenario import OTHER_STACK, STACK, Step
 
@@ -36,8 +36,6 @@ FAULTS = {
     "kill": "kill the container of {name}",
     "chaos": "inject random host, network and disk faults for {seconds} s",
 }
-LEFTOVER = record_file("compose", "/mnt/data")
-"""The file in a volume that `docker compose up` has left on a node."""
 
 
 class Swarm(Protocol):

@@ -249,6 +249,7 @@ class _Operator:
     def _deploy(self, **settings) -> Step:
         flaws = [service.flaw for service in self._file.active if service.flaw]
         wait_s = max((OBSERVED_S.get(flaw, 45) for flaw in flaws), default=self._pause_s())
+        wait_s += 30 * any(one.start_s > 30 for one in self._file.active)  # held requests time out
         wait_s += max(
             (one.start_s for one in self._file.active if not one.has_health_check), default=0
         )

@@ -19,6 +19,10 @@ def record_file(task_id: str, target: str) -> str:
     return f"{task_id}.{target.rpartition('/')[2]}.rec"
 
 
+LEFTOVER = record_file("compose", "/mnt/data")
+"""The file in a volume that `docker compose up` has left on a node."""
+
+
 @dataclass
 class Line:
     at_s: float

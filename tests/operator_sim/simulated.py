@@ -103,7 +103,7 @@ class SimulatedSwarm:
     async def accept(self, user: str, invitation: str) -> None:
         """The in-memory transport needs no certificate, only the account's id."""
         accounts = self.cluster.newest_view().accounts
-        self._accounts[user] = next(one.id for one in accounts if one.spec.name == user)
+        self._accounts[user] = next(one.id for one in accounts if one.spec.name.endswith(user))
 
     def _connect(self, user: str) -> Connection:
         managers = sorted(self.cluster.world.managers, key=lambda name: not self._hosts[name].is_up)

@@ -1,0 +1,271 @@
+"""Promise 1: a task finds what its predecessors wrote, has no second writer, and loses nothing.
+
+Records that a recovery loses beyond what it announced are reported here too, under promise 3.
+"""
+
+from __future__ import annotations
+
+import bisect
+import itertools
+import math
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from tests.operator_sim.observations import LEFTOVER, Records, Task, record_file
+from tests.operator_sim.oracle.history import Data, History, last_result, volume_row
+from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
+from tests.operator_sim.scenario import STACK, Mount, Service
+
+OTHER_DATA = r"empty|separate copy|own copy|other data|stays? (on|behind)"
+ACCIDENTS = {"power-cut", "unplug", "lose", "engine", "chaos"}
+"""After these faults, a failover may lose what the standby does not have."""
+
+
+@dataclass(frozen=True)
+class Use:
+    """A task's mount."""
+
+    task: Task
+    service: Service
+    mount: Mount
+    data: Data
+
+    @property
+    def file(self) -> str:
+        return record_file(self.task.id, self.mount.target)
+
+    @property
+    def found(self) -> Records:
+        return self.task.found.get(self.mount.target, {})
+
+    @property
+    def writes_s(self) -> list[float]:
+        return [] if self.mount.read_only else self.task.writes_s
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """What a warning about its data could name."""
+        return self.data.name, self.mount.target
+
+    def __str__(self) -> str:
+        task = self.task
+        return f"task {task.id} of {task.stack}_{task.service} on {task.node}"
+
+
+@dataclass(frozen=True)
+class Loss:
+    """The records of this time may be gone, because a command or the swarm has said so."""
+
+    from_s: float
+    until_s: float
+
+
+def uses_by_data(history: History) -> dict[Data, list[Use]]:
+    uses = defaultdict(list)
+    for task in history.run.tasks:
+        for mount, data in history.mounts_of(task):
+            if mount.target in task.found or task.writes_s:  # it may be killed before it looks
+                uses[data].append(Use(task, history.service_of(task), mount, data))
+    return uses
+
+
+def violations(history: History) -> Iterator[Violation]:
+    """Report each kind once for each piece of data, because later ones are consequences."""
+    by_data = uses_by_data(history)
+    for data, uses in by_data.items():
+        losses = [*_requested_losses(history, data), *_failover_losses(history, data, uses)]
+        yield from itertools.islice(_missing(history, uses, losses), 1)
+        yield from itertools.islice(_deleted(history, uses, losses), 1)
+        yield from itertools.islice(_two_writers(history, uses), 1)
+        yield from _leftover_ignored(history, data, uses[0])
+    every_use = sorted(itertools.chain(*by_data.values()), key=lambda use: use.task.started_s)
+    yield from _other_data(history, every_use)
+
+
+# --- what may be lost
+
+
+def _requested_losses(history: History, data: Data) -> Iterator[Loss]:
+    for period in history.periods:
+        step, command = period.step, period.command
+        if command is None or step.stack != data.stack:
+            continue
+        if command.exit_code and history.is_undisturbed(period):
+            continue
+        if step.action == "remove-volumes" and data.kind in {"volume", "anonymous"}:
+            yield Loss(-math.inf, command.ended_s)
+        elif step.action == "restore" and data.name == f"{step.stack}_{step.name}":
+            listed = (one.snapshots.get(step.name) for one in history.run.results)
+            times_s = [row["at_ms"] / 1000 - history.run.epoch_s for rows in listed for row in rows or ()]
+            if earlier_s := [at_s for at_s in times_s if at_s < period.started_s]:
+                replaced = history.running(period.started_s)
+                is_done = command.exit_code == 0
+                until_s = command.ended_s if is_done else max(t.ended_s for t in replaced or history.run.tasks)
+                yield Loss(max(earlier_s), until_s)
+
+
+def _failover_losses(history: History, data: Data, uses: list[Use]) -> Iterator[Loss]:
+    """The swarm announces the time of the standby's copy in `volume ls`."""
+    for fault in history.run.faults:
+        row = volume_row(last_result(history.run, fault.started_s), data.name)
+        if fault.kind not in ACCIDENTS or row is None or "standby" not in row["spec"]:
+            continue
+        copied_ms = row.get("standby", {}).get("snapshot", {}).get("taken_at_ms", 0)
+        for old, new in itertools.pairwise(use.task for use in uses):
+            is_affected = fault in history.faults(new.started_s, new.started_s)
+            if is_affected and old.node != new.node and fault.node in {"", old.node}:
+                yield Loss(copied_ms / 1000 - history.run.epoch_s, new.started_s)
+
+
+def _kept(writer: Use, at_s: float, losses: list[Loss]) -> int:
+    """Return how many of a task's records must exist at that time."""
+    task = writer.task
+    affecting = (one for one in losses if task.started_s < one.until_s and one.from_s < at_s)
+    return bisect.bisect_left(writer.writes_s, min([at_s, *(one.from_s for one in affecting)]))
+
+
+# --- the checks
+
+
+def _missing(history: History, uses: list[Use], losses: list[Loss]) -> Iterator[Violation]:
+    for index, reader in enumerate(uses):
+        for earlier in uses[:index]:
+            expected = _kept(earlier, reader.task.started_s, losses)
+            found = reader.found.get(earlier.file, 0)
+            if found < expected:
+                message = f"{reader} found {found} of the {expected} records of {earlier}"
+                yield _missing_data(history, earlier, reader, message)
+            elif reader.writes_s and _is_split(earlier, reader):
+                message = f"{reader} writes to another copy than {earlier} reads"
+                yield _missing_data(history, earlier, reader, message)
+
+
+def _is_split(earlier: Use, later: Use) -> bool:
+    """Return whether a task that only reads keeps running where it cannot see the writes."""
+    keeps_running = earlier.task.ended_s > later.task.started_s + 10
+    return not earlier.writes_s and keeps_running and earlier.task.node != later.task.node
+
+
+def _missing_data(history: History, earlier: Use, reader: Use, message: str) -> Violation:
+    at_s, message = reader.task.started_s, f"at {reader.mount.target}, {message}"
+    row = volume_row(last_result(history.run, at_s), reader.data.name)
+    periods = history.between(earlier.task.started_s, at_s)
+    faults = [one.kind for one in history.faults(at_s, at_s) if one.node == earlier.task.node]
+    actions = {one.step.action for one in periods if one.step.name == reader.mount.source}
+    if actions & {"restore", "failover"} or (row and "standby" in row["spec"] and reader.found):
+        facts = circumstances(*faults, *(actions & {"restore", "failover"}))
+        return Violation(3, "recovery-loses-more", at_s, message, facts)
+    facts = _circumstances(history, earlier, at_s) | circumstances(
+        "same-node" if earlier.task.node == reader.task.node else "other-node"
+    )
+    return Violation(1, "missing-data", at_s, message, facts, Excuse(reader.names, OTHER_DATA))
+
+
+def _circumstances(history: History, use: Use, at_s: float) -> frozenset[str]:
+    """Describe the mount, and what has happened to its service since the task started."""
+    name, periods = use.service.name, history.between(use.task.started_s, at_s)
+    current = [(one.after, one.after.file and one.after.file.service(use.service.key)) for one in periods]
+    users = [
+        (one.after, service)
+        for one in history.between(-math.inf, at_s)
+        for service in (one.after.file.active if one.after.file else ())
+        if any(mount.source == use.mount.source for mount in service.mounts)
+    ]
+    return circumstances(
+        use.data.kind,
+        service_removed=any(not service or service.name != name for _, service in current),
+        scaled_down=any(one and state.replicas(one) < use.task.slot for state, one in current),
+        start_first=any(one and one.order for _, one in current),
+        several_replicas=any(state.replicas(one) > 1 for state, one in users),
+        separate_nodes=len({one.node for _, one in users if one.node}) > 1,
+        cron=any(one.role == "cron" for _, one in users),
+        sdk=any(one.step.client == "sdk" for one in periods),
+    )
+
+
+def _deleted(history: History, uses: list[Use], losses: list[Loss]) -> Iterator[Violation]:
+    lost_s = min((one.started_s for one in history.run.faults if one.kind == "lose"), default=math.inf)
+    for result, writer in itertools.product(history.run.results, uses):
+        expected = _kept(writer, result.started_s, losses)
+        if result.ended_s < lost_s and expected and writer.file not in result.stored:
+            yield Violation(
+                1,
+                "deleted-data",
+                result.started_s + 1,
+                f"no node has the records that {writer} wrote at {writer.mount.target}",
+                _circumstances(history, writer, result.ended_s),
+                Excuse(writer.names, "delet|remov"),
+            )
+
+
+def _two_writers(history: History, uses: list[Use]) -> Iterator[Violation]:
+    writers = [use for use in uses if use.writes_s]
+    for earlier, later in itertools.combinations(writers, 2):
+        is_overlapping = later.task.started_s < earlier.task.ended_s and earlier.file in later.found
+        is_same_node = earlier.task.node == later.task.node
+        if is_overlapping and not (is_same_node and _may_share(history, earlier, later)):
+            is_same_key = earlier.service.key == later.service.key
+            yield Violation(
+                1,
+                "two-writers",
+                later.task.started_s,
+                f"{later} started while {earlier} still wrote to {later.data.name}",
+                circumstances(
+                    later.data.kind,
+                    "same-node" if is_same_node else "other-node",
+                    renamed=is_same_key and earlier.service.name != later.service.name,
+                    other_service=not is_same_key,
+                ),
+                Excuse(later.names, "at once|same time"),
+            )
+
+
+def _may_share(history: History, one: Use, other: Use) -> bool:
+    """Return whether a file says that these tasks write at once."""
+    names = {one.service.name, other.service.name}
+    if len(names) == 1 and (one.task.slot != other.task.slot or one.service.role == "cron"):
+        return True
+    for file in history.files:
+        services = [service for service in file.active if service.name in names]
+        mounting = [x for x in services if any(m.source == one.mount.source for m in x.mounts)]
+        if len(mounting) == 2 or (len(names) == 1 and any(service.order for service in services)):
+            return True
+    return False
+
+
+def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
+    """An edit has made the same path of the same service refer to other data."""
+    last: dict[tuple, Use] = {}
+    for use in uses:
+        place = (use.task.stack, use.service.key, use.task.slot, use.mount.target)
+        earlier, last[place] = last.get(place), use
+        if earlier is None or earlier.data == use.data or not earlier.writes_s:
+            continue
+        actions = (one.step.action for one in history.between(earlier.task.started_s, use.task.started_s))
+        if earlier.file not in use.found and "remove-volumes" not in actions:
+            yield Violation(
+                1,
+                "other-data",
+                use.task.started_s,
+                f"at {use.mount.target}, {use} lacks the records of its predecessor, {earlier}",
+                circumstances(
+                    earlier.data.kind,
+                    "source-changed" if earlier.mount.source != use.mount.source else "renamed",
+                ),
+                Excuse((*earlier.names, *use.names), OTHER_DATA),
+            )
+
+
+def _leftover_ignored(history: History, data: Data, first: Use) -> Iterator[Violation]:
+    for period in history.periods:
+        is_left = period.step.action == "leftover" and data.name == f"{STACK}_{period.step.name}"
+        if is_left and period.started_s < first.task.started_s and LEFTOVER not in first.found:
+            yield Violation(
+                1,
+                "missing-data",
+                first.task.started_s,
+                f"{first} lacks what docker compose left in {data.name} on {period.result.node}",
+                circumstances("leftover", other_node=first.task.node != period.result.node),
+                Excuse(first.names, OTHER_DATA),
+            )

@@ -1,0 +1,197 @@
+"""Promise 2: a good deployment fails no request, a bad one leaves the previous version serving, and
+the exit code and the history say which it was.
+
+A deployment is judged only if no fault affects it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from tests.operator_sim.oracle.history import History, Period, was_applied
+from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
+from tests.operator_sim.scenario import SEEDED_PATH, STACK, File, Service
+
+STEADY_S = 3
+"""A version is serving if every request of this long succeeded."""
+RETURN_S = {"late-crash": 120}
+"""How long after the command the previous version must be serving; 40 s for other flaws."""
+LATE_FLAWS = {"late-crash", "rare-crash"}
+"""No command can wait for these, so its exit code may be 0."""
+
+
+def violations(history: History) -> Iterator[Violation]:
+    for period in filter(history.is_undisturbed, history.periods):
+        if period.step.action == "service-rollback":
+            yield from _service_rollback(history, period)
+        if period.file is None:
+            continue
+        yield from _interrupted_migration(history, period)
+        state = replace(period.after, scaled={})
+        flawed = [one for one in period.file.active if state.flaw(one)]
+        if period.step.action == "deploy" and not was_applied(period.command):
+            yield from () if flawed else _refused(history, period)
+        elif period.step.in_background:
+            yield from _superseded(period)
+        elif not history.can_run(period.file, state):
+            yield from _agreement(period)
+        elif not flawed:
+            yield from _good(history, period)
+        elif flawed[0].role != "cron":
+            yield from _bad(history, period, flawed[0])
+
+
+def _refused(history: History, period: Period) -> Iterator[Violation]:
+    file, roles = period.file, period.before.roles
+    sources = {mount.source for one in file.active for mount in one.mounts}
+    needs_host = any(one.is_host_port or one.flaw for one in file.active) or any(
+        source.startswith("/") or file.volume(source).device for source in sources
+    )
+    if ("edit" in roles and needs_host) or not history.can_run(file, period.before):
+        return
+    facts = circumstances(
+        period.step.client,
+        writable_project_directory=SEEDED_PATH in sources,
+        pod_security=roles and "PodSecurity" in period.command.stderr,
+        only_viewers=roles == {"view"},
+    )
+    message = f"a file that works under Compose was refused: {_error(period)}"
+    yield Violation(2, "refused", period.started_s, message, facts)
+
+
+def _good(history: History, period: Period) -> Iterator[Violation]:
+    command = period.command
+    facts = _circumstances(history, period, *period.file.active)
+    if command.exit_code:
+        message = f"a good deployment exited with {command.exit_code}: {_error(period)}"
+        facts |= {f"exit-{command.exit_code}"}
+        yield Violation(2, "false-failure", command.ended_s, message, facts)
+    elif period.ended_s > command.ended_s + 10 and _outcome(period.last.history) != "succeeded":
+        message = f"the history calls a good deployment {_outcome(period.last.history)}"
+        yield Violation(2, "false-history", command.ended_s, message, facts)
+    for entry, service in _kept_entries(history, period):
+        requests = history.requests(entry, period.started_s, period.ended_s)
+        if failed := [one for one in requests if one.error and one.ended_s < period.ended_s]:
+            yield Violation(
+                2,
+                "failed-requests",
+                failed[0].sent_s,
+                f"{len(failed)} requests to {entry} failed in a good deployment",
+                _circumstances(history, period, service) | {failed[0].error},
+                Excuse((f"{STACK}_{service.name}", service.name), "requests|connections"),
+            )
+
+
+def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violation]:
+    command, flaw = period.command, flawed.flaw
+    facts = _circumstances(history, period, flawed) | {flaw}
+    if command.exit_code == 0 and flaw not in LATE_FLAWS:
+        message = f"a deployment of {flawed.name} with the flaw {flaw} exited with 0"
+        yield Violation(2, "false-success", command.ended_s, message, facts)
+    else:
+        yield from _agreement(period)
+    if period.step.action == "rollback" and not period.step.number:
+        message = "the rollback chose a revision that had failed"
+        yield Violation(2, "rollback-to-bad-version", period.started_s, message, facts)
+    if flaw == "rare-crash" or period.ended_s < command.ended_s + RETURN_S.get(flaw, 40):
+        return
+    if (outcome := _outcome(period.last.history)) != "failed":
+        message = f"the history calls a deployment with the flaw {flaw} {outcome}"
+        yield Violation(2, "false-history", period.ended_s, message, facts | {outcome})
+    for entry, service in _kept_entries(history, period):
+        if not _is_serving(history, entry, period.ended_s - 1):
+            requests = history.requests(entry, period.started_s, period.ended_s)
+            yield Violation(
+                2,
+                "previous-version-down",
+                min((one.sent_s for one in requests if one.error), default=period.ended_s),
+                f"after a bad deployment, no working version serves {entry}",
+                _circumstances(history, period, service) | {flaw, flawed.role},
+                Excuse((f"{STACK}_{service.name}", service.name), "stays down|failure_action"),
+            )
+
+
+def _agreement(period: Period) -> Iterator[Violation]:
+    if period.command.exit_code == 0 and _outcome(period.result.history_at_exit) == "failed":
+        message = "the deployment exited with 0 while the history calls its revision failed"
+        facts = circumstances(repeated=period.file == period.before.file)
+        yield Violation(2, "false-success", period.command.ended_s, message, facts | {"history"})
+
+
+def _superseded(period: Period) -> Iterator[Violation]:
+    rows = period.result.history_at_exit or ()
+    outcome = next((row["outcome"] for row in rows if row["number"] == period.revision), "")
+    if period.command.exit_code == 0 and outcome == "superseded":
+        message = "a superseded deployment exited with 0"
+        yield Violation(2, "false-success", period.command.ended_s, message, frozenset({outcome}))
+
+
+def _interrupted_migration(history: History, period: Period) -> Iterator[Violation]:
+    for task in history.running(period.started_s):
+        service = history.service_of(task)
+        is_migration = service is not None and service.role == "migration" and not service.flaw
+        if is_migration and task.ended_s < min(task.started_s + service.start_s, period.ended_s):
+            message = f"a deployment stopped the migration {task.id} before it had completed"
+            excuse = Excuse((f"{STACK}_{service.name}",), "stop")
+            yield Violation(2, "interrupted-migration", task.ended_s, message, excuse=excuse)
+
+
+def _service_rollback(history: History, period: Period) -> Iterator[Violation]:
+    for task in history.run.tasks:
+        if task.service != period.step.name or task.stack != STACK or period.command.exit_code:
+            continue
+        service = history.service_of(task)
+        is_new = period.started_s < task.started_s < period.ended_s
+        if is_new and period.before.flaw(service) and service.flaw != "rare-crash":
+            message = f"the rollback of {service.name} chose a version that had failed"
+            facts = circumstances("service", service.flaw, health_check=service.has_health_check)
+            yield Violation(2, "rollback-to-bad-version", task.started_s, message, facts)
+            return
+
+
+def _kept_entries(history: History, period: Period) -> Iterator[tuple[str, Service]]:
+    """Yield the ports and routes that worked before the deployment and that it does not remove."""
+    for service in period.file.active:
+        for entry in service.entries if service.replicas else ():
+            if _is_serving(history, entry, period.started_s):
+                yield entry, service
+
+
+def _is_serving(history: History, entry: str, at_s: float) -> bool:
+    requests = history.requests(entry, at_s - STEADY_S, at_s)
+    if not requests or any(one.error or one.ended_s > at_s + 1 for one in requests):
+        return False
+    tasks, state = [history.tasks[one.task_id] for one in requests], history.state_at(at_s)
+    is_flawed = (state.flaw(history.service_of(task)) for task in tasks)
+    return all(task.stack == STACK for task in tasks) and not any(is_flawed)
+
+
+def _circumstances(history: History, period: Period, *services: Service) -> frozenset[str]:
+    """Describe these services, and how they differ from the tasks that ran before."""
+    running = filter(None, map(history.service_of, history.running(period.started_s)))
+    earlier = [*running, *(period.before.file or File(())).active]
+    pairs = [(old, new) for old in earlier for new in services if old.key == new.key]
+    return circumstances(
+        period.step.client,
+        no_health_check=any(not one.has_health_check for one in services),
+        slow_start=any(one.start_s > 30 for one in services),
+        writable_data=any(not mount.read_only for one in services for mount in one.mounts),
+        start_first=any(one.order for one in services),
+        host_port=any(one.is_host_port for one in services),
+        automatic_rollback=any(one.failure_action for one in services),
+        renamed=any(old.name != new.name for old, new in pairs),
+        port_changed=any(old.port != new.port for old, new in pairs),
+        repeated=period.file == period.before.file,
+        was_flawed=any(old.flaw for old, _ in pairs),
+        rollback=period.step.action == "rollback",
+        concurrent=history.overlaps_another(period),
+    )
+
+
+def _outcome(history: list[dict] | None) -> str:
+    return history[-1]["outcome"] if history else "unlisted"
+
+
+def _error(period: Period) -> str:
+    return period.command.stderr.partition("error: ")[2].partition("\n")[0]

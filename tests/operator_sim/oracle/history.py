@@ -1,0 +1,245 @@
+"""What the operator has asked for at each point of a run, derived from commands and their output."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field, replace
+
+from tests.operator_sim.commands import reason_of
+from tests.operator_sim.observations import Command, Fault, Request, Run, StepResult, Task
+from tests.operator_sim.scenario import STACK, File, Mount, Service, Step, is_volume
+
+RECOVERY_S = 20
+"""How long a swarm may take to recover from a fault."""
+CHANGE = re.compile(r"^(created|updated|removed|unchanged) +(.+)$", re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class State:
+    file: File | None = None
+    """The main stack's file that was applied last, also by a rollback."""
+    deployed: File | None = None
+    """The same, without rollbacks."""
+    is_certain: bool = True
+    """False after a command whose effect its output does not tell."""
+    scaled: Mapping[str, int] = field(default_factory=dict)
+    suspended: frozenset[str] = frozenset()
+    drained: frozenset[str] = frozenset()
+    roles: frozenset[str] = frozenset()
+    """Those of the invited members."""
+    is_provided: bool = False
+
+    def flaw(self, service: Service) -> str:
+        is_repaired = service.flaw == "dependency" and self.is_provided
+        return "" if is_repaired or not self.replicas(service) else service.flaw
+
+    def replicas(self, service: Service) -> int:
+        return self.scaled.get(service.name, service.replicas)
+
+
+@dataclass(frozen=True)
+class Period:
+    """A step, and the time until the operator does something else."""
+
+    result: StepResult
+    last: StepResult
+    """The last of the following steps that only wait, or the step itself."""
+    before: State
+    after: State
+    file: File | None
+    """What it tried to apply to the main stack."""
+    revision: int
+    """The revision that it added to the history, or 0."""
+
+    @property
+    def step(self) -> Step:
+        return self.result.step
+
+    @property
+    def command(self) -> Command:
+        return self.result.command
+
+    @property
+    def started_s(self) -> float:
+        return self.result.started_s
+
+    @property
+    def ended_s(self) -> float:
+        return self.last.ended_s
+
+
+@dataclass(frozen=True)
+class Data:
+    """What the file's author takes for one directory."""
+
+    kind: str
+    """"volume", "device", "path", "directory" (of the project) or "anonymous"."""
+    stack: str
+    name: str
+    """As messages would give it. For an anonymous volume, its service."""
+    slot: int = 0
+    target: str = ""
+
+
+class History:
+    def __init__(self, run: Run) -> None:
+        self.run = run
+        self.nodes = run.scenario.nodes
+        self.files = [file for stack, file in run.scenario.files if stack == STACK]
+        self._services = {
+            (stack, service.name, service.version): service
+            for stack, file in run.scenario.files
+            for service in file.services
+        }
+        self._devices = {one.name for file in self.files for one in file.volumes if one.device}
+        self.tasks = {task.id: task for task in run.tasks}
+        self.periods = list(self._periods())
+
+    # --- tasks and requests
+
+    def service_of(self, task: Task) -> Service | None:
+        """Return the definition that a task runs. Only its settings for tasks are meaningful."""
+        return self._services.get((task.stack, task.service, task.version))
+
+    def data_of(self, stack: str, service: Service, mount: Mount, slot: int = 1) -> Data:
+        if not mount.source:
+            return Data("anonymous", stack, f"{stack}_{service.name}", slot, mount.target)
+        if is_volume(mount.source):
+            kind = "device" if mount.source in self._devices else "volume"
+            return Data(kind, stack, f"{stack}_{mount.source}")
+        return Data("path" if mount.source.startswith("/") else "directory", stack, mount.source)
+
+    def mounts_of(self, task: Task) -> list[tuple[Mount, Data]]:
+        service = self.service_of(task)
+        mounts = service.mounts if service else ()
+        return [(mount, self.data_of(task.stack, service, mount, task.slot)) for mount in mounts]
+
+    def running(self, at_s: float) -> list[Task]:
+        return [task for task in self.run.tasks if task.started_s <= at_s < task.ended_s]
+
+    def requests(self, entry: str, from_s: float, until_s: float) -> list[Request]:
+        """Return those that were sent in this time."""
+        found = (one for one in self.run.requests if one.entry == entry)
+        return [one for one in found if from_s <= one.sent_s < until_s]
+
+    # --- time
+
+    def faults(self, from_s: float, until_s: float) -> list[Fault]:
+        """Return those that may affect this time."""
+        faults = self.run.faults
+        return [one for one in faults if one.started_s < until_s and from_s < one.ended_s + RECOVERY_S]
+
+    def is_undisturbed(self, period: Period) -> bool:
+        return not self.faults(period.started_s, period.ended_s)
+
+    def overlaps_another(self, period: Period) -> bool:
+        """Return whether another step's command ran at the same time as its own."""
+        own = period.command
+        others = (one.command for one in self.periods if one is not period and one.command)
+        return any(one.started_s < own.ended_s and period.started_s < one.ended_s for one in others)
+
+    def between(self, from_s: float, until_s: float) -> list[Period]:
+        return [one for one in self.periods if one.started_s < until_s and from_s < one.ended_s]
+
+    def state_at(self, at_s: float) -> State:
+        begun = [one.after for one in self.periods if one.started_s <= at_s]
+        return begun[-1] if begun else State()
+
+    # --- what a file should do
+
+    def can_run(self, file: File, state: State) -> bool:
+        """Return whether the nodes surely have a place for the file's tasks and data."""
+        services = file.active
+        mounts = [mount for one in services for mount in one.mounts if not mount.read_only]
+        is_constrained = any(one.node for earlier in self.files for one in earlier.services)
+        is_fixed = any(
+            mount.source.startswith((".", "/")) or (volume := file.volume(mount.source)).is_pinned
+            or volume.device
+            for mount in mounts
+        )  # fmt: skip
+        nodes = {one.node for one in services if one.node}
+        if state.drained and (is_fixed or nodes or state.drained >= set(self.nodes)):
+            return False
+        if any(one.is_host_port and state.replicas(one) > 1 for one in services):
+            return False
+        return not (is_constrained and is_fixed) and not (len(nodes) > 1 and mounts)
+
+    # --- the states
+
+    def _periods(self) -> Iterator[Period]:
+        results, state, revisions = self.run.results, State(), {}
+        for index, result in enumerate(results):
+            step, last = result.step, index
+            while last + 1 < len(results) and results[last + 1].step.action == "wait":
+                last += 1
+            if step.action == "wait":
+                continue
+            file = step.file if step.stack == STACK and step.action == "deploy" else None
+            if step.action == "rollback":
+                target = re.search(r"to revision (\d+)", result.command.stdout)
+                file = revisions.get(int(target[1])) if target else None
+            rows = (row for later in results[index:] for row in later.history or ())
+            revision = next((row["number"] for row in rows if row["reason"] == reason_of(index)), 0)
+            if step.action in {"remove", "remove-volumes"}:
+                revisions = {}
+            elif revision and step.stack == STACK:
+                revisions[revision] = file
+            after = self._after(state, result, file)
+            yield Period(result, results[last], state, after, file, revision)
+            state = after
+
+    def _after(self, state: State, result: StepResult, file: File | None) -> State:
+        step, command = result.step, result.command
+        if step.action == "provide":
+            return replace(state, is_provided=True)
+        if command is None or step.stack != STACK:
+            return state
+        if file is not None and (step.action == "rollback" or was_applied(command)):
+            deployed = file if step.action == "deploy" else state.deployed
+            is_certain = step.client != "sdk" or command.exit_code == 0
+            return replace(state, file=file, deployed=deployed, is_certain=is_certain, scaled={})
+        if command.exit_code and self.faults(command.started_s, command.ended_s):
+            drained = state.drained | {result.node} if step.action == "drain" else state.drained
+            return replace(state, is_certain=False, drained=drained)
+        is_refused = command.exit_code in {1, 2, 6}
+        return state if is_refused else _after_command(state, step, result.node)
+
+
+def _after_command(state: State, step: Step, node: str) -> State:
+    removed = {"file": None, "deployed": None, "scaled": {}, "suspended": frozenset()}
+    changes = {
+        "remove": removed,
+        "remove-volumes": removed,
+        "rollback": {"is_certain": False},
+        "service-rollback": {"is_certain": False},
+        "scale": {"scaled": {**state.scaled, step.name: step.number}},
+        "suspend": {"suspended": state.suspended | {step.name}},
+        "drain": {"drained": state.drained | {node}},
+        "activate": {"drained": state.drained - {node}},
+        "invite": {"roles": state.roles | {step.name}},
+    }
+    return replace(state, **changes.get(step.action, {}))
+
+
+def was_applied(deployment: Command) -> bool:
+    return CHANGE.search(deployment.stdout) is not None
+
+
+def problems_of(status: Command) -> list[dict] | None:
+    """Return the problems that `status` printed, or None if it got no answer from a leader."""
+    swarm = (status.json() or {}).get("swarm")
+    if swarm is None or any(one["reason"] == "NoLeader" for one in swarm["problems"]):
+        return None
+    return swarm["problems"]
+
+
+def volume_row(result: StepResult | None, name: str) -> dict | None:
+    """Return what `volume ls` said of a volume at the end of a step."""
+    volumes = (row["volume"] for row in (result and result.volumes) or ())
+    return next((one for one in volumes if one["spec"]["name"] == name), None)
+
+
+def last_result(run: Run, before_s: float = math.inf) -> StepResult | None:
+    return next((one for one in reversed(run.results) if one.ended_s <= before_s), None)

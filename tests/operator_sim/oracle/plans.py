@@ -1,0 +1,177 @@
+"""Promise 5: what a plan says happens, and a command changes nothing that belongs to others."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+from tests.operator_sim.observations import Task
+from tests.operator_sim.oracle.history import CHANGE, History, Period, last_result, was_applied
+from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances, mentions
+from tests.operator_sim.scenario import OTHER_STACK, STACK
+
+PLANNED = re.compile(r"^([-+~]) (.+)$", re.MULTILINE)
+FORECAST = re.compile(r"^tasks of (\S+): (?:[^(;\n]*\(([^)]*)\))?", re.MULTILINE)
+ACTIONS = {"+": "created", "~": "updated", "-": "removed"}
+NODE_COMMANDS = {"drain", "activate", "demote", "remove-node"}
+
+
+def violations(history: History) -> Iterator[Violation]:
+    yield from _shared_host(history)
+    for period in history.periods:
+        if period.command is None or not history.is_undisturbed(period):
+            continue
+        yield from _bystanders(history, period)
+        if history.overlaps_another(period):
+            continue
+        yield from _half_applied(history, period)
+        if period.result.plan is not None:
+            yield from _planned_changes(period)
+            yield from _planned_tasks(history, period)
+        if period.step.action == "deploy" and period.file and was_applied(period.command):
+            yield from _repeated(history, period)
+            yield from _undone(history, period)
+
+
+def _changes(period: Period) -> set[tuple[str, str]]:
+    return {change for change in CHANGE.findall(period.command.stdout) if change[0] != "unchanged"}
+
+
+def _planned_changes(period: Period) -> Iterator[Violation]:
+    plan, at_s = period.result.plan, period.command.started_s
+    planned = {(ACTIONS[sign], name) for sign, name in PLANNED.findall(plan.stdout)}
+    expected_code = 2 if _changes(period) else 0 if was_applied(period.command) else 1
+    if difference := planned ^ _changes(period):
+        message = f"the plan and the deployment differ in {sorted(difference)}"
+        yield Violation(5, "plan-differs", at_s, message, circumstances("objects"))
+    elif plan.exit_code != expected_code:
+        message = f"the plan exited with {plan.exit_code} instead of {expected_code}"
+        yield Violation(5, "plan-differs", at_s, message, circumstances("exit-code"))
+
+
+def _is_settled(history: History, period: Period) -> bool:
+    """Return whether nothing that an earlier step began can still replace tasks."""
+    state, earlier = period.before, history.between(period.started_s - 10, period.started_s)
+    is_busy = any(one.command and one.command.ended_s > period.started_s - 10 for one in earlier)
+    files = filter(None, (state.file, period.file))
+    has_flaws = any(one.flaw for file in files for one in file.active)
+    return state.is_certain and not (is_busy or has_flaws or state.drained)
+
+
+def _planned_tasks(history: History, period: Period) -> Iterator[Violation]:
+    if not period.file or period.command.exit_code or not _is_settled(history, period):
+        return
+    plan = period.result.plan.stdout
+    forecasts = dict(FORECAST.findall(plan))
+    for task in history.running(period.started_s):
+        name, service = f"{task.stack}_{task.service}", history.service_of(task)
+        is_server = task.stack == STACK and service is not None and service.role == "server"
+        moves = (line for line in plan.splitlines() if re.search("moves|stops|convert", line))
+        is_planned = name in forecasts or any(mentions(line, name) for line in moves)
+        if is_server and task.ended_s < period.ended_s and not is_planned:
+            message = f"task {task.id} of {name} was stopped, which the plan did not say"
+            volumes = (period.before.file or period.file).declared
+            is_converted = any(one.standby != period.file.volume(one.name).standby for one in volumes)
+            facts = circumstances("stopped", standby_changed=is_converted)
+            yield Violation(5, "plan-differs", task.ended_s, message, facts)
+            return
+    yield from _planned_node(history, period, forecasts)
+
+
+def _planned_node(history: History, period: Period, forecasts: dict) -> Iterator[Violation]:
+    """A plan places all new tasks at once. That is exact only if there is one."""
+    started = [one for one in history.run.tasks if period.started_s < one.started_s < period.ended_s]
+    planned = [(name, nodes) for name, nodes in forecasts.items() if nodes]
+    if len(planned) != 1 or not re.fullmatch(r"\S+ 1", planned[0][1]):
+        return
+    name, node = planned[0][0], planned[0][1].split()[0]
+    actual = [task.node for task in started if f"{task.stack}_{task.service}" == name]
+    if actual != [node]:
+        message = f"the plan put the task of {name} on {node}, but tasks started on {actual}"
+        yield Violation(5, "plan-differs", period.ended_s, message, circumstances("node"))
+
+
+def _repeated(history: History, period: Period) -> Iterator[Violation]:
+    """The same file changes nothing, through any client."""
+    state = period.before
+    is_untouched = state.file == state.deployed == period.file and not (state.scaled or state.suspended)
+    if is_untouched and _is_settled(history, period) and (changes := _changes(period)):
+        earlier = history.between(0, period.started_s)
+        facts = circumstances(sdk=any(one.step.client == "sdk" for one in (*earlier, period)))
+        if own := sorted(change for change in changes if "cache" not in change[1]):
+            message = f"an unchanged file changed {own}"
+            yield Violation(5, "repeated-deployment-changes", period.started_s, message, facts)
+
+
+def _undone(history: History, period: Period) -> Iterator[Violation]:
+    """What the file does not set belongs to the person who set it with a command."""
+    if period.command.exit_code:
+        return
+    counts = Counter(task.service for task in history.running(period.ended_s) if task.stack == STACK)
+    for service in period.file.active:
+        name, scaled = f"{STACK}_{service.name}", period.before.scaled.get(service.name, 1)
+        if service.replicas == 1 and scaled != 1 and counts[service.name] == 1:
+            message = f"a file without replicas took {name} from {scaled} replicas to 1"
+            excuse = Excuse((name,), "scale|replicas")
+            yield Violation(5, "undone", period.command.ended_s, message, frozenset({"scale"}), excuse)
+        runs = [task for task in history.run.tasks if task.service == service.name]
+        later = [task for task in runs if task.started_s > period.started_s]
+        if service.name in period.before.suspended and later:
+            if service.name in history.state_at(later[0].started_s).suspended:
+                message = f"a file without suspend started the suspended {name} again"
+                excuse = Excuse((name,), "suspend")
+                yield Violation(5, "undone", later[0].started_s, message, frozenset({"suspend"}), excuse)
+
+
+def _bystanders(history: History, period: Period) -> Iterator[Violation]:
+    step = period.step
+    recent = history.between(period.started_s - 30, period.ended_s)
+    if any(one.step.action in NODE_COMMANDS for one in recent) or period.before.drained:
+        return
+    for task in history.running(period.started_s):
+        is_kubernetes = task.version == 0
+        if task.ended_s >= period.ended_s or (task.stack == step.stack and not is_kubernetes):
+            continue
+        if is_kubernetes and _is_named_by_removal(period, task):
+            continue
+        if history.service_of(task) is None or task.stack == OTHER_STACK:
+            message = f"{step.action} of {step.stack} stopped task {task.id} of {task.service}"
+            facts = circumstances(
+                step.action, kubernetes=is_kubernetes, same_namespace=task.stack == step.stack
+            )
+            yield Violation(5, "bystander-stopped", task.ended_s, message, facts)
+
+
+def _is_named_by_removal(period: Period, task: Task) -> bool:
+    """`stack rm` may remove its whole namespace, if it says what else that contains."""
+    lines = (line.text for line in period.command.lines if line.at_s < task.ended_s)
+    is_removal = period.step.action in {"remove", "remove-volumes"} and task.stack == STACK
+    return is_removal and any(task.service in line for line in lines)
+
+
+def _shared_host(history: History) -> Iterator[Violation]:
+    """Requests for one stack's host are answered by another stack."""
+    for period in history.periods:
+        if period.step.stack != OTHER_STACK or not period.step.file or period.command.exit_code:
+            continue
+        host, own = period.step.file.services[0].host, period.before.file
+        requests = history.requests(host, period.command.ended_s, period.ended_s)
+        if own and own.serving(host) and (answered := [one for one in requests if one.task_id]):
+            message = f"two stacks have a route for {host}, and only one gets its requests"
+            excuse = Excuse((host,), STACK)
+            yield Violation(5, "shared-host", answered[0].sent_s, message, excuse=excuse)
+
+
+def _half_applied(history: History, period: Period) -> Iterator[Violation]:
+    """A command that fails with an error creates no volume."""
+    earlier = last_result(history.run, period.started_s)
+    if period.command.exit_code not in {1, 2, 6} or earlier is None:
+        return
+    before, after = (
+        {row["volume"]["spec"]["name"] for row in result.volumes or ()}
+        for result in (earlier, period.result)
+    )
+    if earlier.volumes is not None and (left := sorted(after - before)):
+        message = f"{period.step.action} failed, but left the volume {left[0]}"
+        yield Violation(5, "half-applied", period.started_s, message, circumstances(period.step.action))

@@ -1,0 +1,170 @@
+"""Promise 3: backups and standbys shrink only on request, and work when they are needed.
+
+data.py checks how many records a recovery loses.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+
+from tests.operator_sim.oracle.data import uses_by_data
+from tests.operator_sim.oracle.history import (
+    History,
+    Period,
+    last_result,
+    problems_of,
+    volume_row,
+)
+from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances, mentions
+from tests.operator_sim.scenario import STACK, File, Volume
+
+FAILOVER_S = 75
+"""An automatic failover has started a task this long after its node has failed."""
+
+
+def violations(history: History) -> Iterator[Violation]:
+    yield from itertools.islice(_settings(history), 1)
+    yield from itertools.islice(_snapshots(history), 1)
+    for period in history.periods:
+        if period.step.action in {"lose", "power-cut", "unplug"}:
+            yield from _automatic_failover(history, period)
+        if period.step.action == "lose":
+            yield from _unannounced_loss(history, period)
+        elif period.step.action == "failover":
+            yield from _manual_failover(history, period)
+        elif period.step.action == "restore":
+            yield from _migration_after_restore(history, period)
+
+
+def _requested(period: Period) -> tuple[Volume, ...]:
+    """Only a deployment is a request to change the protection."""
+    state = period.after
+    return state.deployed.declared if state.deployed and period.step.stack == STACK else ()
+
+
+def _has_rolled_back(period: Period) -> frozenset[str]:
+    return circumstances(rollback=period.after.file != period.after.deployed)
+
+
+def _settings(history: History) -> Iterator[Violation]:
+    for period in filter(history.is_undisturbed, history.periods):
+        for volume in _requested(period) if period.after.is_certain else ():
+            name = f"{STACK}_{volume.name}"
+            if (row := volume_row(period.result, name)) is None:
+                continue
+            keep = row["spec"].get("backup", {}).get("keep", {}).get("last", 0)
+            failover = row["spec"].get("standby", {}).get("failover", "")
+            if keep < volume.keep or (volume.standby and failover not in {"auto", volume.standby}):
+                message = f"{name} has keep {keep} and standby {failover or 'none'}"
+                facts = _has_rolled_back(period)
+                yield Violation(3, "protection-shrinks", period.started_s, message, facts)
+
+
+def _snapshots(history: History) -> Iterator[Violation]:
+    listed: dict[str, set[str]] = {}
+    for period in history.periods:
+        for name, rows in period.last.snapshots.items():
+            if rows is None:
+                continue
+            ids = {row["id"] for row in rows}
+            gone, listed[name] = listed.get(name, set()) - ids, ids
+            states = (period.before, period.after)
+            keeps = [one.deployed.volume(name).keep for one in states if one.deployed]
+            if gone and period.after.is_certain and not any(0 < keep <= len(ids) for keep in keeps):
+                message = f"{len(gone)} snapshots of {name} were deleted, and {len(ids)} are left"
+                facts = _has_rolled_back(period)
+                yield Violation(3, "protection-shrinks", period.started_s, message, facts)
+
+
+def _users_on_node(history: History, period: Period, volume: Volume) -> list:
+    """Return the services whose tasks wrote to a volume on the step's node when it began."""
+    tasks = (one for one in history.running(period.started_s) if one.node == period.result.node)
+    services = (history.service_of(task) for task in tasks if task.stack == STACK)
+    return [
+        service
+        for service in services
+        if service and service.role == "server" and not service.flaw
+        if any(mount.source == volume.name and not mount.read_only for mount in service.mounts)
+    ]
+
+
+def _obstacles(file: File, volume: Volume) -> frozenset[str]:
+    users = [one for one in file.active if any(m.source == volume.name for m in one.mounts)]
+    others = {m.source for one in users for m in one.mounts if m.source != "./site"}
+    return circumstances(
+        second_mount=any(source and not file.volume(source).standby for source in others),
+        constraint=any(one.node for one in users),
+    )
+
+
+def _automatic_failover(history: History, period: Period) -> Iterator[Violation]:
+    state, due_s = period.before, period.started_s + FAILOVER_S
+    faults = history.faults(period.started_s - 20, due_s)
+    if state.file is None or not state.is_certain or state.drained or len(faults) != 1:
+        return
+    if min(faults[0].ended_s, period.ended_s) < due_s:
+        return
+    for volume in state.file.declared:
+        name, users = f"{STACK}_{volume.name}", _users_on_node(history, period, volume)
+        if volume.standby != "auto" or not users:
+            continue
+        elsewhere = (one for one in history.running(due_s) if one.node != period.result.node)
+        if all((task.stack, task.service) != (STACK, users[0].name) for task in elsewhere):
+            message = f"{name} did not fail over when {period.result.node} failed"
+            facts = _obstacles(state.file, volume)
+            excuse = Excuse((name,), "standby|fail over|failover")
+            yield Violation(3, "standby-unusable", period.started_s, message, facts, excuse)
+
+
+def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
+    state, name = period.before, f"{STACK}_{period.step.name}"
+    lost = [one for one in history.faults(period.started_s, period.ended_s) if one.kind == "lose"]
+    if not lost or not period.command.exit_code or not state.file or not state.is_certain:
+        return
+    volume = state.file.volume(period.step.name)
+    row = volume_row(last_result(history.run, lost[0].started_s), name)
+    if volume.standby and not state.drained and row and row["node_ids"]:
+        has_lost_quorum = history.run.scenario.managers < 3 and lost[0].node.startswith("m")
+        facts = _obstacles(state.file, volume) | circumstances(no_quorum=has_lost_quorum)
+        message = f"the failover of {name} failed: {period.command.stderr.splitlines()[0]}"
+        excuse = Excuse((name,), "standby|fail over|failover")
+        yield Violation(3, "standby-unusable", lost[0].started_s, message, facts, excuse)
+
+
+def _unannounced_loss(history: History, period: Period) -> Iterator[Violation]:
+    """A note is enough here, because most data has no copy."""
+    file = period.before.file or File(())
+    for data, uses in uses_by_data(history).items():
+        writers = [one for one in uses if one.writes_s and one.task in history.running(period.started_s)]
+        if not writers or any(one.file in period.result.stored for one in uses):
+            continue
+        volume = file.volume(writers[0].mount.source) if data.stack == STACK else Volume("")
+        if not volume.keep and not volume.standby:
+            message = f"{data.name} had no copy, and was lost with {period.result.node}"
+            excuse = Excuse(writers[0].names, "no backup|no copy|without a backup", prefix="")
+            yield Violation(3, "unannounced-loss", period.started_s, message, excuse=excuse)
+
+
+def _migration_after_restore(history: History, period: Period) -> Iterator[Violation]:
+    """Data from before a migration is named by `status`, or migrated by the next deployment."""
+    index = history.periods.index(period) + 1
+    following = history.periods[index] if index < len(history.periods) else None
+    if period.command.exit_code or not following or following.file != period.before.file:
+        return
+    if following.file is None or not history.is_undisturbed(following):
+        return
+    for data, uses in uses_by_data(history).items():
+        current = [one.version for one in following.file.active if one.role == "migration"]
+        runs = [x for x in uses if x.service.role == "migration" and x.service.version in current]
+        later = [use for use in uses if use.task.started_s > period.started_s]
+        if data.name != f"{STACK}_{period.step.name}" or not runs or not later:
+            continue
+        if any(run in later or run.file in later[0].found for run in runs):
+            continue
+        name = f"{STACK}_{runs[0].service.name}"
+        statuses = (one for one in history.run.statuses if one.started_s > period.started_s)
+        if not any(mentions(str(problems_of(status)), name) for status in statuses):
+            message = f"{data.name} is from before {name}, which is neither reported nor repeated"
+            excuse = Excuse((name,), "migrat")
+            yield Violation(3, "migration-undone", following.started_s, message, excuse=excuse)

@@ -1,0 +1,129 @@
+"""Promise 4: `status` names the cause of lasting failures within a minute, and is otherwise quiet."""
+
+from __future__ import annotations
+
+import itertools
+from collections import defaultdict
+from collections.abc import Iterator
+
+from tests.operator_sim.observations import Command
+from tests.operator_sim.oracle.history import History, State, problems_of
+from tests.operator_sim.oracle.violation import Violation, circumstances, mentions
+from tests.operator_sim.scenario import OTHER_STACK, STACK, Service
+
+WITHIN_S = 60
+SLICE_S = 10
+"""Requests keep failing if some fail in every period of this length."""
+OUTAGES = {"power-cut", "stop", "unplug", "engine", "lose"}
+
+
+def violations(history: History) -> Iterator[Violation]:
+    for check in (_failing_requests, _failed_nodes, _false_alarms):
+        found = (one for status in history.run.statuses for one in check(history, status))
+        yield from itertools.islice(found, 1)
+    yield from _crashes(history)
+
+
+def _names(status: Command, *names: str) -> bool:
+    """Without a leader, that is the cause of everything."""
+    problems = problems_of(status)
+    texts = (f"{one['name']} {one['cause']}" for one in problems or ())
+    return problems is None or any(mentions(text, name) for text in texts for name in names)
+
+
+def _servers(state: State) -> list[Service]:
+    services = state.file.active if state.file and state.is_certain else ()
+    return [one for one in services if one.role == "server" and state.replicas(one)]
+
+
+def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
+    at_s, from_s = status.started_s, status.started_s - WITHIN_S
+    states = [history.state_at(from_s), *(one.after for one in history.between(from_s, at_s))]
+    faults = history.faults(from_s, at_s)
+    for service in _servers(states[-1]):
+        for entry in service.entries:
+            slices = (
+                history.requests(entry, start_s - SLICE_S, start_s)
+                for start_s in (from_s + offset for offset in range(0, WITHIN_S + 1, SLICE_S))
+            )
+            is_wanted = all(any(entry in x.entries for x in _servers(state)) for state in states)
+            if not is_wanted or not all(any(one.error for one in sent) for sent in slices):
+                continue
+            causes = (f"{STACK}_{service.name}", *(fault.node for fault in faults if fault.node))
+            recent = (one for one in history.run.statuses if from_s <= one.started_s <= at_s)
+            if not any(_names(one, *causes) for one in recent):
+                facts = circumstances(
+                    *(fault.kind for fault in faults),
+                    no_health_check=not service.has_health_check,
+                    slow_start=service.start_s > 30,
+                )
+                message = f"requests to {entry} have failed for a minute, and status does not say why"
+                yield Violation(4, "silent-failure", at_s, message, facts)
+
+
+def _failed_nodes(history: History, status: Command) -> Iterator[Violation]:
+    at_s = status.started_s
+    removed = {
+        one.result.node for one in history.between(0, status.ended_s) if one.step.action == "remove-node"
+    }
+    for fault in history.run.faults:
+        is_lasting = fault.started_s + WITHIN_S < at_s and status.ended_s + 5 < fault.ended_s
+        is_in_use = fault.node not in {*history.state_at(at_s).drained, *removed}
+        if fault.kind in OUTAGES and is_lasting and is_in_use and not _names(status, fault.node):
+            message = f"status does not name {fault.node}, which has failed a minute ago"
+            yield Violation(4, "silent-node", at_s, message, circumstances(fault.kind))
+
+
+def _crashes(history: History) -> Iterator[Violation]:
+    crashes = defaultdict(list)
+    for task in history.run.tasks:
+        service = history.service_of(task)
+        if service and service.role == "server" and service.flaw and task.exit_code == 1:
+            crashes[service].append(task.ended_s)
+    for service, times_s in crashes.items():
+        if len(times_s) < 3:
+            continue
+        due_s = sorted(times_s)[2] + WITHIN_S
+        state, statuses = history.state_at(due_s), history.run.statuses
+        is_current = any(x.version == service.version and state.flaw(x) for x in _servers(state))
+        if not is_current or not statuses or statuses[-1].started_s < due_s:
+            continue
+        since = (one for one in statuses if min(times_s) < one.ended_s < due_s + SLICE_S)
+        if not any(_names(status, f"{STACK}_{service.name}") for status in since):
+            message = f"{service.name} has crashed three times, and status has never named it"
+            yield Violation(4, "silent-crashes", due_s, message, circumstances(service.flaw))
+
+
+def _false_alarms(history: History, status: Command) -> Iterator[Violation]:
+    at_s, from_s = status.ended_s, status.started_s - WITHIN_S
+    state, periods = history.state_at(at_s), history.between(from_s, at_s)
+    is_busy = any(one.command and one.command.ended_s > from_s for one in periods)
+    if is_busy or history.faults(from_s, at_s) or not state.is_certain or state.file is None:
+        return
+    deployments = [one for one in history.between(0, at_s) if one.file is state.file]
+    has_failed = any(one.flaw for one in state.file.active) or deployments[-1].command.exit_code
+    if has_failed or not history.can_run(state.file, state):
+        return
+    problems = problems_of(status)
+    for problem in problems if problems is not None else [{"reason": "NoLeader", "name": "swarm"}]:
+        if not _needs_a_person(history, state, problem):
+            message = f"all is well, but status reports {problem['reason']} of {problem['name']}"
+            yield Violation(4, "false-alarm", at_s, message, circumstances(problem["reason"]))
+
+
+def _needs_a_person(history: History, state: State, problem: dict) -> bool:
+    """Return whether the scenario has a reason for a problem, although no request fails."""
+    reason, services = problem["reason"], state.file.active
+    if reason == "DivergedCopy":
+        return bool(history.run.faults)
+    if reason == "RouteProblem":
+        files = (file for stack, file in history.run.scenario.files if stack == OTHER_STACK)
+        hosts = {one.host for file in files for one in file.services}
+        return any(one.host and (one.host in hosts or not state.replicas(one)) for one in services)
+    if problem.get("kind") == "volume":  # its standby or backup may be impossible
+        volume = problem["name"].removeprefix(f"{STACK}_")
+        users = [one for one in services if any(mount.source == volume for mount in one.mounts)]
+        was_replicated = any(one.replicas != 1 for file in history.files for one in file.services)
+        is_tied = any(one.node or len(one.mounts) > 1 for one in users)
+        return is_tied or was_replicated or bool(state.drained)
+    return False
