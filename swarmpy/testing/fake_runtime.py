@@ -147,13 +147,14 @@ class FakeRuntime:
         raise KeyError(f"task {task_id} has no mount at {target} on {self._node_id}")
 
     def stored_files(self) -> Iterator[dict[str, bytes]]:
-        """Yield the files of each volume, host path, staging copy, snapshot and diverged copy."""
+        """Return the files of each volume, host path, staging copy, snapshot and diverged copy."""
         data = self.volume_data
-        yield from (data.copies[key] for key in self.volumes if key in data.copies)
-        yield from self._mounts.stored()
-        yield from (copy.files for copy in data.staging.values() if not copy.is_committed)
+        found = [data.copies[key] for key in self.volumes if key in data.copies]
+        found += self._mounts.stored()
+        found += (copy.files for copy in data.staging.values() if not copy.is_committed)
         for pool in self.volume_snapshots.pools.values():
-            yield from (*pool.snapshots.values(), *pool.diverged.values())
+            found += (*pool.snapshots.values(), *pool.diverged.values())
+        return iter(found)
 
     def is_paused(self, task_id: str) -> bool:
         return self._clock.monotonic() < self._paused_until.get(task_id, 0.0)

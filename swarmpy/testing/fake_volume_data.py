@@ -188,11 +188,11 @@ class FakeVolumeData:
     # --- VolumeData
 
     async def has_data(self, volume: Volume) -> bool:
-        self._check_available()
+        self._check_local(volume)
         return bool(self._files(self.key_of(engine_name(volume))))
 
     async def location(self, volume: Volume) -> bytes:
-        self._check_available()
+        self._check_local(volume)
         return self._engine_id.encode() if self.key_of(engine_name(volume)) else b""
 
     async def in_use(self, volume: Volume) -> bool:
@@ -318,8 +318,17 @@ class FakeVolumeData:
         self._check_available()
         return list(self.staging)
 
-    def _existing(self, volume: Volume) -> Files:
+    def _check_local(self, volume: Volume) -> None:
+        """Raise WrongState unless the data is a plain directory, by the spec and in the engine."""
         self._check_available()
+        reason = nonlocal_data_reason(volume.spec)
+        found = self._stored.get(self.key_of(engine_name(volume)))
+        if reason or (found is not None and not found.is_local):
+            reason = reason or "it has driver options"
+            raise WrongState(f"cannot copy volume {volume.spec.name!r}: {reason}")
+
+    def _existing(self, volume: Volume) -> Files:
+        self._check_local(volume)
         if not (key := self.key_of(engine_name(volume))):
             raise NotFound(f"volume {volume.spec.name!r} has no data on this node")
         return self._files(key)
@@ -345,7 +354,7 @@ class FakeVolumeData:
         return key
 
     def _begin(self, volume: Volume, staging_id: str) -> StagedFiles:
-        self._check_available()
+        self._check_local(volume)
         found = self.stored().get(self.key_of(engine_name(volume)))
         if in_pool := is_subvolume(volume) if found is None else found.is_subvolume:
             self._runtime.volume_snapshots.adopt(volume)

@@ -1,14 +1,16 @@
-"""When the nodes remove a slot's anonymous volumes."""
+"""How the nodes pass on a slot's anonymous volumes, and when they remove them."""
 
 import pytest
 
 from swarmpy.core.model.slots import slot_id
+from swarmpy.core.model.task import is_running
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     RemoveServiceRequest,
     ScaleServiceRequest,
     UpdateServiceRequest,
 )
+from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST, UPDATE_ORDER_STOP_FIRST
 from swarmpy.testing.builders import service_spec, task_spec
 from tests.simulation.test_offline_restart import simulate
 from tests.simulation.test_scenarios import until_running
@@ -29,6 +31,26 @@ async def deploy(swarm, replicas):
     await until_running(swarm, replicas, within_s=10)
     await swarm.run_for(1)
     return swarm.stores()["m1"].view, swarm.hosts["w1"].runtime
+
+
+@pytest.mark.parametrize(
+    ("order", "found"), [(UPDATE_ORDER_STOP_FIRST, {"row": b"1"}), (UPDATE_ORDER_START_FIRST, {})]
+)
+def test_an_update_keeps_the_data_or_the_task_has_a_warning(order, found):
+    async def scenario(swarm):
+        view, runtime = await deploy(swarm, 1)
+        [old] = view.tasks
+        runtime.files_at(old.id, "/data")["row"] = b"1"
+        request = UpdateServiceRequest(service="cache", spec=cache(image="demo:2"))
+        request.spec.update.order = order
+        await swarm.client().UpdateService(request, timeout=15)
+        await swarm.run_for(20)
+        [new] = filter(is_running, view.tasks)
+        assert new.id != old.id
+        assert runtime.files_at(new.id, "/data") == found
+        assert any("/data starts empty" in text for text in new.status.warnings) == (not found)
+
+    simulate(scenario)
 
 
 def test_they_are_removed_with_a_slot_that_is_scaled_away():
