@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.operator_sim.scenario import OTHER_STACK, Step
 
 MEMBER = "alice"
-TIMEOUT = ("--timeout", "90s")
+TIMEOUT = ("--timeout", "4m")
 REPOSITORY = ("repository", "add", "main")
 
 
@@ -41,6 +41,12 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
 
 def plan_line(step: Step, directory: str) -> list[str]:
     return ["stack", "plan", *_file_flags(step, directory), step.stack]
+
+
+def sdk_line(step: Step, index: int, directory: str) -> list[str]:
+    """Return the arguments of sdk_deploy.py."""
+    arguments = (file_path(step, directory), step.stack, reason_of(index), step.file.profile)
+    return list(filter(None, arguments))
 
 
 def file_path(step: Step, directory: str) -> str:

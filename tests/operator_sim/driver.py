@@ -149,8 +149,7 @@ class Driver:
         if step.has_plan:
             result.plan = await swarm.swarmpy(commands.plan_line(step, directory), user)
         if step.client == "sdk":
-            arguments = (path, step.stack, commands.reason_of(index), step.file.profile)
-            result.command = await swarm.sdk_deploy(list(filter(None, arguments)))
+            result.command = await swarm.sdk_deploy(commands.sdk_line(step, index, directory))
         else:
             argv = commands.command_line(step, index, result.node, directory)
             result.command = await swarm.swarmpy(argv, user)
@@ -183,7 +182,7 @@ class Driver:
 
     def _node_of(self, step: Step) -> str:
         if step.node == "@lost":
-            return next((one.node for one in self._run.faults if one.kind == "lose"), "none")
+            return next((one.node for one in self._run.faults[::-1] if one.kind == "lose"), "none")
         if step.node == "@drained":
             drains = (one.node for one in reversed(self._run.results) if one.step.action == "drain")
             return next(drains, self._scenario.nodes[-1])

@@ -139,7 +139,7 @@ class _Operator:
             replicas=1 if is_host_port else _draw(rng, {1: 7, 2: 2, 3: 1}),
             published=published,
             is_host_port=is_host_port,
-            host=f"{NAMES[index]}.example" if self._chance(0.2) else "",
+            host=f"{NAMES[index]}.example" if self._chance(0.2) and not is_host_port else "",
             order="start-first" if self._chance(0.5 if is_host_port else 0.2) else "",
             failure_action="rollback" if self._chance(0.25) else "",
             mounts=self._some_mounts(may_read=index > 0),
@@ -381,7 +381,7 @@ class _Operator:
         yield Step("lose", node=node, wait_s=80)
         if volume.standby == "manual":
             yield Step("failover", name=volume.name, wait_s=20)
-        yield Step("demote", node="@lost", wait_s=1)
+        yield Step("demote", node="@lost", wait_s=10)
         yield Step("remove-node", node="@lost", wait_s=5)
         if volume.keep and not volume.standby:
             yield Step("restore", name=volume.name, wait_s=20)

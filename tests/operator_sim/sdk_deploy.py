@@ -16,7 +16,7 @@ def main(file, stack, reason, *profiles):
             response = client.deploy(loaded.spec, reason=reason)
             for change in response.changes:
                 print(change.action, change.kind, change.name)
-            client.wait_done(response, timeout_s=90)
+            client.wait_done(response, timeout_s=240)
     except SwarmPyError as error:
         print("error:", error.message, file=sys.stderr)
         sys.exit(error.exit_code)

@@ -97,11 +97,17 @@ def _requested_losses(history: History, data: Data) -> Iterator[Loss]:
             yield Loss(-math.inf, command.ended_s)
         elif step.action == "restore" and data.name == f"{step.stack}_{step.name}":
             listed = (one.snapshots.get(step.name) for one in history.run.results)
-            times_s = [row["at_ms"] / 1000 - history.run.epoch_s for rows in listed for row in rows or ()]
+            times_s = [
+                row["at_ms"] / 1000 - history.run.epoch_s for rows in listed for row in rows or ()
+            ]
             if earlier_s := [at_s for at_s in times_s if at_s < period.started_s]:
                 replaced = history.running(period.started_s)
                 is_done = command.exit_code == 0
-                until_s = command.ended_s if is_done else max(t.ended_s for t in replaced or history.run.tasks)
+                until_s = (
+                    command.ended_s
+                    if is_done
+                    else max(t.ended_s for t in replaced or history.run.tasks)
+                )
                 yield Loss(max(earlier_s), until_s)
 
 
@@ -165,7 +171,9 @@ def _missing_data(history: History, earlier: Use, reader: Use, message: str) -> 
 def _circumstances(history: History, use: Use, at_s: float) -> frozenset[str]:
     """Describe the mount, and what has happened to its service since the task started."""
     name, periods = use.service.name, history.between(use.task.started_s, at_s)
-    current = [(one.after, one.after.file and one.after.file.service(use.service.key)) for one in periods]
+    current = [
+        (one.after, one.after.file and one.after.file.service(use.service.key)) for one in periods
+    ]
     users = [
         (one.after, service)
         for one in history.between(-math.inf, at_s)
@@ -185,7 +193,9 @@ def _circumstances(history: History, use: Use, at_s: float) -> frozenset[str]:
 
 
 def _deleted(history: History, uses: list[Use], losses: list[Loss]) -> Iterator[Violation]:
-    lost_s = min((one.started_s for one in history.run.faults if one.kind == "lose"), default=math.inf)
+    lost_s = min(
+        (one.started_s for one in history.run.faults if one.kind == "lose"), default=math.inf
+    )
     for result, writer in itertools.product(history.run.results, uses):
         expected = _kept(writer, result.started_s, losses)
         if result.ended_s < lost_s and expected and writer.file not in result.stored:
@@ -242,7 +252,9 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
         earlier, last[place] = last.get(place), use
         if earlier is None or earlier.data == use.data or not earlier.writes_s:
             continue
-        actions = (one.step.action for one in history.between(earlier.task.started_s, use.task.started_s))
+        actions = (
+            one.step.action for one in history.between(earlier.task.started_s, use.task.started_s)
+        )
         if earlier.file not in use.found and "remove-volumes" not in actions:
             yield Violation(
                 1,

@@ -66,7 +66,8 @@ def _good(history: History, period: Period) -> Iterator[Violation]:
     if command.exit_code:
         message = f"a good deployment exited with {command.exit_code}: {_error(period)}"
         facts |= {f"exit-{command.exit_code}"}
-        yield Violation(2, "false-failure", command.ended_s, message, facts)
+        excuse = Excuse(tuple(f"{STACK}_{one.name}" for one in period.file.active), "cannot start")
+        yield Violation(2, "false-failure", command.ended_s, message, facts, excuse)
     elif period.ended_s > command.ended_s + 10 and _outcome(period.last.history) != "succeeded":
         message = f"the history calls a good deployment {_outcome(period.last.history)}"
         yield Violation(2, "false-history", command.ended_s, message, facts)

@@ -129,7 +129,9 @@ class History:
     def faults(self, from_s: float, until_s: float) -> list[Fault]:
         """Return those that may affect this time."""
         faults = self.run.faults
-        return [one for one in faults if one.started_s < until_s and from_s < one.ended_s + RECOVERY_S]
+        return [
+            one for one in faults if one.started_s < until_s and from_s < one.ended_s + RECOVERY_S
+        ]
 
     def is_undisturbed(self, period: Period) -> bool:
         return not self.faults(period.started_s, period.ended_s)

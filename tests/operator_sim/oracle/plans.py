@@ -67,21 +67,21 @@ def _planned_tasks(history: History, period: Period) -> Iterator[Violation]:
     for task in history.running(period.started_s):
         name, service = f"{task.stack}_{task.service}", history.service_of(task)
         is_server = task.stack == STACK and service is not None and service.role == "server"
-        moves = (line for line in plan.splitlines() if re.search("moves|stops|convert", line))
-        is_planned = name in forecasts or any(mentions(line, name) for line in moves)
+        names = (name, *(data.name for _, data in history.mounts_of(task)))
+        notes = (line for line in plan.splitlines() if re.search("moves away|tasks restart", line))
+        is_planned = name in forecasts or any(mentions(x, one) for x in notes for one in names)
         if is_server and task.ended_s < period.ended_s and not is_planned:
             message = f"task {task.id} of {name} was stopped, which the plan did not say"
-            volumes = (period.before.file or period.file).declared
-            is_converted = any(one.standby != period.file.volume(one.name).standby for one in volumes)
-            facts = circumstances("stopped", standby_changed=is_converted)
-            yield Violation(5, "plan-differs", task.ended_s, message, facts)
+            yield Violation(5, "plan-differs", task.ended_s, message, circumstances("stopped"))
             return
     yield from _planned_node(history, period, forecasts)
 
 
 def _planned_node(history: History, period: Period, forecasts: dict) -> Iterator[Violation]:
     """A plan places all new tasks at once. That is exact only if there is one."""
-    started = [one for one in history.run.tasks if period.started_s < one.started_s < period.ended_s]
+    started = [
+        one for one in history.run.tasks if period.started_s < one.started_s < period.ended_s
+    ]
     planned = [(name, nodes) for name, nodes in forecasts.items() if nodes]
     if len(planned) != 1 or not re.fullmatch(r"\S+ 1", planned[0][1]):
         return
@@ -95,7 +95,9 @@ def _planned_node(history: History, period: Period, forecasts: dict) -> Iterator
 def _repeated(history: History, period: Period) -> Iterator[Violation]:
     """The same file changes nothing, through any client."""
     state = period.before
-    is_untouched = state.file == state.deployed == period.file and not (state.scaled or state.suspended)
+    is_untouched = state.file == state.deployed == period.file and not (
+        state.scaled or state.suspended
+    )
     if is_untouched and _is_settled(history, period) and (changes := _changes(period)):
         earlier = history.between(0, period.started_s)
         facts = circumstances(sdk=any(one.step.client == "sdk" for one in (*earlier, period)))
@@ -108,20 +110,26 @@ def _undone(history: History, period: Period) -> Iterator[Violation]:
     """What the file does not set belongs to the person who set it with a command."""
     if period.command.exit_code:
         return
-    counts = Counter(task.service for task in history.running(period.ended_s) if task.stack == STACK)
+    counts = Counter(
+        task.service for task in history.running(period.ended_s) if task.stack == STACK
+    )
     for service in period.file.active:
         name, scaled = f"{STACK}_{service.name}", period.before.scaled.get(service.name, 1)
         if service.replicas == 1 and scaled != 1 and counts[service.name] == 1:
             message = f"a file without replicas took {name} from {scaled} replicas to 1"
             excuse = Excuse((name,), "scale|replicas")
-            yield Violation(5, "undone", period.command.ended_s, message, frozenset({"scale"}), excuse)
+            yield Violation(
+                5, "undone", period.command.ended_s, message, frozenset({"scale"}), excuse
+            )
         runs = [task for task in history.run.tasks if task.service == service.name]
         later = [task for task in runs if task.started_s > period.started_s]
         if service.name in period.before.suspended and later:
             if service.name in history.state_at(later[0].started_s).suspended:
                 message = f"a file without suspend started the suspended {name} again"
                 excuse = Excuse((name,), "suspend")
-                yield Violation(5, "undone", later[0].started_s, message, frozenset({"suspend"}), excuse)
+                yield Violation(
+                    5, "undone", later[0].started_s, message, frozenset({"suspend"}), excuse
+                )
 
 
 def _bystanders(history: History, period: Period) -> Iterator[Violation]:
@@ -174,4 +182,6 @@ def _half_applied(history: History, period: Period) -> Iterator[Violation]:
     )
     if earlier.volumes is not None and (left := sorted(after - before)):
         message = f"{period.step.action} failed, but left the volume {left[0]}"
-        yield Violation(5, "half-applied", period.started_s, message, circumstances(period.step.action))
+        yield Violation(
+            5, "half-applied", period.started_s, message, circumstances(period.step.action)
+        )

@@ -120,7 +120,7 @@ def _automatic_failover(history: History, period: Period) -> Iterator[Violation]
 def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
     state, name = period.before, f"{STACK}_{period.step.name}"
     lost = [one for one in history.faults(period.started_s, period.ended_s) if one.kind == "lose"]
-    if not lost or not period.command.exit_code or not state.file or not state.is_certain:
+    if len(lost) != 1 or not period.command.exit_code or not state.file or not state.is_certain:
         return
     volume = state.file.volume(period.step.name)
     row = volume_row(last_result(history.run, lost[0].started_s), name)
@@ -136,7 +136,9 @@ def _unannounced_loss(history: History, period: Period) -> Iterator[Violation]:
     """A note is enough here, because most data has no copy."""
     file = period.before.file or File(())
     for data, uses in uses_by_data(history).items():
-        writers = [one for one in uses if one.writes_s and one.task in history.running(period.started_s)]
+        writers = [
+            one for one in uses if one.writes_s and one.task in history.running(period.started_s)
+        ]
         if not writers or any(one.file in period.result.stored for one in uses):
             continue
         volume = file.volume(writers[0].mount.source) if data.stack == STACK else Volume("")

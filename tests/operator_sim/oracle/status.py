@@ -57,14 +57,18 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     no_health_check=not service.has_health_check,
                     slow_start=service.start_s > 30,
                 )
-                message = f"requests to {entry} have failed for a minute, and status does not say why"
+                message = (
+                    f"requests to {entry} have failed for a minute, and status does not say why"
+                )
                 yield Violation(4, "silent-failure", at_s, message, facts)
 
 
 def _failed_nodes(history: History, status: Command) -> Iterator[Violation]:
     at_s = status.started_s
     removed = {
-        one.result.node for one in history.between(0, status.ended_s) if one.step.action == "remove-node"
+        one.result.node
+        for one in history.between(0, status.ended_s)
+        if one.step.action == "remove-node"
     }
     for fault in history.run.faults:
         is_lasting = fault.started_s + WITHIN_S < at_s and status.ended_s + 5 < fault.ended_s

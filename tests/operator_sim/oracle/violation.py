@@ -45,7 +45,9 @@ class Violation:
 
     def __str__(self) -> str:
         details = ", ".join(sorted(self.circumstances))
-        return f"promise {self.promise}, {self.kind} ({details}) at {self.at_s:.0f} s: {self.message}"
+        return (
+            f"promise {self.promise}, {self.kind} ({details}) at {self.at_s:.0f} s: {self.message}"
+        )
 
 
 def circumstances(*always: str, **conditions: object) -> frozenset[str]:

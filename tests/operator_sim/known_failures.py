@@ -1,0 +1,82 @@
+"""The promises that SwarmPy breaks today. docs/guarantees.md tells users about each.
+
+Every entry has a shrunk scenario, examples/NAME.json. Its test fails once that no longer shows the
+failure: then delete the entry and its row on that page, and keep the example.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.operator_sim.oracle import Violation
+
+EXAMPLES = Path(__file__).with_name("examples")
+
+KNOWN_FAILURES: dict[str, str] = {
+    # 1. Data
+    "host-path-on-other-node": "missing-data path other-node",
+    "bind-volume-on-other-node": "missing-data device other-node",
+    "replicas-split-volume": "missing-data volume other-node several-replicas",
+    "compose-volume-ignored": "missing-data leftover other-node",
+    "anonymous-of-cron-job": "missing-data anonymous cron",
+    "anonymous-on-other-node": "missing-data anonymous other-node",
+    "anonymous-start-first": "missing-data|deleted-data anonymous start-first",
+    "anonymous-scaled-away": "missing-data|deleted-data anonymous scaled-down",
+    "anonymous-removed": "missing-data|deleted-data anonymous service-removed",
+    "anonymous-service-renamed": "other-data anonymous renamed",
+    "mount-source-changed": "other-data source-changed",
+    "renamed-service-overlaps": "two-writers same-node renamed",
+    # 2. Deployments
+    "rename-fails-requests": "failed-requests renamed",
+    "port-change-fails-requests": "failed-requests port-changed",
+    "no-health-check": "failed-requests no-health-check refused|502",
+    "held-connection-times-out": "failed-requests slow-start timeout",
+    "early-crash": "false-success|previous-version-down early-crash",
+    "late-crash": "previous-version-down late-crash",
+    "unplaceable-update": "previous-version-down|false-history too-big",
+    "failed-rename": "previous-version-down renamed",
+    "failed-port-change": "previous-version-down port-changed",
+    "missing-bind-stops-service": "previous-version-down missing-bind writable-data",
+    "writable-data-stays-down": "previous-version-down crash|dependency writable-data !automatic-rollback",
+    "host-port-start-first": "false-failure exit-3 host-port start-first",
+    "repeated-deployment-does-not-retry": "false-failure exit-4 repeated was-flawed",
+    "superseded-deployment-succeeds": "false-success superseded",
+    "repeated-failure-succeeds": "false-success history repeated",
+    "migration-interrupted": "interrupted-migration",
+    "rollback-to-crashing-version": "rollback-to-bad-version early-crash|late-crash",
+    "writable-project-directory": "refused writable-project-directory",
+    "viewer-blocks-deployments": "refused pod-security only-viewers",
+    "member-bind-directory": "refused pod-security",
+    # 3. Protection
+    "rollback-reverts-protection": "protection-shrinks rollback",
+    "stop-loses-writes": "recovery-loses-more stop",
+    "standby-with-second-mount": "standby-unusable second-mount",
+    "standby-without-quorum": "standby-unusable no-quorum",
+    "data-without-copy": "unannounced-loss",
+    "restore-undoes-migration": "migration-undone",
+    # 4. Status
+    "blocked-path-is-silent": "silent-failure firewall",
+    "rare-crash-is-silent": "silent-crashes rare-crash",
+    # 5. Plans
+    "deployment-removes-workloads": "bystander-stopped kubernetes same-namespace deploy|rollback",
+    "removal-hides-workloads": "bystander-stopped kubernetes same-namespace remove|remove-volumes",
+    "sdk-changes-mounts": "repeated-deployment-changes|false-failure sdk",
+    "shared-host": "shared-host",
+    "deployment-undoes-scale": "undone scale",
+    "deployment-undoes-suspend": "undone suspend",
+    "failed-restore-leaves-volume": "half-applied restore-copy",
+}
+"""Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
+either, and "!a" must be absent.
+"""
+
+
+def name_of(violation: Violation) -> str:
+    """Return the first known failure that matches, or ""."""
+    facts = {violation.kind, *violation.circumstances}
+
+    def holds(word: str) -> bool:
+        return word[1:] not in facts if word[0] == "!" else not facts.isdisjoint(word.split("|"))
+
+    matching = (name for name, words in KNOWN_FAILURES.items() if all(map(holds, words.split())))
+    return next(matching, "")

@@ -1,0 +1,121 @@
+"""Prints a run as a shell script that repeats it on a real swarm."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from tests.operator_sim import commands, sdk_deploy
+from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text
+from tests.operator_sim.driver import FAULTS
+from tests.operator_sim.observations import LEFTOVER, Run, StepResult
+from tests.operator_sim.scenario import HOST_PATHS, READY_PATH
+
+REQUESTS = """\
+requests() { # ENTRY CURL-ARG...: print each change in the answers
+  e=$1; shift; while sleep 0.5; do curl -fsm 60 "$@" || echo FAILED; done |
+    while read -r a; do [ "$a" = "$last" ] || echo "$(date +%T) $e: $a"; last=$a; done
+}"""
+
+
+def shell_script(run: Run, violations: Iterable[object] = ()) -> str:
+    """Faults are prompts, because only the reader can cut a host's power."""
+    lines = ["#!/bin/bash", *(f"# {violation}".replace("\n", "\n# ") for violation in violations)]
+    lines += _preamble(run)
+    entries: set[str] = set()
+    for index, result in enumerate(run.results):
+        lines += ["", *_step(index, result)]
+        for service in result.step.file.active if result.step.file else ():
+            lines += [_requests(entry) for entry in service.entries if entry not in entries]
+            entries.update(service.entries)
+        if result.step.wait_s:
+            lines.append(f"sleep {result.step.wait_s}")
+    lines += ["", "swarmpy status", *_report(run)]
+    return "\n".join(lines) + "\n"
+
+
+def _preamble(run: Run) -> Iterator[str]:
+    scenario = run.scenario
+    texts = "".join(compose_text(file) for _, file in scenario.files)
+    services = [one for _, file in scenario.files for one in file.services]
+    yield f"# Needs a swarm of {', '.join(scenario.nodes)} (m: manager) with the image busybox."
+    yield "# Run it on another machine, whose context is that swarm."
+    if paths := [path for path in (*HOST_PATHS, READY_PATH) if path in texts]:
+        yield f"# On every node: mkdir -p {' '.join(paths)}"
+    yield 'cd "$(mktemp -d)" || exit'
+    if any(one.entries for one in services):
+        yield ': "${NODE:?set it to the address of a node}"'
+        yield "set -m; trap 'for job in $(jobs -p); do kill -- -$job; done' EXIT"
+        yield REQUESTS
+    for stack in dict.fromkeys(stack for stack, _ in scenario.files):
+        for name, text in PROJECT_FILES.items():
+            path = Path(stack, name)
+            if path.parent.name == stack or f"./{path.parent.name}:" in texts:
+                yield f"mkdir -p {path.parent}; {_write(path, text)}"
+    if any(one.keep for _, file in scenario.files for one in file.volumes):
+        location = '"${REPOSITORY:?set it to a restic location that all nodes reach}"'
+        yield f"echo example | swarmpy {shlex.join(commands.REPOSITORY)} {location} --password-file -"
+
+
+def _step(index: int, result: StepResult) -> Iterator[str]:
+    step, user = result.step, commands.user_of(result.step)
+    swarmpy = f"swarmpy --context {user}" if user else "swarmpy"
+    if step.file:
+        yield _write(commands.file_path(step, "."), compose_text(step.file))
+    if step.action == "apply":
+        yield _write("workload.yaml", WORKLOAD)
+    if step.has_plan:
+        yield f"{swarmpy} {shlex.join(commands.plan_line(step, '.'))}"
+    if step.client == "sdk":
+        yield _write("sdk_deploy.py", Path(sdk_deploy.__file__).read_text())
+        yield _reported(
+            f"python3 sdk_deploy.py {shlex.join(commands.sdk_line(step, index, '.'))}", result
+        )
+    elif result.command is not None:
+        line = f"{swarmpy} {shlex.join(commands.command_line(step, index, result.node, '.'))}"
+        if step.action == "invite" and step.name == "edit":
+            line = f'swarmpy user accept --name {commands.MEMBER} "$({line})"'
+            yield f'admin=$(swarmpy context show); {line}; swarmpy context use "$admin"'
+        else:
+            yield _reported(line, result)
+    elif step.action != "wait":
+        yield f"read -rp {shlex.quote(f'Now {_by_hand(result)}. Then press Enter. ')}"
+
+
+def _reported(line: str, result: StepResult) -> str:
+    line += f'; echo "exit $? (was {result.command.exit_code if result.command else None})"'
+    return f"({line}) &" if result.step.in_background else line
+
+
+def _by_hand(result: StepResult) -> str:
+    step, node = result.step, result.node
+    name = f"{step.stack}_{step.name}"
+    if step.action == "leftover":
+        return f"run on {node}: docker run --rm -v {name}:/d busybox sh -c 'echo >/d/{LEFTOVER}'"
+    if step.action == "provide":
+        return f"run on every node: touch {READY_PATH}/flag"
+    action = FAULTS[step.action].format(node=node, seconds=step.number, name=name)
+    return f"begin to {action}" if step.in_background else action
+
+
+def _requests(entry: str) -> str:
+    target = (
+        f'"http://$NODE:{entry}/"' if entry.isdecimal() else f'-H "Host: {entry}" "http://$NODE/"'
+    )
+    return f"requests {entry} {target} &"
+
+
+def _report(run: Run) -> Iterator[str]:
+    """A task's log begins with the records that it found."""
+    for stack, file in dict(run.scenario.files).items():
+        yield f"swarmpy stack history {stack}; swarmpy stack ps {stack}"
+        for service in file.active:
+            if service.mounts and service.role != "cron":
+                yield f"swarmpy service logs {stack}_{service.name} | grep -v wrote"
+        if any(volume.keep or volume.standby for volume in file.volumes):
+            yield "swarmpy volume ls"
+
+
+def _write(path: object, text: str) -> str:
+    return f"cat >{path} <<'EOF'\n{text}EOF"
