@@ -9,6 +9,9 @@ from swarmpy.interfaces import Clock
 from swarmpy.interfaces.notifications import SEND_TIMEOUT_S
 from swarmpy.pb.notifications_pb2 import Notification
 
+_SCHEMES = ("json://", "jsons://", "mailto://", "mailtos://", "ntfy://", "ntfys://")
+"""Some of Apprise's. A URL with an inbox is valid whatever its scheme is."""
+
 
 @dataclass(slots=True)
 class Inbox:
@@ -22,12 +25,14 @@ class Inbox:
 
 
 class FakeSender:
+    """Implements `NotificationSender`. A URL without an inbox refuses connections."""
+
     def __init__(self, inboxes: dict[str, Inbox], clock: Clock) -> None:
         self._inboxes = inboxes
         self._clock = clock
 
     async def check(self, url: str) -> str:
-        if url not in self._inboxes:
+        if url not in self._inboxes and not url.startswith(_SCHEMES):
             raise InvalidInput("url: Apprise does not support its scheme")
         return "Fake"
 
@@ -39,7 +44,8 @@ class FakeSender:
         (await self._reach(url)).pings += 1
 
     async def _reach(self, url: str) -> Inbox:
-        inbox = self._inboxes[url]
+        if (inbox := self._inboxes.get(url)) is None:
+            raise WrongState("it refused the connection")
         inbox.attempts += 1
         await self._clock.sleep(min(inbox.delay_s, SEND_TIMEOUT_S))
         if inbox.delay_s > SEND_TIMEOUT_S:

@@ -23,7 +23,8 @@ class FakeFence:
 
     def __init__(self, runtime: FakeRuntime, clock: Clock) -> None:
         self.failure = ""
-        """Tests set it to make `guard` fail."""
+        """Tests set it to make `guard` and `release` fail as when nft does: the watchdog's deadline
+        has changed by then."""
         self.clock_rate = 1.0
         """Of the clock that measures the deadlines. A slow one makes the fence late."""
         self.kills = 0
@@ -41,17 +42,21 @@ class FakeFence:
         return list(self._guarded.values())
 
     async def guard(self, container: GuardedContainer) -> None:
-        if self.failure:
-            raise WrongState(f"cannot fence a container: {self.failure}")
         self._forget(container.container_id)
         self._guarded[container.container_id] = container
         self._kill_after(container, (container.until_s - self._clock.monotonic()) / self.clock_rate)
+        self._check_failure()
 
     async def release(self, container: GuardedContainer) -> None:
         self._forget(container.container_id)
+        self._check_failure()
 
     async def is_running(self, container_id: str) -> bool:
         return container_id in self._runtime.running_containers()
+
+    def _check_failure(self) -> None:
+        if self.failure:
+            raise WrongState(f"cannot fence a container: {self.failure}")
 
     def _kill_after(self, container: GuardedContainer, delay_s: float) -> None:
         def kill() -> None:
