@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+import pytest
 
 from swarmpy.agent.agent import Agent
 from swarmpy.daemon.clock import SystemClock
@@ -85,6 +86,7 @@ async def with_agent(
     await server.stop(0)
 
 
+@pytest.mark.slow
 async def test_a_task_runs_and_ends_over_real_grpc(tmp_path: Path) -> None:
     async def body(manager: FakeManager, runtime: FakeRuntime) -> None:
         manager.assign(task(port=80))

@@ -201,6 +201,7 @@ async def test_closing_early_stops_a_handler_that_is_sending(pair):
     await stopped.wait()
 
 
+@pytest.mark.slow
 async def test_a_slow_reader_holds_the_sender_back(pair):
     sent = 0
 

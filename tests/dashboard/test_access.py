@@ -94,6 +94,7 @@ async def test_graphs_and_history_are_offered_only_if_they_can_be_read(verbs) ->
                 assert (await tab.open(page, id=subject))["can"]["get"] == can_read
 
 
+@pytest.mark.slow
 async def test_a_denied_view_is_not_retried_into_the_audit_log(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(live, "RETRY_S", 0.01)
     async with tenants(tmp_path) as swarm, open_tab(swarm.ed) as tab:
@@ -136,6 +137,7 @@ async def test_no_view_fails_or_has_the_value_of_a_secret(rule) -> None:
             assert [item for item in sent if unwanted in json.dumps(item)] == []
 
 
+@pytest.mark.slow
 async def test_a_deleted_account_loses_what_its_tab_had_loaded(tmp_path, monkeypatch) -> None:
     """Below /ui/ and in `swarmpy ui`, no session closes the socket."""
     monkeypatch.setattr(cache, "RETRY_S", 0.01)

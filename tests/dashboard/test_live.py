@@ -60,6 +60,7 @@ async def test_an_account_sees_and_is_offered_only_what_it_may() -> None:
             assert (await tab.post("restart_service", {"id": "b_web"}))[0] == 403
 
 
+@pytest.mark.slow
 async def test_the_socket_closes_when_the_rules_change(monkeypatch) -> None:
     monkeypatch.setattr(live, "RULES_REFRESH_S", 0.05)
     async with tenants() as swarm, open_tab(swarm.ed) as tab:
@@ -71,6 +72,7 @@ async def test_the_socket_closes_when_the_rules_change(monkeypatch) -> None:
         assert tab.connection.close_code == live.CLOSE_RECONNECT
 
 
+@pytest.mark.slow
 async def test_tabs_past_the_limit_are_told_so(monkeypatch) -> None:
     monkeypatch.setattr("swarmpy.dashboard.app.TABS_MAX", 1)
     async with tenants() as swarm, open_tab(swarm.admin) as tab:

@@ -219,6 +219,7 @@ FRONT_ENDS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("front_end", FRONT_ENDS)
 def test_each_field_round_trips_or_is_listed(front_end: str) -> None:
     convert, places = FRONT_ENDS[front_end]
@@ -259,6 +260,7 @@ def is_kept(value: Any, found: Any) -> bool:
     return value == found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("update", "place"),
     [

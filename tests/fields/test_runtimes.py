@@ -237,6 +237,7 @@ def is_warned_of(sample: Sample, unsupported: Unsupported, warnings: list[str]) 
     return sample.is_in(named) or bool(mount and f"{mount[1]} mounts" in named)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can set the owner of a file")
 @pytest.mark.parametrize(
     ("run", "unsupported", "exempt"),

@@ -7,6 +7,8 @@ import random
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
+import pytest
+
 from swarmpy.gossip.node import GossipNode
 from swarmpy.gossip.swim.context import Datagram, StreamRequest
 from swarmpy.gossip.swim.events import Event, MemberDead
@@ -179,6 +181,7 @@ async def test_a_diagnostic_probe_uses_udp_and_tcp_and_bypasses_the_core() -> No
     assert core_a.frames == []
 
 
+@pytest.mark.slow
 async def test_a_probe_of_an_unreachable_member_returns_none() -> None:
     a, _ = new_node("a")
     async with running(a):

@@ -150,6 +150,7 @@ def test_a_faulty_service_admits_nothing(fault):
         assert not any(one.in_flight for one in worker.router.config.upstreams.values())
 
 
+@pytest.mark.slow
 def test_a_missing_service_admits_nothing():
     with backend() as web:
         for first, status in (

@@ -32,6 +32,7 @@ BYTES = st.lists(PIECES | st.binary(max_size=9), max_size=20).map(b"".join)
 TRAFFIC = st.lists(LINES | BYTES, min_size=1, max_size=4).map(b"\r\n\r\n".join)
 
 
+@pytest.mark.slow
 @settings(max_examples=1000, deadline=None)
 @given(TRAFFIC, st.lists(st.integers(0, 10_000), max_size=5))
 def test_parsing_does_not_depend_on_how_input_is_split(data: bytes, cuts: list[int]) -> None:

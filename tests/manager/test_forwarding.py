@@ -222,6 +222,7 @@ async def test_a_second_swarm_in_one_store_is_refused() -> None:
             )
 
 
+@pytest.mark.slow
 async def test_forwarded_calls_end_when_their_leader_is_deposed_and_unreachable():
     async with two_managers() as managers, managers.channel("m2") as channel:
         managers.quorum.proposing = asyncio.Event()  # m1 never responds

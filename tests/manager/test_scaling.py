@@ -201,6 +201,7 @@ async def apply_with_kubernetes(leader: Leader, names: list[str]) -> None:
     await KubernetesObjects(leader.ctx).write_kubernetes_objects(request)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("apply", [apply_natively, apply_with_kubernetes])
 async def test_adding_a_service_to_a_large_stack(
     apply: Callable[[Leader, list[str]], Awaitable[None]],

@@ -103,6 +103,7 @@ def compare(files: list[Path], name: str, expected: Mapping[str, Any]) -> object
     return differences(expected, loaded_values(spec))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("generate", GENERATORS, ids=lambda generate: generate.__name__)
 def test_generated_services_have_the_reference_values(

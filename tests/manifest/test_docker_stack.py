@@ -34,6 +34,7 @@ def plain(spec: ServiceSpec) -> ServiceSpec:
     return spec
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(PROGRAM is None, reason="no docker program: apt-get install docker.io")
 def test_services_equal_those_of_docker_stack_deploy() -> None:
     said = services_of_docker(FILE, "shop", ENVIRONMENT)

@@ -20,6 +20,7 @@ def load(directory: Path, text: str) -> LoadedStack:
     return load_stack([path], name="shop", environment={})
 
 
+@pytest.mark.slow
 def test_input_of_exactly_the_limit_is_accepted_but_not_stored(tmp_path: Path) -> None:
     text = f"{SERVICE}#".ljust(INPUT_MAX_BYTES, "x")
     loaded = load(tmp_path, text)
@@ -46,6 +47,7 @@ def test_many_services_may_share_a_large_anchor(tmp_path: Path) -> None:
     assert [len(spec.task.containers[0].environment) for spec in stack.services] == [200] * 300
 
 
+@pytest.mark.slow
 def test_long_chains_of_references_do_not_overflow_the_stack(tmp_path: Path) -> None:
     (tmp_path / "base.yaml").write_text("services: {base: {image: x, volumes: [/data]}}")
     lines = [f"  s{n}: {{extends: s{n + 1}}}" for n in range(1100)]

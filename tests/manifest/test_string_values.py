@@ -57,6 +57,7 @@ def kubernetes_objects(values):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("header", ["", "// This comment makes the file invalid YAML.\n"])
 @pytest.mark.parametrize("notation", NOTATIONS)
 def test_kubernetes_strings_round_trip(notation, header):

@@ -29,6 +29,7 @@ def test_a_backup_opens_with_its_recovery_key() -> None:
     assert b"hunter2" not in DATA
 
 
+@pytest.mark.slow
 def test_a_backup_opens_with_its_passphrase_and_no_other() -> None:
     closed = EncryptedBackup(
         "b", backup_bytes(BackupKey.from_passphrase("open sesame", random.Random(3)))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import random
 
+import pytest
+
 from swarmpy.core.allocator.addresses import held_addresses
 from swarmpy.pb.control_pb2 import (
     CreateNetworkRequest,
@@ -27,6 +29,7 @@ def on_network(name: str, replicas: int) -> ServiceSpec:
     return spec
 
 
+@pytest.mark.slow
 def test_a_waiting_service_gets_the_addresses_that_another_releases() -> None:
     async def main(_rng: random.Random) -> None:
         async with Swarm(1) as swarm:

@@ -279,6 +279,7 @@ def test_a_subvolume_is_read_from_a_snapshot_without_a_pause():
     simulate(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("args", "saved", "error"),
     [

@@ -18,6 +18,7 @@ async def restore_state(scene, removed=()):
     await scene.write(lambda tx: check_volume_copies(tx, tx.view, removed))
 
 
+@pytest.mark.slow
 @BOTH_KINDS
 @pytest.mark.parametrize("chooses_newer", [True, False])
 def test_the_operator_chooses_between_the_outdated_copy_and_the_newer_one(scope, chooses_newer):

@@ -96,6 +96,7 @@ def test_a_dead_node_is_one_message_and_one_write_and_stops_the_heartbeat():
     simulate(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.long) for n in (2, 3, 4))])
 def test_a_change_of_leader_neither_repeats_nor_drops_a_message(seed):
     async def scenario(site):

@@ -130,6 +130,7 @@ def _hourly(scene: Scene) -> None:
     scene.policy.interval_s = 3600
 
 
+@pytest.mark.slow
 @simulated(prepare=_hourly, settle=False)
 async def test_an_idle_standby_writes_nothing_until_a_restore_makes_it_send_again(scene: Scene):
     await scene.swarm.run_for(40)

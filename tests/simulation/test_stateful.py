@@ -65,6 +65,7 @@ async def worker_with_a_task(swarm: Swarm) -> Task:
     return next(one for one in (await tasks(swarm)).values() if one.node_id.startswith("w"))
 
 
+@pytest.mark.slow
 def test_a_task_restarts_on_its_volume_when_its_host_returns() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 4, with_data=True)
@@ -123,6 +124,7 @@ def test_a_task_on_a_drained_node_stops_and_waits_for_the_node() -> None:
     run_scenario(scenario)
 
 
+@pytest.mark.slow
 def test_a_removed_volume_is_deleted_even_from_a_host_that_was_down() -> None:
     async def scenario(swarm: Swarm) -> None:
         await create(swarm, 4, with_data=True)

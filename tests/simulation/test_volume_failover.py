@@ -27,6 +27,8 @@ from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
 from swarmpy.testing.volume_moves import FILE, SERVICE
 from tests.simulation.test_volume_move import simulate, simulated
 
+pytestmark = pytest.mark.slow
+
 POLICY = StandbyPolicy(interval_s=10)
 
 

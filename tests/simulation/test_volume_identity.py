@@ -291,6 +291,7 @@ async def test_a_namesake_on_a_new_node_is_not_reattached_automatically(scene):
     assert "VolumeStranded" in scene.reasons()
 
 
+@pytest.mark.slow
 @BOTH_KINDS
 def test_a_move_between_nodes_that_share_an_engine_keeps_the_only_copy(scope):
     async def scenario(scene):

@@ -34,6 +34,8 @@ from swarmpy.testing.virtual_loop import run
 from swarmpy.testing.volume_moves import FILE, SERVICE, MovingVolume
 from tests.simulation.test_volume_archives import NEW, Site
 
+pytestmark = pytest.mark.slow
+
 ON_WORKERS = "node.role == worker"
 
 

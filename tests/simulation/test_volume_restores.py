@@ -59,6 +59,7 @@ def test_a_restore_that_fails_changes_nothing_and_stops_no_task(fields, error, r
     simulate(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("victim", ["nobody", "leader"])
 def test_a_restore_replaces_the_data_also_after_a_leader_change(victim):
     async def scenario(site):
@@ -96,6 +97,7 @@ def test_a_restore_into_a_new_volume_leaves_the_source_alone():
     simulate(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("standby", [None, {}, {"failover": FAILOVER_MODE_AUTO}], ids=str)
 def test_a_volume_of_a_lost_host_is_restored_before_its_task_starts(standby):
     async def main(_rng):

@@ -139,6 +139,7 @@ def histories(draw: st.DrawFn) -> list[Operation]:
     return history
 
 
+@pytest.mark.slow
 @settings(max_examples=400, deadline=None)
 @given(histories())
 def test_the_search_agrees_with_brute_force(history: list[Operation]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -75,6 +76,7 @@ def test_derived_mappings_follow_their_source_and_keep_earlier_results(steps: li
     ]
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(st.lists(MANAGER_UPDATES, min_size=6))
 def test_a_routing_table_does_not_depend_on_earlier_ones(steps: list[Any]) -> None:
@@ -84,6 +86,7 @@ def test_a_routing_table_does_not_depend_on_earlier_ones(steps: list[Any]) -> No
         assert tables.next(services, LOCAL_NODE) == routing_table(services.values(), LOCAL_NODE)
 
 
+@pytest.mark.slow
 @settings(max_examples=200)
 @given(st.lists(MANAGER_UPDATES | st.tuples(GOSSIP_UPDATES, st.sets(st.just("n1"))), min_size=6))
 def test_incremental_gossip_corrections_match_a_full_recomputation(steps: list[Any]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -17,6 +18,7 @@ def test_only_clients_of_a_removed_task_move(tasks: set[int]) -> None:
     assert all(was in (now, left) for was, now in zip(before, after, strict=True))
 
 
+@pytest.mark.slow
 @given(TASKS)
 def test_every_task_gets_a_share_of_clients(tasks: set[int]) -> None:
     shares = [affinity_table(tasks).count(task) for task in tasks]

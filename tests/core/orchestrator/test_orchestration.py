@@ -222,6 +222,7 @@ EVENTS = st.lists(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_global", [False, True], ids=["replicated", "global"])
 @given(events=EVENTS)
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -14,6 +15,7 @@ from tests.core.toy_cluster import ToyCluster
 DISRUPTIONS = st.lists(st.sampled_from(["kill", "drain", "crash", "revive", "update"]), max_size=8)
 
 
+@pytest.mark.slow
 @given(disruptions=DISRUPTIONS)
 @settings(max_examples=60, deadline=None)
 def test_each_version_has_one_task_and_at_most_one_runs_under_random_disruptions(

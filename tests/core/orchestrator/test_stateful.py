@@ -358,6 +358,7 @@ ACTS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(acts=ACTS, parallel=st.booleans(), partition=st.integers(0, 2))
 @settings(max_examples=120, deadline=None, suppress_health_check=list(HealthCheck))
 def test_each_name_runs_at_most_once_and_all_converge_after_random_events(

@@ -236,6 +236,7 @@ ACTS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(acts=ACTS, parallel=st.booleans())
 @settings(max_examples=80, deadline=None, suppress_health_check=list(HealthCheck))
 def test_slots_stay_with_their_volumes_and_converge_after_random_events(

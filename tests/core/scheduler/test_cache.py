@@ -304,6 +304,7 @@ def assignments(actions: Iterable[Any]) -> list[AssignTask]:
     return [action for action in actions if isinstance(action, AssignTask)]
 
 
+@pytest.mark.slow
 @given(events())
 @settings(max_examples=300)
 def test_an_incrementally_updated_cache_equals_a_rebuilt_one(

@@ -346,6 +346,7 @@ def test_a_node_that_dies_in_the_middle_is_no_failure_of_the_update() -> None:
     assert cluster.images() == ["web:2"] * 4
 
 
+@pytest.mark.slow
 @given(
     replicas=st.integers(1, 7),
     parallelism=st.integers(1, 4),

@@ -101,6 +101,7 @@ def test_each_node_of_a_global_service_may_surge() -> None:
     assert extremes.most <= 3 + 2
 
 
+@pytest.mark.slow
 @given(
     replicas=st.integers(1, 7),
     surge=st.integers(0, 3),

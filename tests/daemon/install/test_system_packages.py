@@ -227,6 +227,7 @@ def apt_lock(jammy):
         yield lock
 
 
+@pytest.mark.slow
 def test_the_installer_waits_for_apts_lock(jammy, apt_lock):
     with jammy.start(steps="update_apt") as process:
         first = process.stderr.readline()

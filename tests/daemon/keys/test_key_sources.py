@@ -128,6 +128,7 @@ def test_an_unusable_key_file_is_reported(
         source.find()
 
 
+@pytest.mark.slow
 def test_a_passphrase_gives_the_same_key_each_time(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -167,6 +167,7 @@ async def test_the_server_never_forwards_to_itself(tmp_path: Path) -> None:
         assert (await harness.query("example.com")).rcode() == dns.rcode.SERVFAIL
 
 
+@pytest.mark.slow
 async def test_excess_forwarded_queries_fail_while_cluster_names_still_resolve(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

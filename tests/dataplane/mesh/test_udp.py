@@ -101,6 +101,7 @@ async def test_a_client_of_a_removed_endpoint_moves_to_another(
         assert await client.name() == "new"
 
 
+@pytest.mark.slow
 async def test_a_client_of_a_dead_endpoint_moves_to_another(
     mesh: MeshRouter, port: int, new_client: NewClient
 ) -> None:
@@ -117,6 +118,7 @@ async def test_a_client_of_a_dead_endpoint_moves_to_another(
         assert lost <= 1
 
 
+@pytest.mark.slow
 async def test_without_endpoints_datagrams_are_dropped(
     mesh: MeshRouter, port: int, new_client: NewClient
 ) -> None:

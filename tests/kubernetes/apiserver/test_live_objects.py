@@ -136,6 +136,7 @@ def listing(cache: ObjectCache, kind: ResourceType, namespace: str | None) -> di
     return {obj["metadata"]["uid"]: obj for obj in kind.objects(ClusterView(cache, namespace))}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("namespace", [None, "shop"])
 @pytest.mark.parametrize("plural", KINDS)
 def test_updated_objects_equal_a_new_listing(plural: str, namespace: str | None) -> None:

@@ -401,6 +401,7 @@ async def test_a_hint_names_the_smallest_role_that_suffices(swarm):
         assert "*" not in error.remedy
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["logs", "watch", "unscoped watch"])
 async def test_removing_the_role_binding_ends_a_stream(swarm, kind):
     await swarm.ed.deploy(compose())

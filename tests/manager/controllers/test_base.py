@@ -189,6 +189,7 @@ async def test_an_immediate_requeue_lets_other_work_run_in_between() -> None:
         assert harness.reconciled() == ["a"]
 
 
+@pytest.mark.slow
 async def test_superseded_requeues_do_not_accumulate() -> None:
     harness = Harness()
     await harness.put("a")

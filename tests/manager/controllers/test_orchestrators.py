@@ -108,6 +108,7 @@ async def race(rng: random.Random) -> None:
     assert set(cluster.images()) <= {spec.task.containers[0].image}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(25))
 def test_the_service_converges_in_any_commit_order(seed: int) -> None:
     run(race, seed)

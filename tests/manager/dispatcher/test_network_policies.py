@@ -103,6 +103,7 @@ def random_change(rng: random.Random, view: View) -> RowChange:
     return change(view, table, row_id, policy(number, *peers, port=rng.choice(["", "http"])))
 
 
+@pytest.mark.slow
 def test_incremental_updates_match_a_full_recompilation() -> None:
     rng, view, incremental = random.Random(7), swarm(60), NetworkPolicyCache()
     incremental.update(view, [Commit(1, resync=True)])

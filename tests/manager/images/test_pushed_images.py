@@ -170,6 +170,7 @@ async def test_only_missing_layers_travel_and_none_through_the_store(swarm, enco
     assert sum(map(len, await swarm.store.snapshot())) < 100_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("was_exported", [False, True])
 async def test_a_push_is_audited_as_succeeded(swarm, monkeypatch, was_exported):
     if was_exported:
@@ -195,6 +196,7 @@ def exports(swarm):
     return (swarm.directory / "bin/calls").read_text().split().count("save")
 
 
+@pytest.mark.slow
 async def test_a_built_image_is_exported_again_only_if_the_swarm_lacks_it(swarm):
     await swarm.push(ONE, built=True)
     await swarm.push(TWO, built=True)
@@ -210,6 +212,7 @@ async def test_a_built_image_is_exported_again_only_if_the_swarm_lacks_it(swarm)
     assert exports(swarm) == 4
 
 
+@pytest.mark.slow
 async def test_a_copy_in_the_engine_needs_no_export_until_it_is_pruned(swarm):
     await swarm.push(ONE, built=True)
     await swarm.deploy()
@@ -221,11 +224,13 @@ async def test_a_copy_in_the_engine_needs_no_export_until_it_is_pruned(swarm):
     assert (await swarm.push(ONE, built=True)).sent_bytes > len(LARGE)
 
 
+@pytest.mark.slow
 async def test_concurrent_pushes_send_a_layer_once(swarm):
     results = await asyncio.gather(*(swarm.push(ONE, name, built=True) for name in ("x", "y")))
     assert sorted(result.sent_bytes > 0 for result in results) == [False, True]
 
 
+@pytest.mark.slow
 async def test_a_task_gets_the_pinned_content_after_the_tag_has_moved(swarm):
     await swarm.push(ONE)
     await swarm.deploy()
@@ -249,6 +254,7 @@ async def test_a_node_may_fetch_an_image_while_an_update_has_it_pull(swarm):
     assert not may_fetch(view, "w2", "w1", subject)
 
 
+@pytest.mark.slow
 async def test_a_damaged_copy_is_skipped_and_replaced(swarm):
     await swarm.push(ONE)
     await swarm.deploy()
@@ -276,6 +282,7 @@ async def test_a_task_is_rejected_if_no_copy_is_intact_or_its_node_has_another_p
     assert swarm.engines["w3"].archives == {}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("encode", "error", "message"),
     [
@@ -295,6 +302,7 @@ async def test_a_bad_layer_is_refused_and_the_name_keeps_its_content(swarm, enco
     await until(lambda: not swarm.files("*.tmp"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cut", ["client", "node"])
 async def test_an_interrupted_push_records_nothing_and_can_be_resumed(swarm, cut):
     image = SampleImage(LARGE, random.Random(2).randbytes(30_000_000))
@@ -318,6 +326,7 @@ async def test_an_interrupted_push_records_nothing_and_can_be_resumed(swarm, cut
     assert (result.sent_bytes < 31_000_000) == (cut == "client"), "w1 has the first layer"
 
 
+@pytest.mark.slow
 async def test_a_full_disk_is_skipped_and_reported(swarm, monkeypatch):
     real, full = shutil.disk_usage, {"w1", "w2"}
     monkeypatch.setattr(
@@ -337,6 +346,7 @@ async def test_a_full_disk_is_skipped_and_reported(swarm, monkeypatch):
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", ["down", "drained", "removed"])
 async def test_the_second_copy_is_restored(swarm, loss):
     await swarm.push(ONE)
@@ -354,6 +364,7 @@ async def test_the_second_copy_is_restored(swarm, loss):
     assert (swarm.directory / f"w3/v1/a/{ONE.digests[0][7:]}.layer").exists()
 
 
+@pytest.mark.slow
 async def test_an_image_that_only_an_engine_has_is_found_after_a_restore(swarm):
     await swarm.push(ONE)
     await swarm.deploy()
@@ -375,6 +386,7 @@ async def test_disk_usage_finds_a_node_by_its_hostname(swarm):
     assert [usage.node_id for usage in await swarm.admin.disk_usage(["second"])] == ["m2"]
 
 
+@pytest.mark.slow
 async def test_an_account_reaches_only_the_images_of_its_namespace(swarm):
     await swarm.push(ONE, namespace="b")
     for call in (
@@ -401,6 +413,7 @@ async def test_an_account_reaches_only_the_images_of_its_namespace(swarm):
     assert not (await swarm.admin.pushed_images("b")).images[0].superseded
 
 
+@pytest.mark.slow
 async def test_a_prune_removes_replaced_images_that_no_revision_needs(swarm):
     unused = SampleImage(LARGE, b"never deployed")
     for image in (ONE, unused, TWO):
@@ -425,6 +438,7 @@ async def test_a_prune_removes_replaced_images_that_no_revision_needs(swarm):
     assert len((await swarm.admin.pushed_images()).used_ids) == 2
 
 
+@pytest.mark.slow
 async def test_a_used_image_is_removed_only_by_force_or_with_its_namespace(swarm):
     await swarm.push(ONE)
     await swarm.push(TWO, "other:1")

@@ -109,6 +109,7 @@ async def test_an_unreadable_file_leaves_no_snapshot(engine, access, data):
     assert await engine.snapshots(access, {}) == []
 
 
+@pytest.mark.slow
 @NEEDS_RESTIC
 async def test_a_restore_sets_the_mode_of_the_root_and_damage_is_found(engine, access, data):
     await engine.backup(access, data, {}, AT_MS)

@@ -211,6 +211,7 @@ async def assert_refused(target, archive, errors, match=None):
     assert list(target.staging.iterdir()) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("compress", [bytes, gzip.compress], ids=["plain", "gzip"])
 async def test_any_truncation_or_change_is_detected(source, target, compress):
     (source.root / "file").write_bytes(b"content" * 100)
