@@ -27,6 +27,7 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
     derandomize="SWARMPY_RANDOM_EXAMPLES" not in os.environ,
 )
+settings.register_profile("quick", settings.get_profile("untimed"), max_examples=20)
 settings.load_profile("untimed")
 
 _RETRIED = pytest.StashKey[list[str]]()

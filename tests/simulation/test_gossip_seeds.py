@@ -11,6 +11,7 @@ pytestmark = pytest.mark.slow
 SEEDS = int(os.environ.get("SWARMPY_GOSSIP_SIM_SEEDS", "20"))
 
 
+@pytest.mark.long  # the default tier runs seeds with scripts/sim
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_gossip_survives_this_seed(seed: int) -> None:
     outcome = run_gossip_seed(seed)

@@ -9,6 +9,7 @@ from swarmpy.testing.raft_sim.seed import run_raft_seed
 SEEDS = int(os.environ.get("SWARMPY_RAFT_SIM_SEEDS", "12"))
 
 
+@pytest.mark.long  # the default tier runs seeds with scripts/sim
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_raft_survives_this_seed(seed: int) -> None:
     outcome = run_raft_seed(seed)

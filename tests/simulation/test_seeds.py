@@ -12,6 +12,7 @@ SEEDS = int(os.environ.get("SWARMPY_SIM_SEEDS", "5"))
 SHORT_S = 15.0
 
 
+@pytest.mark.long  # the default tier runs seeds with scripts/sim
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_a_swarm_survives_this_seed(seed: int) -> None:
     outcome = run_seed(seed)
