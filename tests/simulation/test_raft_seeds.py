@@ -9,12 +9,14 @@ from swarmpy.testing.raft_sim.seed import run_raft_seed
 SEEDS = int(os.environ.get("SWARMPY_RAFT_SIM_SEEDS", "12"))
 
 
+@pytest.mark.long  # the default tier runs seeds with scripts/sim
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_raft_survives_this_seed(seed: int) -> None:
     outcome = run_raft_seed(seed)
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])
 
 
+@pytest.mark.slow
 def test_a_seed_has_the_same_trace_in_every_process() -> None:
     script = (
         "from swarmpy.testing.raft_sim.seed import run_raft_seed;"
