@@ -221,7 +221,7 @@ class Driver:
             self._run.statuses.append(await self._swarm.swarmpy(["status", "--format", "json"]))
 
     async def _send_requests(self) -> None:
-        """Take turns among the nodes. Like a load balancer, skip those that are known to be down."""
+        """Take turns among the nodes. Like a load balancer, skip those that are down."""
         async with asyncio.TaskGroup() as requests:
             for turn in itertools.count():
                 down = {one.node for one in self._active_faults() if one.kind != "firewall"}

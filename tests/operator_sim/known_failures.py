@@ -37,7 +37,9 @@ KNOWN_FAILURES: dict[str, str] = {
     "failed-rename": "previous-version-down renamed",
     "failed-port-change": "previous-version-down port-changed",
     "missing-bind-stops-service": "previous-version-down missing-bind writable-data",
-    "writable-data-stays-down": "previous-version-down crash|dependency writable-data !automatic-rollback",
+    "writable-data-stays-down": (
+        "previous-version-down crash|dependency writable-data !automatic-rollback"
+    ),
     "host-port-start-first": "false-failure exit-3 host-port start-first",
     "repeated-deployment-does-not-retry": "false-failure exit-4 repeated was-flawed",
     "superseded-deployment-succeeds": "false-success superseded",

@@ -55,7 +55,8 @@ def _preamble(run: Run) -> Iterator[str]:
                 yield f"mkdir -p {path.parent}; {_write(path, text)}"
     if any(one.keep for _, file in scenario.files for one in file.volumes):
         location = '"${REPOSITORY:?set it to a restic location that all nodes reach}"'
-        yield f"echo example | swarmpy {shlex.join(commands.REPOSITORY)} {location} --password-file -"
+        add = shlex.join(commands.REPOSITORY)
+        yield f"echo example | swarmpy {add} {location} --password-file -"
 
 
 def _step(index: int, result: StepResult) -> Iterator[str]:
@@ -72,7 +73,7 @@ def _step(index: int, result: StepResult) -> Iterator[str]:
         yield _reported(
             f"python3 sdk_deploy.py {shlex.join(commands.sdk_line(step, index, '.'))}", result
         )
-    elif result.command is not None:
+    elif step.action not in {*FAULTS, "leftover", "provide", "wait"}:
         line = f"{swarmpy} {shlex.join(commands.command_line(step, index, result.node, '.'))}"
         if step.action == "invite" and step.name == "edit":
             line = f'swarmpy user accept --name {commands.MEMBER} "$({line})"'

@@ -30,7 +30,8 @@ PACKAGE = Path(swarmpy.__file__).parent
 
 def modules_of(package):
     path = importlib.import_module(package).__path__
-    return [package, *(module.name for module in pkgutil.walk_packages(path, f"{package}."))]
+    names = (module.name for module in pkgutil.walk_packages(path, f"{package}."))
+    return [package, *(name for name in names if "._" not in name)]
 
 
 def python_api(wanted):

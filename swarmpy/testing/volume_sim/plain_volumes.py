@@ -5,6 +5,9 @@
 `tool` is a service outside the stack. None of the commands asks for an empty volume, so the
 journals (journal.py) must hold throughout. While a volume has one copy per node, a constraint
 keeps its service on the node that has the data.
+
+It sends the commands that relocate or replace a volume, so that faults can be aimed at the phases
+of a move. Releases, scaling and rollbacks are drawn by tests/operator_sim.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.builders import service_spec, task_spec
 from swarmpy.testing.conformance.volume_data import plain_tar
 from swarmpy.testing.volume_sim.journal import FILE, Journal
-from swarmpy.testing.workload import CALL_S, DOUBT_S, in_doubt
+from swarmpy.testing.workload import CALL_S
 
 if TYPE_CHECKING:
     from swarmpy.pb.control_pb2_grpc import ControlAsyncStub
@@ -112,11 +115,8 @@ class PlainVolumes:
         self._rng = swarm.world.rng("plain volumes")
         self._is_upgrade = is_upgrade
         self._file = StackFile()
-        self._revisions: dict[int, StackFile] = {}
         self._drained: list[str] = []
         self._serial = 1
-        self._doubt_until_s = 0.0
-        """Until then, the network may still deliver the rollback of a service."""
         self.journals: list[Journal] = []
 
     async def create(self) -> None:
@@ -138,9 +138,8 @@ class PlainVolumes:
         end_s = loop.time() + seconds
         await (self._upgrade() if self._is_upgrade else self._insist(self._deploy_again))
         commands = (
-            *(self._redeploy, self._constrain, self._drain, self._change_scope) * 2,
-            *(self._scale, self._activate, self._add_node, self._rebalance, self._preempt),
-            *(self._fail_update, self._roll_back_stack, self._roll_back_service, self._move),
+            *(self._constrain, self._drain, self._change_scope) * 2,
+            *(self._activate, self._add_node, self._rebalance, self._preempt, self._move),
             *(self._restore, self._prune, self._use_scope_node, self._restart_tool),
         )
         while loop.time() < end_s:
@@ -182,45 +181,15 @@ class PlainVolumes:
         for journal in self.journals:
             if journal.is_deleted:
                 await self._insist(partial(self._restore, journal))
-        await asyncio.sleep(max(0.0, self._doubt_until_s - asyncio.get_running_loop().time()))
         services = dict.fromkeys(MOUNTS, ServiceChoices(version=self._next_serial()))
         await self._insist(partial(self._deploy, StackFile(services)))
 
     # --- commands
 
-    async def _redeploy(self) -> None:
-        version, starts_first = self._next_serial(), self._rng.random() < 0.3
-        await self._change_service(version=version, is_broken=False, starts_first=starts_first)
-
     async def _constrain(self) -> None:
         node = self._rng.choice(self._nodes())
         choices = ("", _on(node), f"node.id != {self._busy_node()}")
         await self._change_service(constraint=self._rng.choice(choices))
-
-    async def _scale(self) -> None:
-        # A volume whose first service has several replicas would keep one copy per node.
-        if all(map(_node_of, self.journals)):
-            await self._change_service(replicas=self._rng.randint(0, 3))
-
-    async def _fail_update(self) -> None:
-        node = self._rng.choice(self._nodes())
-        constraint = self._rng.choice(("", _on(node)))
-        name, file = self._rng.choice(sorted(MOUNTS)), replace(self._file, rolls_back=True)
-        await self._deploy(file.changed(name, is_broken=True, constraint=constraint))
-
-    async def _roll_back_stack(self) -> None:
-        if self._revisions:
-            number = self._rng.choice(sorted(self._revisions))
-            await self._deploy(self._revisions[number], number)
-
-    async def _roll_back_service(self) -> None:
-        request = api.RollbackServiceRequest(service=f"{STACK}_{self._rng.choice(sorted(MOUNTS))}")
-        try:
-            await self._call("RollbackService", request)
-        except SwarmPyError as error:
-            if in_doubt(error):
-                self._doubt_until_s = asyncio.get_running_loop().time() + DOUBT_S
-            raise
 
     async def _change_scope(self) -> None:
         scopes = {self._rng.choice(("solo", "shared", "cache")): self._rng.choice(("", "pinned"))}
@@ -230,10 +199,9 @@ class PlainVolumes:
         """Give `solo` one copy per node for a moment, while `db` cannot leave its node."""
         journal = next(item for item in self.journals if item.name == f"{STACK}_solo")
         node = _node_of(journal)
-        if not node or asyncio.get_running_loop().time() < self._doubt_until_s:
+        if not node:
             return
-        file = replace(self._file, rolls_back=False)
-        file = file.changed("db", constraint=_on(node), replicas=1, is_broken=False)
+        file = self._file.changed("db", constraint=_on(node), replicas=1)
         await self._deploy(file)
         await asyncio.sleep(SETTLE_S)
         runtime, row = self._swarm.hosts[node].runtime, journal.row()
@@ -316,20 +284,14 @@ class PlainVolumes:
     async def _deploy_again(self) -> None:
         await self._deploy(self._file)
 
-    async def _deploy(self, file: StackFile, revision: int = 0) -> None:
+    async def _deploy(self, file: StackFile) -> None:
         """Deploy with the index of a plan, so that a delayed request cannot undo a later one."""
-        self._swarm.story.tell("operator_deploys", file=file, revision=revision)
-        request = api.DeployStackRequest(spec=file.spec(), revision=revision, dry_run=True)
+        self._swarm.story.tell("operator_deploys", file=file)
+        request = api.DeployStackRequest(spec=file.spec(), dry_run=True)
         plan = await self._call("DeployStack", request)
         request.dry_run, request.check_index = False, plan.index
         await self._call("DeployStack", request)
         self._file = file
-        if "node" in file.scopes.values() or not all(map(_node_of, self.journals)):
-            return
-        listed = await self._call("ListStackRevisions", api.ListStackRevisionsRequest(stack=STACK))
-        for item in listed.revisions:
-            if item.spec == request.spec:
-                self._revisions[item.number] = file
 
     async def _create_tool(self, choices: ServiceChoices) -> None:
         await self._call("CreateService", api.CreateServiceRequest(spec=_tool(choices)))

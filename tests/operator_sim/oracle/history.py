@@ -1,4 +1,4 @@
-"""What the operator has asked for at each point of a run, derived from commands and their output."""
+"""What the operator has asked for at each point of a run, according to the commands' output."""
 
 from __future__ import annotations
 

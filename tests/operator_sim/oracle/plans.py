@@ -123,13 +123,11 @@ def _undone(history: History, period: Period) -> Iterator[Violation]:
             )
         runs = [task for task in history.run.tasks if task.service == service.name]
         later = [task for task in runs if task.started_s > period.started_s]
-        if service.name in period.before.suspended and later:
-            if service.name in history.state_at(later[0].started_s).suspended:
-                message = f"a file without suspend started the suspended {name} again"
-                excuse = Excuse((name,), "suspend")
-                yield Violation(
-                    5, "undone", later[0].started_s, message, frozenset({"suspend"}), excuse
-                )
+        states = (period.before, *(history.state_at(task.started_s) for task in later[:1]))
+        if later and all(service.name in state.suspended for state in states):
+            message = f"a file without suspend started the suspended {name} again"
+            facts, excuse = circumstances("suspend"), Excuse((name,), "suspend")
+            yield Violation(5, "undone", later[0].started_s, message, facts, excuse)
 
 
 def _bystanders(history: History, period: Period) -> Iterator[Violation]:

@@ -1,4 +1,4 @@
-"""Promise 4: `status` names the cause of lasting failures within a minute, and is otherwise quiet."""
+"""Promise 4: `status` names the cause of failures within a minute, and is otherwise quiet."""
 
 from __future__ import annotations
 

@@ -1,0 +1,61 @@
+"""The operator finds faults that it was not told of: disabling a safeguard makes a seed fail."""
+
+import pytest
+
+from swarmpy.core.leases import decision
+from swarmpy.core.orchestrator import replacement
+from swarmpy.core.stack import services
+from swarmpy.core.status import service as service_status
+from swarmpy.core.volumes import binding
+from swarmpy.manager.api import stacks
+from swarmpy.manager.backups import retention
+from swarmpy.manager.dispatcher import balancers
+from swarmpy.manager.health import summary
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
+from tests.operator_sim.generate import generate
+from tests.operator_sim.known_failures import name_of
+from tests.operator_sim.oracle import check
+from tests.operator_sim.simulated import simulate
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+
+SEEDS = range(200)
+remove_stack = stacks.StackChanges.remove
+
+# Name -> the promise, where the safeguard is, and what replaces it.
+GUARDS = {
+    "volumes are bound": (1, binding, "choose", lambda *_: binding.Choice(VOLUME_BINDING_PER_NODE)),
+    "stack rm keeps volumes": (
+        1, stacks.StackChanges, "remove", lambda *args, **_: remove_stack(*args, volumes=True),
+    ),
+    "traffic is held": (2, balancers, "hold_s", lambda *_: 0.0),
+    "the previous version returns": (2, replacement, "previous_version", lambda *_: None),
+    "retention follows keep": (
+        3, retention, "expired_ids", lambda snapshots, _: [one.id for one in snapshots[:-1]],
+    ),
+    "a standby takes over": (3, decision, "max_age_s", lambda _: -3600.0),
+    "services have problems": (4, service_status, "_problems", lambda *_: []),
+    "nodes have problems": (4, summary, "_node_problems", lambda _: ()),
+    "a plan lists its tasks": (5, stacks, "forecast", lambda *_: []),
+    "a stack removes only its own services": (5, services, "_is_own", lambda *_: True),
+}  # fmt: skip
+IN_DEFAULT_TIER = list(GUARDS)[::2]
+
+
+@pytest.mark.parametrize(
+    "guard",
+    [pytest.param(one, marks=() if one in IN_DEFAULT_TIER else pytest.mark.long) for one in GUARDS],
+)
+def test_a_seed_fails_without_the_safeguard(guard, monkeypatch):
+    promise, *patch = GUARDS[guard]
+
+    def breaks_promise(seed):
+        found = check(simulate(generate(seed)))
+        return any(one.promise == promise and not name_of(one) for one in found)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(*patch)
+        seed = next(filter(breaks_promise, SEEDS), None)
+    assert seed is not None
+    assert not breaks_promise(seed)
+    print(f"{guard}: seed {seed}")

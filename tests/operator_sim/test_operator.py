@@ -1,0 +1,125 @@
+"""The operator itself: determinism, stored scenarios, excuses, shrinking and printed scripts."""
+
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from tests.operator_sim import __main__ as command
+from tests.operator_sim import known_failures
+from tests.operator_sim.driver import FAULTS
+from tests.operator_sim.generate import generate
+from tests.operator_sim.observations import Command, Line, Run, StepResult
+from tests.operator_sim.oracle import check
+from tests.operator_sim.oracle.violation import Excuse, Violation
+from tests.operator_sim.scenario import (
+    File,
+    Mount,
+    Scenario,
+    Service,
+    Step,
+    from_json,
+    to_json,
+    with_versions,
+)
+from tests.operator_sim.script import shell_script
+from tests.operator_sim.shrink import shrink
+from tests.operator_sim.simulated import simulate
+from tests.operator_sim.trace import timeline
+
+WEB = Service("web", has_health_check=True, published=8080, mounts=(Mount("/mnt/data", "data"),))
+UPDATE = with_versions(
+    Scenario(tuple(Step("deploy", file=File((replace(WEB, release=n),))) for n in (1, 2)))
+)
+
+
+def test_a_good_update_keeps_every_promise():
+    run = simulate(UPDATE)
+    old, new = run.tasks
+    assert list(new.found["/mnt/data"].values()) == [len(old.writes_s)]
+    assert {request.task_id for request in run.requests} >= {old.id, new.id}
+    assert [result.command.exit_code for result in run.results] == [0, 0]
+    assert check(run) == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "falsify"),
+    [
+        ("missing-data", lambda run: run.tasks[1].found["/mnt/data"].clear()),
+        ("two-writers", lambda run: setattr(run.tasks[0], "ended_s", run.tasks[1].started_s + 1)),
+        ("deleted-data", lambda run: run.results[1].stored.clear()),
+        ("failed-requests", lambda run: setattr(run.requests[-5], "error", "refused")),
+        ("false-failure", lambda run: setattr(run.results[1].command, "exit_code", 4)),
+        ("false-history", lambda run: run.results[1].history[-1].update(outcome="failed")),
+    ],
+)
+def test_one_wrong_observation_is_a_violation(kind, falsify):
+    run = simulate(replace(UPDATE, steps=(*UPDATE.steps, Step("wait", wait_s=2))))
+    run.results[2].history = run.results[1].history
+    falsify(run)
+    assert [violation.kind for violation in check(run)] == [kind]
+
+
+@pytest.mark.parametrize(
+    ("at_s", "text", "excuses"),
+    [
+        (9, "warning: volume shop_data starts empty", True),
+        (11, "warning: volume shop_data starts empty", False),
+        (9, "warning: volume shop_data2 starts empty", False),
+        (9, "warning: volume shop_data gets no backup", False),
+        (9, "volume shop_data starts empty", False),
+    ],
+)
+def test_only_an_earlier_warning_about_the_object_excuses(at_s, text, excuses):
+    printed = Command([], 0, lines=[Line(at_s, text)])
+    run = Run(UPDATE, results=[StepResult(UPDATE.steps[0], "", 0, command=printed)])
+    violation = Violation(1, "missing-data", 10, "", excuse=Excuse(("shop_data",), "empty"))
+    assert violation.is_excused(run) == excuses
+
+
+def test_seeds_draw_every_fault_and_size_and_survive_storage():
+    scenarios = [generate(seed) for seed in range(200)]
+    assert {step.action for one in scenarios for step in one.steps} >= set(FAULTS)
+    assert {len(one.nodes) for one in scenarios} == {1, 2, 3, 5}
+    assert all(from_json(to_json(one)) == one for one in scenarios)
+
+
+@pytest.mark.slow
+def test_a_seed_always_gives_the_same_run():
+    assert timeline(simulate(generate(1))) == timeline(simulate(generate(1)))
+
+
+def test_shrinking_leaves_only_what_the_failure_needs():
+    def has_flawed_writer(scenario):
+        services = [one for _, file in scenario.files for one in file.active]
+        return any(one.flaw and one.mounts for one in services)
+
+    scenario = next(filter(has_flawed_writer, map(generate, range(100))))
+    small = shrink(scenario, has_flawed_writer)
+    [step], [service] = small.steps, small.steps[0].file.services
+    assert (small.nodes, len(service.mounts), step.has_plan) == (["m1"], 1, False)
+    assert (service.has_health_check, service.published, service.replicas) == (False, 0, 1)
+
+
+def test_the_script_of_every_example_is_valid_shell():
+    for path in sorted(known_failures.EXAMPLES.glob("*.json")):
+        scenario = from_json(path.read_text())
+        results = [StepResult(step, "m1", 0) for step in scenario.steps]
+        script = shell_script(Run(scenario, results=results))
+        subprocess.run(["bash", "-n"], input=script, text=True, check=True)
+
+
+@pytest.mark.slow
+def test_an_unknown_failure_fails_the_run_and_is_printed_as_a_script(monkeypatch, capsys, tmp_path):
+    renamed = File((replace(WEB, mounts=(Mount("/mnt/data", "data2"),)), Service("worker")))
+    steps = (*UPDATE.steps, Step("deploy", file=renamed), Step("rollback"))
+    monkeypatch.setattr(command, "generate", lambda _: with_versions(Scenario(steps, workers=1)))
+    monkeypatch.setattr(known_failures, "KNOWN_FAILURES", {})
+    monkeypatch.setattr(Violation, "is_excused", lambda *_: False)
+    assert command.main(["--seeds", "1"]) == 1
+    assert command.main(["--seed", "0", "--save", str(tmp_path / "small.json")]) == 1
+    script = capsys.readouterr().out.partition("#!/bin/bash")[2]
+    assert script.count("swarmpy stack deploy") == 2
+    assert "data2:/mnt/data" in script
+    assert "worker" not in script
+    assert from_json((tmp_path / "small.json").read_text()).nodes == ["m1"]
