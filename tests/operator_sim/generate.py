@@ -45,7 +45,7 @@ FLAWS = {
 }
 OBSERVED_S = {"late-crash": 130, "rare-crash": 330}
 """How long the operator looks on after it has deployed a flaw; 45 s for the others."""
-OUTAGES = {"power-cut": 4, "stop": 2, "unplug": 2, "engine": 2, "restart": 1, "firewall": 1}
+OUTAGES = {"power-cut": 4, "stop": 3, "unplug": 2, "engine": 2, "restart": 1, "firewall": 1}
 NAMES = ("web", "db", "worker", "api", "proxy")
 
 
@@ -105,7 +105,7 @@ class _Operator:
             self._recreate: 3,
             self._as_member: 1.5,
             self._move: 1.5,
-            self._lose_node: 15 if has_backups or has_standby else 1,
+            self._lose_node: 15 if has_backups or has_standby else 2,
             self._change_protection: 12 if has_backups or has_standby else 1,
             self._back_up_and_restore: 15 if has_backups else 0,
             self._fail_data_node: 15 if has_standby else 0,
@@ -164,7 +164,7 @@ class _Operator:
             volume,
             keep=keep,
             is_dumped=bool(keep) and self._chance(0.1),
-            standby=standby if len(self._nodes) > 1 and self._chance(0.35) else "",
+            standby=standby if len(self._nodes) > 1 and self._chance(0.5) else "",
         )
 
     def _change(self, service: Service, **changes) -> None:
@@ -338,9 +338,9 @@ class _Operator:
         else:
             yield from self._outage_of(self._busy_node())
 
-    def _outage_of(self, node: str):
+    def _outage_of(self, node: str, durations_s=(5, 30, 90)):
         kind = _draw(self._rng, OUTAGES)
-        seconds = 0 if kind == "restart" else self._rng.choice((5, 30, 90))
+        seconds = 0 if kind == "restart" else self._rng.choice(durations_s)
         if self._chance(0.25):
             yield Step(kind, node=node, number=seconds, in_background=True, wait_s=2)
             yield from self._release()
@@ -392,7 +392,7 @@ class _Operator:
         if self._chance(0.2):
             yield Step("failover", name=volume.name)
         else:
-            yield from self._outage_of(node)
+            yield from self._outage_of(node, (30, 90, 90))
 
     def _change_protection(self):
         volume, _ = self._main_volume()

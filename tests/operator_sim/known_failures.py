@@ -18,7 +18,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "bind-volume-on-other-node": "missing-data device other-node",
     "replicas-split-volume": "missing-data volume other-node several-replicas",
     "compose-volume-ignored": "missing-data leftover other-node",
-    "anonymous-of-cron-job": "missing-data anonymous cron",
+    "anonymous-of-cron-job": "missing-data|deleted-data anonymous cron",
     "anonymous-on-other-node": "missing-data anonymous other-node",
     "anonymous-start-first": "missing-data|deleted-data anonymous start-first",
     "anonymous-scaled-away": "missing-data|deleted-data anonymous scaled-down",
@@ -59,7 +59,10 @@ KNOWN_FAILURES: dict[str, str] = {
     # 4. Status
     "blocked-path-is-silent": "silent-failure firewall",
     "rare-crash-is-silent": "silent-crashes rare-crash",
+    "unready-task-is-silent": "silent-failure no-health-check slow-start",
+    "rollback-stays-reported": "false-alarm RolledBack",
     # 5. Plans
+    "plan-names-other-node": "plan-differs node start-first",
     "deployment-removes-workloads": "bystander-stopped kubernetes same-namespace deploy|rollback",
     "removal-hides-workloads": "bystander-stopped kubernetes same-namespace remove|remove-volumes",
     "sdk-changes-mounts": "repeated-deployment-changes|false-failure sdk",

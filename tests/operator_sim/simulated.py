@@ -76,6 +76,7 @@ class SimulatedSwarm:
         """By the swarm's id of the task."""
         self._accounts: dict[str, str] = {}
         self._behind_firewall: set[str] = set()
+        self._unplugged: set[str] = set()
         self._is_provided = False
         self._turns = itertools.count()
         for host in self._hosts.values():
@@ -219,6 +220,7 @@ class SimulatedSwarm:
         elif fault == "firewall":
             self._behind_firewall.add(node)
         else:
+            self._unplugged.add(node)
             for other in (*self._hosts, simulation.PEOPLE):
                 if other != node:
                     cluster.partition(node, other)
@@ -229,8 +231,10 @@ class SimulatedSwarm:
         elif fault == "firewall":
             self._behind_firewall.remove(node)
         elif fault == "unplug":
+            self._unplugged.remove(node)
             for other in (*self._hosts, simulation.PEOPLE):
-                self.cluster.mend(node, other)
+                if other not in self._unplugged:
+                    self.cluster.mend(node, other)
         else:
             self.cluster.restart(node)
 

@@ -40,8 +40,9 @@ def test_a_signature_needs_all_its_words(facts, matches, monkeypatch):
 
 def rows():
     page = (ROOT / "docs/guarantees.md").read_text()
-    cells = (line.strip("|").split(" | ") for line in page.splitlines() if line.startswith("| "))
-    return [(message, re.findall(r"`([^`]+)`", tests)) for _, message, tests in cells][1:]
+    lines = [line for line in page.splitlines() if re.match(r"\| [^*]", line)][1:]
+    cells = (line.split("|")[2:4] for line in lines)
+    return [(message.strip(), re.findall(r"`([^`]+)`", tests)) for message, tests in cells]
 
 
 def test_the_guarantees_list_exactly_the_known_failures():

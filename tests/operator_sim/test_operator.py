@@ -10,7 +10,8 @@ from tests.operator_sim import known_failures
 from tests.operator_sim.driver import FAULTS
 from tests.operator_sim.generate import generate
 from tests.operator_sim.observations import Command, Line, Run, StepResult
-from tests.operator_sim.oracle import check
+from tests.operator_sim.oracle import check, data
+from tests.operator_sim.oracle.history import History
 from tests.operator_sim.oracle.violation import Excuse, Violation
 from tests.operator_sim.scenario import (
     File,
@@ -75,6 +76,14 @@ def test_only_an_earlier_warning_about_the_object_excuses(at_s, text, excuses):
     run = Run(UPDATE, results=[StepResult(UPDATE.steps[0], "", 0, command=printed)])
     violation = Violation(1, "missing-data", 10, "", excuse=Excuse(("shop_data",), "empty"))
     assert violation.is_excused(run) == excuses
+
+
+def test_a_volume_whose_services_cannot_share_a_node_is_announced():
+    services = (replace(WEB, node="m1"), Service("db", node="w1", mounts=WEB.mounts))
+    run = simulate(with_versions(Scenario((Step("deploy", file=File(services)),), workers=1)))
+    assert "volume shop_data has a separate copy on each node" in run.results[0].command.stderr
+    assert [violation.kind for violation in data.violations(History(run))] == ["missing-data"]
+    assert check(run) == []
 
 
 def test_seeds_draw_every_fault_and_size_and_survive_storage():

@@ -89,7 +89,9 @@ def _planned_node(history: History, period: Period, forecasts: dict) -> Iterator
     actual = [task.node for task in started if f"{task.stack}_{task.service}" == name]
     if actual != [node]:
         message = f"the plan put the task of {name} on {node}, but tasks started on {actual}"
-        yield Violation(5, "plan-differs", period.ended_s, message, circumstances("node"))
+        is_start_first = any(one.order for one in period.file.active if name.endswith(one.name))
+        facts = circumstances("node", start_first=is_start_first)
+        yield Violation(5, "plan-differs", period.ended_s, message, facts)
 
 
 def _repeated(history: History, period: Period) -> Iterator[Violation]:

@@ -49,7 +49,8 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             is_wanted = all(any(entry in x.entries for x in _servers(state)) for state in states)
             if not is_wanted or not all(any(one.error for one in sent) for sent in slices):
                 continue
-            causes = (f"{STACK}_{service.name}", *(fault.node for fault in faults if fault.node))
+            causes = [f"{STACK}_{state.file.serving(entry).name}" for state in states]
+            causes += [fault.node for fault in faults if fault.node]
             recent = (one for one in history.run.statuses if from_s <= one.started_s <= at_s)
             if not any(_names(one, *causes) for one in recent):
                 facts = circumstances(
