@@ -291,6 +291,15 @@ RELEASE_0_2: Final = RELEASE_0_1 | {
     "volume-moves",
 }  # fmt: skip
 """What the two releases have that advertise nothing. These sets never change."""
+RELEASE_0_3: Final = RELEASE_0_2 | {
+    "acme-dns", "bind-directories", "bound-volumes", "canary-updates", "compression",
+    "custom-scale", "extended-schedules", "forward-auth", "hook-users", "inert-objects",
+    "kubernetes-events", "long-names", "loopback-ports", "manual-endpoints", "native-sub-paths",
+    "notifications", "one-off-tasks", "orphaned-workloads", "pod-metadata", "preserved-paths",
+    "project-files", "reserved-ports", "shared-pid", "single-sign-on", "standalone-objects",
+    "trusted-proxies", "undeclared-ports", "users", "volume-backups", "volume-standbys", "webhooks",
+}  # fmt: skip
+"""What release 0.3 advertises. This set never changes either."""
 
 
 def capabilities_of(node: NodeDescription | JoinRequest) -> Collection[str]:

@@ -67,7 +67,9 @@ FIRST_TABLES = {
     "load_balancer", "network", "network_policy", "node", "registry_credential", "revision", "role",
     "role_binding", "route", "secret", "service", "stack", "stack_revision", "task", "volume",
 }  # fmt: skip
-TABLES = {"0.1.0": FIRST_TABLES, "0.2.0": {*FIRST_TABLES, "kubernetes_object", "pushed_image"}}
+TABLES = {"0.1.0": FIRST_TABLES}
+TABLES["0.2.0"] = TABLES["0.1.0"] | {"kubernetes_object", "pushed_image"}
+TABLES["0.3.0"] = TABLES["0.2.0"] | {"receiver", "repository"}
 
 
 @dataclass
