@@ -20,6 +20,8 @@ from collections.abc import Iterable
 import grpc
 
 from swarmpy.agent.stream import Stream
+from swarmpy.core.cluster.capabilities import CAPABILITIES
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.dispatcher_pb2 import AgentMessage, Assignment, Heartbeat, Hello, ManagerMessage
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
@@ -107,6 +109,8 @@ def _hello(number: int) -> Hello:
         platform=Platform(os="linux", architecture="amd64"),
         resources=Resources(nano_cpus=1024 * 10**9, memory_bytes=1 << 40),
         engine="none",
+        protocols=to_wire(SUPPORTED),
+        capabilities=sorted(CAPABILITIES),
     )
     return Hello(description=description, address="127.0.0.1")
 

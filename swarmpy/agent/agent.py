@@ -168,7 +168,7 @@ class Agent:
     """Kept up to date by `run`."""
     serving: asyncio.Event = field(default_factory=asyncio.Event)
     """Set once the data plane, the ingress and DNS serve the first full assignment set."""
-    _hello: Hello | None = field(default=None, init=False)
+    _has_tried_to_connect: bool = field(default=False, init=False)
     _detach_requested: asyncio.Event = field(default_factory=asyncio.Event, init=False)
     _detached: asyncio.Event = field(default_factory=asyncio.Event, init=False)
     task_added: asyncio.Event = field(init=False, default_factory=asyncio.Event)
@@ -363,9 +363,9 @@ class Agent:
         """
         own = self.manager_status()
         managers = [item for item in self.managers() if own is None or item != own.api_address]
-        if self._hello is None or not managers:
+        if not self._has_tried_to_connect or not managers:
             return
-        if await announce_restart(self.transport, managers, self._hello, self.clock):
+        if await announce_restart(self.transport, managers, self.clock):
             log.info("restart_announced")
         else:
             log.warning("restart_not_announced", managers=managers)
@@ -449,7 +449,8 @@ class Agent:
         leader, address, turn, failures = "", "", 0, 0
         while True:
             dependencies.node = await components.description.first()
-            self._hello = hello = Hello(
+            self._has_tried_to_connect = True
+            hello = Hello(
                 description=dependencies.node,
                 address=self.address,
                 manager=self.manager_status(),

@@ -28,7 +28,6 @@ from swarmpy.agent.transfers import NodeTransfers
 from swarmpy.agent.usage import measure_usage
 from swarmpy.agent.volumes.inventory import VolumeSync
 from swarmpy.core.cluster.protocol_versions import (
-    DISPATCHER,
     SUPPORTED,
     from_wire,
     protocols_with_leader,
@@ -114,8 +113,6 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 
 WELCOME_TIMEOUT_S = 10.0
-VOLUME_INVENTORY_SINCE = 2
-"""A leader with an older dispatcher protocol version ends the session on that message."""
 MAX_CONCURRENT_REQUESTS = 64
 """The limit on concurrent requests, such as logs and exec, per session. Others are dropped."""
 
@@ -152,8 +149,6 @@ class Session:
     def __init__(self, stub: DispatcherAsyncStub, components: SessionComponents) -> None:
         self.was_accepted = False
         self._node_id = ""
-        self._version = 1
-        """The dispatcher protocol version that was agreed with the leader."""
         self._stub = stub
         self._components = components
         self._call: Stream[AgentMessage, ManagerMessage] = Stream(
@@ -187,10 +182,9 @@ class Session:
                 )
                 group.create_task(self._send_changes("disk", self._components.disk.report))
                 group.create_task(self._send_changes("engine", self._components.engine.report))
-                if self._version >= VOLUME_INVENTORY_SINCE:
-                    group.create_task(
-                        self._send_changes("volume_inventory", self._components.volumes.inventory)
-                    )
+                group.create_task(
+                    self._send_changes("volume_inventory", self._components.volumes.inventory)
+                )
         except* SwarmPyError as group_of_errors:
             failures = _flatten_errors(group_of_errors)
         finally:
@@ -212,7 +206,6 @@ class Session:
         self._components.time.synchronize(welcome.now_ms)
         self.was_accepted = True
         self._node_id = welcome.node_id
-        self._version = min(SUPPORTED[DISPATCHER].newest, leader[DISPATCHER].newest)
         log.info("session_opened", node=welcome.node_id)
         return welcome.heartbeat_s
 

@@ -20,10 +20,7 @@ def tasks_and_nodes(client: SyncClient, service_id: str) -> tuple[list[Task], di
     rows = next(changes).rows
     changes.close()  # type: ignore[attr-defined]  # it is a generator
     tasks = [row for row in rows if isinstance(row, Task) and row.service_id == service_id]
-    nodes = [row for row in rows if isinstance(row, Node)]
-    if not nodes:  # a 0.2 manager omits them from the watch of a service
-        nodes = client.visible_nodes()
-    return tasks, {node.id: node for node in nodes}
+    return tasks, {row.id: row for row in rows if isinstance(row, Node)}
 
 
 def pick_task(client: SyncClient, service: Service) -> Task:

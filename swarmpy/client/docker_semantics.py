@@ -39,10 +39,7 @@ class DockerSemanticsCalls(Calls):
         return await self._connection.write(lambda c: c.UpdateService, request)
 
     async def check_service(self, spec: ServiceSpec, replaced: Service | None = None) -> None:
-        """Raise what `create_service` would, or `replace_service` for `replaced`. Writes nothing.
-
-        The caller must first verify that no manager runs the first release, which would write.
-        """
+        """Raise as `create_service`, or as `replace_service` for `replaced`. Writes nothing."""
         if replaced is None:
             create = CreateServiceRequest(spec=spec, dry_run=True)
             await self._connection.read(lambda c: c.CreateService, create)

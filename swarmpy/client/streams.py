@@ -122,7 +122,7 @@ class StreamCalls(Calls):
         `kubernetes` selects some. Secrets among them are redacted unless `reads` covers them.
 
         With `replay`, the first state is the oldest that the leader still knows. With `index_only`,
-        no objects are sent. A leader of release 0.2 ignores both.
+        no objects are sent.
 
         Raises:
             PermissionDenied: one of `reads` is not allowed.

@@ -8,12 +8,10 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable
 
-from swarmpy.core.cluster.capabilities import KUBERNETES_ADDRESS, has_capability
 from swarmpy.errors import WrongState
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
-from swarmpy.rpc.address import join_address
 from swarmpy.security.names import MANAGER_NAME
 from swarmpy.security.node_identity import NodeIdentity
 
@@ -33,8 +31,6 @@ def api_address(nodes: Iterable[Node]) -> str:
     for node in sorted(managers, key=lambda node: node.status.state != NODE_STATE_READY):
         if node.manager.kubernetes_address:
             return node.manager.kubernetes_address
-        if not has_capability(node, KUBERNETES_ADDRESS):
-            return join_address(node.status.address, PORT)
     raise WrongState(
         "no manager serves the Kubernetes API", remedy="start one with --kubernetes-port 6443"
     )

@@ -9,13 +9,10 @@ from contextlib import aclosing, asynccontextmanager, closing, suppress
 from typing import Final, TypeAlias
 
 from swarmpy.client.client import Client
-from swarmpy.core.network.node_ports import node_port
-from swarmpy.errors import SwarmPyError, Unavailable, WrongState
-from swarmpy.kubernetes.encode.cluster import Object
+from swarmpy.errors import SwarmPyError
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.task_group import TaskGroup
 
-CONNECT_TIMEOUT_S: Final = 5.0
 CHUNK_BYTES: Final = 64 * 1024
 
 StreamPair: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -24,9 +21,8 @@ StreamPair: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 class PodPorts:
     """The ports of one pod; see `pod_ports`."""
 
-    def __init__(self, client: Client, pod: Object, task: Task, group: TaskGroup) -> None:
+    def __init__(self, client: Client, task: Task, group: TaskGroup) -> None:
         self._client = client
-        self._host = pod["status"].get("hostIP", "")
         self._task = task
         self._group = group
         self.relays: set[asyncio.Task[None]] = set()
@@ -35,7 +31,6 @@ class PodPorts:
         """Return a connection, which the caller closes.
 
         Raises:
-            NotFound: the pod does not declare the port, and its node runs an older version.
             PermissionDenied: the caller may not create pods/portforward.
             Unavailable: the pod does not accept the connection.
         """
@@ -48,8 +43,6 @@ class PodPorts:
             error = await asyncio.shield(opened)
             if error is None:
                 return await asyncio.open_connection(sock=caller_socket.dup())
-        if isinstance(error, WrongState):  # an older leader, whose nodes' ports are still open
-            return await self._connect_directly(port)
         raise error
 
     async def _relay(
@@ -72,19 +65,12 @@ class PodPorts:
             if not opened.done():
                 opened.set_result(error)
 
-    async def _connect_directly(self, port: int) -> StreamPair:
-        try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                return await asyncio.open_connection(self._host, node_port(self._task, port))
-        except OSError as error:
-            raise Unavailable(f"port {port}: {error.strerror or 'timed out'}") from error
-
 
 @asynccontextmanager
-async def pod_ports(client: Client, pod: Object, task: Task) -> AsyncIterator[PodPorts]:
+async def pod_ports(client: Client, task: Task) -> AsyncIterator[PodPorts]:
     """Provide access to a pod's ports. Open connections are closed when the block exits."""
     async with TaskGroup() as group:
-        ports = PodPorts(client, pod, task, group)
+        ports = PodPorts(client, task, group)
         yield ports
         for relay in ports.relays:
             relay.cancel()

@@ -22,11 +22,8 @@ import grpc
 from swarmpy.core.auth.audit import ADMINISTRATOR
 from swarmpy.core.cluster.capabilities import (
     CAPABILITIES,
-    IMPERSONATION,
-    LARGE_WRITES,
     has_capability,
     missing_capability,
-    require_capability,
 )
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.field_search import can_have, has_any
@@ -53,7 +50,7 @@ from swarmpy.manager.server import (
     invoke,
 )
 from swarmpy.rpc import call_warnings
-from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, impersonation_in
+from swarmpy.rpc.call_metadata import IMPERSONATE, impersonation_in
 from swarmpy.rpc.grpc_errors import error_of, is_outcome_unknown
 from swarmpy.rpc.peer import Peer
 
@@ -66,8 +63,6 @@ AUDITED = "swarmpy-audited"
 """Set by a follower that records the call in its own audit log."""
 LOCAL = ""
 """The value of the leader's address when this manager is the leader."""
-OLD_REQUEST_MAX_BYTES = 4 << 20
-"""The largest request that a manager of the first release accepts."""
 RETRY_S = 0.05
 CONNECT_TIMEOUT_S = 1.0
 """Timeout for connecting to the leader."""
@@ -128,7 +123,7 @@ class ControlForwarder:
             impersonated = impersonation_in(metadata)
             try:
                 if leader != LOCAL:
-                    self._check_leader(method, request, impersonated)
+                    self._check_leader(method, request)
                     on_behalf = (
                         (FOR_ACCOUNT, account_id),
                         (FOR_CREDENTIAL, certificate.encode()),
@@ -151,21 +146,12 @@ class ControlForwarder:
                     raise
             await self._ctx.clock.sleep(RETRY_S)
 
-    def _check_leader(
-        self, method: Method, request: Any, impersonated: Impersonation | None
-    ) -> None:
-        """Raise WrongState if the leader would ignore or reject a part of the call."""
+    def _check_leader(self, method: Method, request: Any) -> None:
+        """Raise WrongState if the leader would ignore a part of the call."""
         view = self._ctx.store.view
         leader = view.nodes.find(self._ctx.consensus.leadership.leader_id or "")
-        if leader is None:
+        if leader is None or method.streams_request:
             return
-        if impersonated is not None:
-            require_capability([leader], IMPERSONATION)
-        if method.streams_request:
-            return
-        if len(request) > OLD_REQUEST_MAX_BYTES:
-            operation = f"send a request of more than {OLD_REQUEST_MAX_BYTES >> 20} MiB"
-            require_capability([leader], LARGE_WRITES, operation)
         for capability in CAPABILITIES.values():
             if (
                 can_have(method.request.DESCRIPTOR, capability.fields)

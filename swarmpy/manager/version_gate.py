@@ -14,9 +14,9 @@ from typing import Any
 from swarmpy.core.cluster.capabilities import (
     BASE,
     CAPABILITIES,
+    MINIMUM,
     Capability,
     capabilities_of,
-    implied_capabilities,
     missing_capability,
 )
 from swarmpy.core.model.events import node_display_name
@@ -136,11 +136,11 @@ def _unrecorded(tx: Transaction, capabilities: list[Capability]) -> list[Capabil
 def _confirmed(node: Node) -> Collection[str]:
     """Return a node's capabilities, without those that it may have lost since it reported them.
 
-    A node that is down or restarting may come back with an older release, but not with 0.1, which
-    cannot read its key.
+    A node that is down or restarting may come back with the oldest supported release.
     """
+    reported = capabilities_of(node.description)
     is_current = is_ready(node) and not node.status.restart_announced_ms
-    return (capabilities_of if is_current else implied_capabilities)(node.description)
+    return reported if is_current else MINIMUM.intersection(reported)
 
 
 def gets_raft_log(node: Node) -> bool:

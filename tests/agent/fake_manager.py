@@ -215,11 +215,11 @@ class FakeManager(DispatcherServicer):
             self.output.append(output)
 
     async def AnnounceRestart(self, request: Any, context: Any) -> Any:  # noqa: N802
-        """Refuse it, as a manager of the first release does."""
+        """Refuse it."""
         raise WrongState("the node does not support this call")
 
     async def ListRemovedSlots(self, request: Any, context: Any) -> Any:  # noqa: N802
-        """Refuse it, as a manager of an earlier release does."""
+        """Refuse it."""
         raise WrongState("the node does not support this call")
 
     async def RenewCertificate(self, request: Any, context: Any) -> Any:  # noqa: N802

@@ -1,6 +1,4 @@
-"""An agent that is detached for a restart keeps serving, and holds off an older leader."""
-
-import asyncio
+"""An agent that is detached for a restart keeps its tasks and takes no new ones."""
 
 from swarmpy.core.cluster.restart import RESTART_GRACE_S
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
@@ -8,7 +6,7 @@ from tests.agent.harness import agent_test, task
 
 
 @agent_test
-async def test_a_detached_agent_starts_nothing_and_sends_only_heartbeats_for_a_while(harness):
+async def test_a_detached_agent_starts_nothing_and_gives_up_an_unanswered_announcement(harness):
     await harness.start_manager()
     harness.start_agent()
     await harness.agent.serving.wait()
@@ -16,13 +14,10 @@ async def test_a_detached_agent_starts_nothing_and_sends_only_heartbeats_for_a_w
     await harness.until_state("t1", TASK_STATE_RUNNING)
 
     await harness.agent.detach()
-    began_s, heartbeats = harness.clock.monotonic(), harness.manager.heartbeats
-    announcing = asyncio.create_task(harness.agent.announce_restart())
-    await harness.until(lambda: len(harness.manager.hellos) == 2)
+    began_s = harness.clock.monotonic()
     harness.manager.assign(task("t2"))
-    await announcing
+    await harness.agent.announce_restart()
 
-    assert harness.manager.hellos[0] == harness.manager.hellos[1]
     assert RESTART_GRACE_S <= harness.clock.monotonic() - began_s < RESTART_GRACE_S + 1
-    assert harness.manager.heartbeats - heartbeats > RESTART_GRACE_S
+    assert len(harness.manager.hellos) == 1
     assert harness.runtime.running() == {"t1"}

@@ -12,18 +12,18 @@ import pytest
 
 from swarmpy.agent.stream import Stream
 from swarmpy.agent.transfers import NodeTransfers
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import PermissionDenied, StorageFull, SwarmPyError, Unavailable, WrongState
 from swarmpy.interfaces.transfer import MAX_FRAME_BYTES
 from swarmpy.manager.auth.transfers import NODE_RULES
 from swarmpy.pb.dispatcher_pb2 import AgentMessage, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
+from swarmpy.pb.objects_pb2 import NodeDescription
 from swarmpy.pb.transfer_pb2 import TransferRequest
 from swarmpy.rpc.transfer_port import TransferPort
 from swarmpy.rpc.transfer_stream import FramedStream, in_background
 from swarmpy.testing import builders
-from tests.manager.one_manager import put
+from tests.manager.one_manager import put, this_version
 from tests.manager.two_managers import two_managers
 from tests.security.certificate_makers import node as identity_of
 
@@ -78,7 +78,7 @@ class Worker:
         channel = self.channel(leader)
         call, hello = Stream(DispatcherStub(channel).Session()), Hello(address="127.0.0.1")
         hello.description.hostname = self.node_id
-        hello.description.protocols.extend(to_wire(SUPPORTED))
+        hello.description.MergeFrom(NodeDescription(**this_version()))
         async with AsyncExitStack() as stack:
             stack.push_async_callback(channel.close)
             await call.send(AgentMessage(hello=hello))

@@ -1,6 +1,5 @@
 """The agent removes marked volumes once they are unused, and reports the removal."""
 
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, VolumeSpec
 from swarmpy.pb.types_pb2 import (
@@ -81,17 +80,9 @@ async def test_an_unassigned_volume_is_not_removed(harness: AgentHarness) -> Non
 
 
 @agent_test
-async def test_the_inventory_is_sent_on_change_and_only_to_a_leader_that_accepts_it(
-    harness: AgentHarness,
-) -> None:
+async def test_the_inventory_is_sent_on_change(harness: AgentHarness) -> None:
     harness.runtime.volumes["v0"] = "data"
     await harness.start_manager()
-    harness.manager.protocols = []
-    harness.start_agent()
-    await harness.clock.sleep(30)
-    assert harness.manager.inventories == [], "an older leader would end the session"
-    await harness.stop_agent()
-    harness.manager.protocols = to_wire(SUPPORTED)
     harness.start_agent()
     await harness.clock.sleep(30)
     harness.runtime.volumes.clear()

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
 from swarmpy.core.model.actions import AllocateTask, AssignTask
+from swarmpy.core.model.service import is_pulling
 from swarmpy.core.model.task import is_live, is_terminated, occupies_slot, should_run
 from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.ids import IdSource
@@ -241,7 +242,15 @@ class ToyCluster:
     def work(self) -> bool:
         """Advance each task by one step, as the allocator, the scheduler or its agent would."""
         worked = [self._work_on(task) for task in list(self.view.tasks) if is_live(task)]
-        return any(worked)
+        return self.pull_images() or any(worked)
+
+    def pull_images(self) -> bool:
+        """Complete the pulls that updates wait for, as the leader and the agents would."""
+        pulling = [row.id for row in self.view.services if is_pulling(row)]
+        for service_id in pulling:
+            with self.change() as tx, tx.services.edit(service_id) as row:
+                row.rollout.image_pull.complete = True
+        return bool(pulling)
 
     def _work_on(self, task: Task) -> bool:
         state = task.status.state

@@ -42,7 +42,7 @@ class FakeAgent:
 
     def send_hello(self, cpus: float = 0) -> None:
         message = hello(self.peer.node_id)
-        message.description.CopyFrom(builders.description(self.peer.node_id, cpus))
+        message.description.MergeFrom(builders.description(self.peer.node_id, cpus))
         self.send(hello=message)
 
     def heartbeat(self, at_ms: int) -> None:

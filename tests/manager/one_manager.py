@@ -6,6 +6,8 @@ import random
 from collections.abc import Iterable
 from typing import Any
 
+from swarmpy.core.cluster.capabilities import CAPABILITIES
+from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.api.nodes import Nodes
@@ -29,9 +31,14 @@ LEADER = "m1"
 GOSSIP_KEY = bytes(range(32))
 
 
+def this_version() -> dict[str, Any]:
+    """Return the fields with which a node of this version joins and describes itself."""
+    return {"protocols": to_wire(SUPPORTED), "capabilities": sorted(CAPABILITIES)}
+
+
 def hello(hostname: str, *, manager: bool = False) -> Hello:
     message = Hello(
-        description=NodeDescription(hostname=hostname),
+        description=NodeDescription(hostname=hostname, **this_version()),
         address=hostname,
         gossip_address=f"{hostname}:7947",
     )

@@ -239,11 +239,3 @@ async def test_forwarded_calls_end_when_their_leader_is_deposed_and_unreachable(
 async def read_to_eof(call: Any) -> None:
     while await call.read() is not grpc.aio.EOF:  # type: ignore[attr-defined]
         pass
-
-
-async def test_a_request_that_an_older_leader_cannot_receive_is_not_forwarded(monkeypatch) -> None:
-    monkeypatch.setattr("swarmpy.manager.forwarding.OLD_REQUEST_MAX_BYTES", CREATE.ByteSize() - 1)
-    async with two_managers() as managers, managers.channel("m2") as channel:
-        with pytest.raises(WrongState, match=r"send a request.*older"), convert_grpc_errors():
-            await control(channel).CreateService(CREATE)
-        assert not managers.stores["m1"].view.services

@@ -2,30 +2,25 @@
 
 import pytest
 
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.validation import stack as limits
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.manager import write_size
 from swarmpy.manager.api.stacks import Stacks
 from swarmpy.pb.control_pb2 import DeployStackRequest, RemoveStackRequest
-from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.raft.settings import RaftSettings
 from swarmpy.raft.storage.records import PAYLOAD_MAX_BYTES
 from swarmpy.raft.transport.peer_link import FRAME_MAX_BYTES
 from swarmpy.rpc.grpc_channel import REQUEST_MAX_BYTES, RESPONSE_MAX_BYTES
 from swarmpy.testing import builders
-from tests.manager.auth.test_credentials import set_protocols
-from tests.manager.one_manager import leader_context, put
+from tests.manager.one_manager import leader_context
 
 MIB = 1 << 20
 
 
 @pytest.fixture
 async def ctx():
-    leader = await leader_context()
-    await set_protocols(leader, to_wire(SUPPORTED))
-    return leader
+    return await leader_context()
 
 
 def stack(data_mib=0, services=0, fill="a", source_bytes=0):
@@ -77,24 +72,6 @@ async def test_a_stack_at_every_limit_is_deployed_replaced_rolled_back_and_remov
 def test_a_stack_past_a_limit_gets_one_error(make, message):
     (line,) = limits.stack_errors(make()).lines
     assert message in line
-
-
-@pytest.mark.parametrize("dry_run", [False, True])
-async def test_a_manager_of_the_first_release_limits_writes(ctx, dry_run):
-    await set_protocols(ctx, [])
-    index = ctx.store.index
-    with pytest.raises(WrongState, match=r"more than 1,500,000 bytes.*older version"):
-        await deploy(ctx, stack(2), dry_run=dry_run)
-    assert ctx.store.index == index
-    await deploy(ctx, stack(1), dry_run=dry_run)
-
-
-async def test_a_worker_of_the_first_release_limits_the_store(ctx, monkeypatch):
-    monkeypatch.setattr(write_size, "OLD_STORED_MAX_BYTES", 3 * MIB)
-    await put(ctx.store, nodes=[Node(id="w1", description={"hostname": "old"})])
-    await deploy(ctx, stack(2))
-    with pytest.raises(WrongState, match=r"store more than 3 MiB.*older version.*old"):
-        await deploy(ctx, stack(2, fill="b"))
 
 
 async def test_a_full_store_refuses_growth_but_not_removal(ctx, monkeypatch):

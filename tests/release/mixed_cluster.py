@@ -2,6 +2,7 @@
 
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -58,6 +59,14 @@ class MixedCluster(Cluster):
         self.stop(host)
         self.upgraded.add(host)
         self.start(host)
+
+    def upgrade_all_stopped(self):
+        """Upgrade from a release that cannot be in a swarm with today's code."""
+        for host in self.hosts:
+            self.stop(host)
+        self.upgraded.update(self.hosts)
+        with ThreadPoolExecutor() as pool:  # a manager is ready only with a quorum
+            list(pool.map(self.start, self.hosts))
 
 
 def containers(host):

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from swarmpy.core.model.task import is_running
-from swarmpy.core.network.loopback import ROOTLESS_ENGINE, version_notes
+from swarmpy.core.network.loopback import ROOTLESS_ENGINE
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.core.network.routing import Listener
 from swarmpy.manifest.load import load_stack
@@ -174,30 +174,5 @@ def test_a_node_with_a_rootless_engine_is_avoided_and_says_why_the_port_is_close
         assert scene.warnings("b") == [
             f"port 8080/tcp is not open on {rootless}: {ROOTLESS_ENGINE}"
         ]
-
-    simulate(scenario)
-
-
-def test_an_older_node_gets_the_task_only_if_no_other_can_run_it(simulate):
-    async def scenario(scene):
-        leader = next(node.id for node in scene.view.nodes if node.HasField("manager"))
-        older = [name for name in scene.nodes if name != leader]
-        async with scene.swarm.stores()[leader].update() as tx:
-            for name in older:
-                with tx.nodes.edit(name) as node:
-                    node.description.ClearField("capabilities")
-        await scene.deploy("a", deploy="replicas: 3")
-        assert [task.node_id for task in scene.running("a")] == [leader] * 3
-
-        note = (
-            f"127.0.0.1:8080 is not published on {older[0]}: it runs an older version; upgrade it"
-        )
-        assert (await scene.plan("b", on=older[0])).loopback_notes == [note]
-        await scene.deploy("b", on=older[0])
-        [task] = scene.running("b")
-        service = scene.service("b")
-        assert not task.ports, "an older node would open a task port for each"
-        assert [*service.ports, *service.spec.endpoint.ports] == [], "it would open a mesh port"
-        assert version_notes(scene.service("b"), [task], scene.view.nodes) == [note]
 
     simulate(scenario)

@@ -330,17 +330,6 @@ async def test_a_long_pull_is_not_a_stall(scene):
 
 
 @simulated
-async def test_nodes_of_the_first_release_are_refused(scene):
-    for node_id, target in ((scene.other, scene.other), (scene.source, scene.target)):
-        async with scene.swarm.stores()["m1"].update() as tx:
-            with tx.nodes.edit(node_id) as node:
-                node.description.ClearField("protocols")
-                node.description.ClearField("capabilities")
-        with pytest.raises(WrongState, match=f"capability volume-moves.*{node_id}"):
-            await scene.move(node=target)
-
-
-@simulated
 async def test_only_the_target_may_read_the_volume_and_only_during_the_copy(scene):
     def may_read(caller, subject):
         return NODE_RULES["volume.sync.source"](scene.view, caller, scene.source, subject)

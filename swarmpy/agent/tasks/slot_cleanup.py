@@ -49,7 +49,7 @@ async def clean_up_slots(
                     if slot not in local_slots():  # it may have been filled again meanwhile
                         await runtime.remove_anonymous_volumes(slot)
             asked = vacant
-        except SwarmPyError as error:  # an older leader does not have the call
+        except SwarmPyError as error:
             log.info("slot_cleanup_postponed", error=error.message)
 
 

@@ -18,12 +18,6 @@ from swarmpy.cli.local import unlock_key
 from swarmpy.cli.output import render
 from swarmpy.cli.output.serialize import plain
 from swarmpy.core.auth.pod_security import LEVELS
-from swarmpy.core.cluster.capabilities import (
-    IMAGE_CLEANUP,
-    POD_SECURITY,
-    has_capability,
-    require_capability,
-)
 from swarmpy.core.cluster.settings import canonical_range
 from swarmpy.core.network.reserved_ports import RANGE_SYNTAX, parse_range
 from swarmpy.errors import InvalidInput
@@ -176,8 +170,6 @@ def update(flags: UpdateFlags) -> None:
     with SyncClient.connect() as client:
         if changes or flags.changes_acme_dns:
             _update_settings(client, flags, settings, changes)
-        if flags.default_pod_security:
-            _warn_about_old_managers(client)
         if flags.autolock is not None:
             _set_autolock(client, autolock=flags.autolock)
 
@@ -209,9 +201,7 @@ def _update_settings(
 
 
 def _cleanup_policy(client: SyncClient, changes: dict[str, bool | float]) -> ImageCleanupPolicy:
-    """Return the current policy with these fields changed. Raises WrongState."""
-    managers = [node for node in client.nodes().nodes if node.HasField("manager")]
-    require_capability(managers, IMAGE_CLEANUP)
+    """Return the current policy with these fields changed."""
     policy = client.cluster().spec.image_cleanup
     for name, value in changes.items():
         setattr(policy, name, value)
@@ -260,15 +250,6 @@ def _trusted_proxies(client: SyncClient, flags: UpdateFlags) -> list[str]:
                 remedy=f"its entries: {', '.join(sorted(entries)) or 'none'}",
             )
     return sorted(entries.difference(map(canonical_range, flags.trusted_proxy_rm)))
-
-
-def _warn_about_old_managers(client: SyncClient) -> None:
-    for node in client.nodes().nodes:
-        if node.HasField("manager") and not has_capability(node, POD_SECURITY):
-            render.warn(
-                f"manager {node.description.hostname} runs an older version and enforces no "
-                "Pod Security Standard while it is the leader; upgrade it"
-            )
 
 
 def _set_autolock(client: SyncClient, *, autolock: bool) -> None:

@@ -20,7 +20,7 @@ from swarmpy.core.model.events import task_name
 from swarmpy.core.routes.entry import weighted_backends
 from swarmpy.core.routes.explain import describe_match
 from swarmpy.core.routes.stats import merge_reports
-from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import GetIngressResponse, RouteSummary, UrlExplanation
 from swarmpy.pb.http_pb2 import RouteSpec, UpstreamReport
 from swarmpy.pb.objects_pb2 import Task
@@ -268,12 +268,7 @@ def acme(
     if ca_file is not None:
         settings.ca_certificates_pem = read_input_file(str(ca_file))
     with SyncClient.connect() as client:
-        cluster = client.update_cluster(ClusterSpec(acme=settings), acme_external_account=external)
-    if external is not None and cluster.acme_external_account.key_id != eab_key_id:
-        raise WrongState(
-            "the external account was not stored: a manager runs an older version",
-            remedy="upgrade the managers, then run this command again",
-        )
+        client.update_cluster(ClusterSpec(acme=settings), acme_external_account=external)
     issuer = directory or "Let's Encrypt"
     render.echo(f"✔ certificates will be requested from {issuer}")
 

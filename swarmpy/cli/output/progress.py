@@ -113,11 +113,8 @@ def _report_ports(client: SyncClient, progress: Progress) -> None:
             has_remedy = message.endswith((loopback.REMOTE_ENGINE, loopback.ROOTLESS_ENGINE))
             render.warn(message if has_remedy else f"{message}; {PORT_REMEDY}")
         tasks = client.tasks(service=service.id) if one.has_loopback_ports else []
-        outdated = loopback.version_notes(service, tasks, nodes)
-        for message in outdated:
-            render.warn(f"{one.name}: {message}")
         names = list(map(node_display_name, loopback.nodes_of(tasks, nodes)))
-        if names and len(nodes) > 1 and not (closed or outdated):
+        if names and len(nodes) > 1 and not closed:
             render.note(f"{one.name}: {loopback.port_note(service.loopback_ports, names)}")
 
 

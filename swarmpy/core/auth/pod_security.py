@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers
 from swarmpy.errors import TaskRefused
-from swarmpy.pb.objects_pb2 import Node, Task
+from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec, ServiceSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, PUBLISH_MODE_HOST
 
@@ -187,13 +187,6 @@ def _is_non_root(user: str) -> bool:
 def runs_host_processes(node: Node) -> bool:
     """Return whether a node runs tasks without isolation, which only privileged permits."""
     return node.description.engine == "process"
-
-
-def checks_image_user(task: Task) -> bool:
-    """Return whether a task relies on its node to verify the user of an image."""
-    if task.pod_security != RESTRICTED:
-        return False
-    return any(container.run_as_non_root for container in all_containers(task.spec))
 
 
 def non_root_user(container: ContainerSpec, image_user: str) -> str:

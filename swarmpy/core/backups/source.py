@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from swarmpy.core.cluster.capabilities import VOLUME_BACKUPS, require_capability
 from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.task import is_running, should_run
@@ -14,7 +13,7 @@ from swarmpy.errors import Ambiguous, WrongState
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 
 
-def check_source(volume: Volume, nodes: Mapping[str, Node]) -> None:
+def check_source(volume: Volume) -> None:
     """Raise WrongState if no backup to a repository can succeed until an operator acts."""
     name = volume.spec.name
     if is_per_node(volume) and volume.node_ids:
@@ -23,13 +22,11 @@ def check_source(volume: Volume, nodes: Mapping[str, Node]) -> None:
             remedy="set its x-swarmpy.scope to pinned, or save one node's copy in a file: "
             f"swarmpy volume backup {name} FILE --node NODE",
         )
-    holders = (nodes[node_id] for node_id in volume.node_ids if node_id in nodes)
-    require_capability(holders, VOLUME_BACKUPS, f"back up volume {name!r} to a repository")
 
 
 def source_node(volume: Volume, nodes: Mapping[str, Node]) -> Node:
     """Return the node that has the volume's data. Raises WrongState if it cannot back it up now."""
-    check_source(volume, nodes)
+    check_source(volume)
     return backup_node(volume, nodes, None)
 
 

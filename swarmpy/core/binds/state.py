@@ -58,7 +58,7 @@ class BindState:
         return self._with(path, PATH_STATE_MISSING)
 
     def unable(self, path: str) -> set[str]:
-        """Return the nodes that cannot tell, such as those of an older version."""
+        """Return the nodes that cannot tell, or that were not asked."""
         return self._with(path, PATH_STATE_UNKNOWN)
 
     def silent(self) -> set[str]:

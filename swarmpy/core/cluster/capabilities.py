@@ -9,7 +9,8 @@ such call. They are checked
 - by the SDK before it sends such a request (client/connection.py).
 
 Names are sent and stored, so a released one never changes. Neither do its tables and fields, which
-older nodes that advertise the name would not know: an extension is a new capability.
+older nodes that advertise the name would not know: an extension is a new capability. An entry stays
+when every supported release has it (`MINIMUM`), because older nodes and stored state still name it.
 """
 
 from __future__ import annotations
@@ -300,16 +301,31 @@ RELEASE_0_3: Final = RELEASE_0_2 | {
     "trusted-proxies", "undeclared-ports", "users", "volume-backups", "volume-standbys", "webhooks",
 }  # fmt: skip
 """What release 0.3 advertises. This set never changes either."""
+MINIMUM: Final = RELEASE_0_3
+"""What the oldest release has that may be in a swarm with this version.
+
+The leader admits no node with less, so these need no check before something is sent to a node. A
+stored node can still have less: its description is replaced only when it connects.
+"""
 
 
 def capabilities_of(node: NodeDescription | JoinRequest) -> Collection[str]:
     """Return the names of what a node has. One that has never connected counts as 0.1."""
-    return node.capabilities or implied_capabilities(node)
-
-
-def implied_capabilities(node: NodeDescription | JoinRequest) -> frozenset[str]:
-    """Return what every release with the node's protocol versions has."""
+    if node.capabilities:
+        return node.capabilities
     return RELEASE_0_2 if from_wire(node.protocols)[DISPATCHER].newest >= 2 else RELEASE_0_1
+
+
+def require_supported_release(name: str, node: NodeDescription | JoinRequest) -> None:
+    """Raise WrongState if a node that joins or connects is too old for this swarm."""
+    if not MINIMUM.issubset(node.capabilities):
+        # The remedy is in the message, which is all that the node's status and event keep.
+        raise WrongState(
+            f"{name} runs a version of SwarmPy before 0.3, which cannot be in a swarm with this "
+            "version; upgrade it to the leader's version",
+            remedy="run the new version's install.sh on that host, and then, if it is already a "
+            "member, swarmpy upgrade --force; see docs/operations/upgrades.md",
+        )
 
 
 def has_capability(node: Node, capability: Capability) -> bool:

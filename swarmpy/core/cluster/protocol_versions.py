@@ -6,8 +6,7 @@ refused if there is none: the leader checks its ranges when it joins and wheneve
 connects, and those of gossip and tunnel also against every connected node.
 
     raft        chosen by TLS ALPN (`swarmpy-raft/N`)
-    dispatcher  both ends list their ranges when the session opens; version 2 adds the agent's
-                report of its volumes, image clean-up and CA rotation
+    dispatcher  both ends list their ranges when the session opens; only release 0.1 lacks version 2
     gossip      each packet and stream carries its version
     tunnel      a node announces version 2 by gossip; it adds the tunnels for task ports
 """
@@ -48,7 +47,7 @@ Supported: TypeAlias = Mapping[str, VersionRange]
 
 SUPPORTED: Final[Supported] = {
     RAFT: VersionRange(1, 1),
-    DISPATCHER: VersionRange(1, 2),
+    DISPATCHER: VersionRange(2, 2),
     GOSSIP: VersionRange(1, 1),
     TUNNEL: VersionRange(1, 2),
 }

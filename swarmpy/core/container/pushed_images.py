@@ -16,11 +16,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from swarmpy.core.cluster.capabilities import PUSHED_IMAGES, require_capability
 from swarmpy.core.container.cleanup import Workloads, image_key, task_specs
 from swarmpy.core.container.images import canonical_repository, images_of, is_tagged_name
 from swarmpy.core.container.platforms import can_run, has_engine, platform_name, unable_warnings
-from swarmpy.core.model.node import is_down, is_drained, is_ready
+from swarmpy.core.model.node import is_drained, is_ready
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.core.validation.errors import NAME
 from swarmpy.errors import CannotBePlaced, InvalidInput, WrongState
@@ -181,7 +180,6 @@ def check_nodes(all_nodes: Iterable[Node], image: PushedImage) -> list[str]:
             "cannot push an image: no node has a container engine",
             remedy="add a node that runs Docker",
         )
-    require_capability((node for node in nodes if not is_down(node)), PUSHED_IMAGES)
     unable = [node for node in nodes if not can_run(node.description.platform, image.platform)]
     built_for = f"image {image.name} is for {platform_name(image.platform)}"
     platforms = sorted({platform_name(node.description.platform) for node in unable})

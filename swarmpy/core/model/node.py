@@ -34,10 +34,7 @@ def is_down(node: Node | None) -> bool:
 
 
 def is_incompatible(node: Node) -> bool:
-    """Return whether the node is down because its protocol versions were refused.
-
-    A leader of the first release admits a node without clearing the reason, so the state counts.
-    """
+    """Return whether the node is down because its version was refused."""
     return is_down(node) and bool(node.status.incompatibility)
 
 

@@ -15,14 +15,12 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from typing import Final
 
-from swarmpy.core.cluster.capabilities import LOOPBACK_PORTS, has_capability
 from swarmpy.core.container.state import Container
-from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.task import has_node, is_live, is_serving, is_terminated, since_ms
 from swarmpy.core.network.ports import port_runs, protocol_suffix
 from swarmpy.core.network.routing import Endpoint, Listener
-from swarmpy.pb.objects_pb2 import Node, Service, Task
+from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, TASK_STATE_REMOVE, PortBinding, PortConfig
 
 CLAIM_KEPT_MS: Final = 10_000
@@ -177,20 +175,4 @@ def nodes_of(tasks: Iterable[Task], nodes: Iterable[Node]) -> list[Node]:
 
 def node_conflict(node: Node) -> str:
     """Return why a node opens no loopback ports, or "" if it does."""
-    return _version_conflict(node) or (ROOTLESS_ENGINE if node.description.rootless_engine else "")
-
-
-def _version_conflict(node: Node) -> str:
-    return "" if has_capability(node, LOOPBACK_PORTS) else "it runs an older version; upgrade it"
-
-
-def version_notes(service: Service, tasks: Iterable[Task], nodes: Iterable[Node]) -> list[str]:
-    """Return a message for each node on which an older version leaves the ports unpublished."""
-    if not (ports := service.spec.endpoint.loopback_ports):
-        return []
-    leader = "" if service.loopback_ports else "the leader runs an older version; upgrade it"
-    return [
-        port_note(ports, [node_display_name(node)], reason)
-        for node in nodes_of(tasks, nodes)
-        if (reason := _version_conflict(node) or leader)
-    ]
+    return ROOTLESS_ENGINE if node.description.rootless_engine else ""

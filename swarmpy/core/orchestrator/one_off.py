@@ -11,7 +11,6 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from swarmpy.core.auth.pod_security import runs_host_processes
-from swarmpy.core.cluster.capabilities import ONE_OFF_TASKS, has_capability, require_capability
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.container.mount_conflicts import persistent_sources
 from swarmpy.core.container.template import escape_references
@@ -205,17 +204,12 @@ def _constraints(replica: Task, uses: list[VolumeUse], nodes: Mapping[str, Node]
         _require_support([nodes[node_id]])
         return [f"node.id=={node_id}"]
     _require_support(list(nodes.values()))
-    return [f"node.id!={key}" for key, node in sorted(nodes.items()) if not _is_supported(node)]
-
-
-def _is_supported(node: Node) -> bool:
-    return has_capability(node, ONE_OFF_TASKS) and not runs_host_processes(node)
+    return [f"node.id!={key}" for key, node in sorted(nodes.items()) if runs_host_processes(node)]
 
 
 def _require_support(nodes: list[Node]) -> None:
     """Raise WrongState if there are nodes, and none of them can run a one-off task."""
-    if nodes and not any(map(_is_supported, nodes)):
-        require_capability(nodes, ONE_OFF_TASKS)
+    if nodes and all(map(runs_host_processes, nodes)):
         raise WrongState(
             "cannot run a one-off task: the process runtime cannot attach to a task, and these "
             f"nodes use it: {', '.join(sorted(map(node_display_name, nodes)))}",

@@ -7,7 +7,6 @@ from typing import Final
 
 from swarmpy.core.allocator.volume_reattach import owner_id
 from swarmpy.core.backups.snapshots import OUTPUT_FILE, SHORT_ID_LENGTH, Snapshot
-from swarmpy.core.cluster.capabilities import VOLUME_BACKUPS, has_capability
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import occupies_slot
@@ -117,11 +116,11 @@ def _least_loaded(volume: Volume, state: ClusterState) -> Node:
     ready = (node for node in state.nodes.values() if is_ready(node))
     for node in sorted(ready, key=placement.rank):
         try:
-            if has_capability(node, VOLUME_BACKUPS):
-                placement.check_node(node)
-                return node
+            placement.check_node(node)
         except CannotBePlaced as error:
             errors.append(error.message)
+        else:
+            return node
     if not errors:
         raise Unavailable(
             f"no node is ready to restore volume {volume.spec.name!r}", remedy="swarmpy node ls"

@@ -36,7 +36,6 @@ from swarmpy.core.model.task import (
     should_run,
     since_ms,
 )
-from swarmpy.core.network.loopback import version_notes
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.core.orchestrator.depends_on import describe_dependency, unmet_dependencies
 from swarmpy.core.orchestrator.stop_first import is_held_indefinitely, may_be_running
@@ -248,9 +247,7 @@ def _replicas_summary(replicas: Replicas, first: TaskExplanation, view: _Cluster
         return f"{name} has {ready} of {desired} tasks up{completed}; {detail}"
     if is_stateful(service) and ready < desired:
         return f"{name} has {ready} of {desired} tasks up; the next starts when these are ready"
-    nodes = view.state.nodes
-    texts = (*closed_ports(service, nodes), *version_notes(service, replicas.tasks, nodes))
-    closed = "".join(f"; {text}" for text in texts)
+    closed = "".join(f"; {text}" for text in closed_ports(service, view.state.nodes))
     notes = closed + _vip_note(service)
     return f"{name} is running: {ready} of {desired} tasks are up{completed}{notes}"
 

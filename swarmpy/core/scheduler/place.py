@@ -144,7 +144,6 @@ class FeasibilityCache:
             requirements.plugins,
             requirements.priority,
             bool(requirements.pod_security),
-            requirements.checks_image_user,
             requirements.capabilities,
             requirements.binds,
             requirements.image_platforms,

@@ -20,7 +20,6 @@ from dataclasses import replace
 from math import ceil
 from typing import TypeAlias
 
-from swarmpy.core.cluster.capabilities import CANARY_UPDATES, has_capability
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, SetDesiredState, SetRollout
 from swarmpy.core.model.canary import describe_responses, has_active_canary
@@ -68,12 +67,9 @@ def canary_obstacle(service: Service, routes: Iterable[RouteSpec], nodes: Iterab
     """Return why the service's requests cannot be split and counted, or ""."""
     if not has_route(service.spec.name, routes):
         return "no route of the ingress leads directly to the service"
-    routers = [node for node in nodes if is_ingress_node(node) and not is_down(node)]
-    if not routers:
+    if not any(is_ingress_node(node) and not is_down(node) for node in nodes):
         return "no node runs the ingress"
-    older = [node for node in routers if not has_capability(node, CANARY_UPDATES)]
-    names = ", ".join(sorted(map(events.node_display_name, older)))
-    return f"these nodes run the ingress of an older version: {names}" if older else ""
+    return ""
 
 
 def is_canary_due(update: Update) -> bool:

@@ -8,7 +8,7 @@ it works where the new task cannot be placed beside the old one: with a host por
 that fill the node. If it fails, the update fails while all old tasks are still running.
 
 The nodes are those of the old tasks, and those that the scheduler would choose for the new ones.
-The new tasks prefer them (`Task.image_node_ids`). Nodes of release 0.1 cannot pull in advance.
+The new tasks prefer them (`Task.image_node_ids`).
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeAlias
 
-from swarmpy.core.cluster.capabilities import TRANSFERS, has_capability
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.events import format_ms_as_seconds
 from swarmpy.core.model.slots import Slot
@@ -90,9 +89,8 @@ def nodes_to_pull(
 ) -> list[str]:
     """Return the sorted ids of the nodes on which the new tasks of these slots may run."""
     by_id = {node.id: _as_connected(node) for node in nodes}
-    capable = {key for key, node in by_id.items() if has_capability(node, TRANSFERS)}
-    if not capable or slots[0].node_id:
-        return sorted(capable.intersection(slot.node_id for slot in slots))
+    if not by_id or slots[0].node_id:
+        return sorted(by_id.keys() & {slot.node_id for slot in slots})
     new = [_pending_task(service, slot, find_volume) for slot in slots]
     old = {task.id: task for slot in slots for task in slot.holders if has_node(task)}
     empty = build_node_infos(by_id.values(), (), 0)
@@ -105,7 +103,9 @@ def nodes_to_pull(
             infos = build_node_infos(by_id.values(), filter(is_live, others), 0)
             placements = place(unbound, infos, context)
             selected.update(one.node_id for one in placements if isinstance(one, AssignTask))
-    return sorted(key for key in selected & capable if by_id[key].status.state == NODE_STATE_READY)
+    return sorted(
+        key for key in selected & by_id.keys() if by_id[key].status.state == NODE_STATE_READY
+    )
 
 
 def _has_started(task: Task) -> bool:

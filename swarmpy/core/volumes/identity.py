@@ -28,7 +28,6 @@ from swarmpy.core.model.task import should_run
 from swarmpy.core.model.volumes import (
     ANY_IDENTITY,
     EXTERNAL_IDENTITY,
-    engine_name,
     has_plain_name,
     is_per_node,
     missing_reason,
@@ -36,7 +35,6 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.volumes.hold import TaskLookup, replacement_of
 from swarmpy.errors import WrongState
 from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED
 from swarmpy.pb.standby_pb2 import VOLUME_STORAGE_DIRECTORY, VOLUME_STORAGE_SUBVOLUME
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, TASK_STATE_STARTING
 
@@ -152,15 +150,4 @@ def with_discarded(volume: Volume, predecessors: Iterable[Volume]) -> Volume:
     assigned = Volume()
     assigned.CopyFrom(volume)
     assigned.discarded_identities.extend(identities)
-    return assigned
-
-
-def named_by_scope(volume: Volume) -> Volume:
-    """Return a volume whose scope implies its engine name, for nodes that ignore that field."""
-    if not volume.engine_name:
-        return volume
-    assigned = Volume()
-    assigned.CopyFrom(volume)
-    is_plain = engine_name(volume) == volume.spec.name
-    assigned.spec.scope = VOLUME_SCOPE_NODE if is_plain else VOLUME_SCOPE_PINNED
     return assigned

@@ -11,7 +11,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.allocator.volume_reattach import can_be_reattached, owner_id
-from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, require_capability
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready, is_schedulable
@@ -42,7 +41,6 @@ from swarmpy.core.scheduler.topology import TopologyIndex
 from swarmpy.core.volumes.hold import TaskLookup, check_available
 from swarmpy.errors import AlreadyExists, CannotBePlaced, SwarmPyError, WrongState
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 from swarmpy.pb.volume_move_pb2 import MOVE_KIND_COPY, MOVE_KIND_FAILOVER, MoveKind, VolumeMove
 
@@ -122,7 +120,6 @@ def plan_move(
 
     for target in sorted(targets, key=lambda node: (not is_standby(node), _rank(infos[node.id]))):
         try:
-            _check_versions(group, source, target)
             for member in filter(is_subvolume, group.volumes):
                 check_can_store(member, target, state)
             _check_no_data(group, target, state)
@@ -324,13 +321,6 @@ def _check_users(group: _Group, state: ClusterState, *, force: bool) -> None:
                 "a node-scoped volume stays on its node",
                 remedy="to move it anyway, add --force",
             )
-
-
-def _check_versions(group: _Group, source: Node, target: Node) -> None:
-    """A node of release 0.2 would look for each volume under the name NAME.ID."""
-    for volume in group.volumes:
-        if volume.spec.scope == VOLUME_SCOPE_NODE or volume.engine_name:
-            require_capability((source, target), BOUND_VOLUMES, f"move volume {volume.spec.name!r}")
 
 
 def _check_no_data(group: _Group, target: Node, state: ClusterState) -> None:

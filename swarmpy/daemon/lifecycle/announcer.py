@@ -8,16 +8,12 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from swarmpy.agent.description import NodeDescriber
 from swarmpy.agent.restart import announce_restart
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.lifecycle import processes
-from swarmpy.daemon.roles.backends import create_overlay, create_runtime
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import SwarmPyError, WrongState
-from swarmpy.pb.dispatcher_pb2 import Hello
-from swarmpy.pb.objects_pb2 import NodeDescription
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import GrpcTransport
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
@@ -32,11 +28,6 @@ def announcing(
     """Call `stop`, and keep the managers from declaring the node down during the block."""
     try:
         identity = _identity(settings)
-        hello = Hello(
-            description=asyncio.run(_describe(settings, identity.node_id)),
-            address=settings.advertise_address,
-            gossip_address=settings.gossip_address,
-        )
     except SwarmPyError as error:
         warn(f"cannot announce the restart, so this node's tasks may be replaced: {error.message}")
         stop()
@@ -44,7 +35,7 @@ def announcing(
         return
     stop()
     is_over = threading.Event()
-    work = _announce_until(is_over, settings, identity, hello, daemon_pid)
+    work = _announce_until(is_over, settings, identity, daemon_pid)
     thread = threading.Thread(target=asyncio.run, args=(work,), name="announcer")
     thread.start()
     try:
@@ -61,33 +52,8 @@ def _identity(settings: Settings) -> NodeIdentity:
     return stored.open()
 
 
-async def _describe(settings: Settings, node_id: str) -> NodeDescription:
-    """Return the description that a session must carry, because it replaces the stored one."""
-    clock = SystemClock()
-    overlay = await asyncio.to_thread(create_overlay, settings, node_id, clock)
-    runtime = create_runtime(settings, node_id, clock)
-    try:
-        description = await NodeDescriber(
-            runtime,
-            clock,
-            settings.hostname,
-            settings.generic_resources,
-            overlay,
-            ingress_ports=[port for port in (settings.http_port, settings.https_port) if port],
-            reserved_memory_bytes=settings.system_reserved_memory_bytes,
-        ).query()
-    finally:
-        await runtime.close()
-    description.ClearField("protocols")  # the node is not upgraded until its new daemon connects
-    return description
-
-
 async def _announce_until(
-    is_over: threading.Event,
-    settings: Settings,
-    identity: NodeIdentity,
-    hello: Hello,
-    daemon_pid: int,
+    is_over: threading.Event, settings: Settings, identity: NodeIdentity, daemon_pid: int
 ) -> None:
     clock, transport = SystemClock(), GrpcTransport(lambda: identity)
     managers = KnownManagers(LocalDisk(), settings.state_dir).api_addresses()
@@ -95,7 +61,7 @@ async def _announce_until(
     async def announce() -> None:
         # Until it has exited, the old daemon may open a session, which ends the announcement.
         while True:
-            await announce_restart(transport, managers, hello, clock)
+            await announce_restart(transport, managers, clock)
             if not processes.is_alive(daemon_pid):
                 return
             await clock.sleep(REPEAT_S)

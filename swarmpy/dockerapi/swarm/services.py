@@ -14,7 +14,6 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from swarmpy.client.client import Client
-from swarmpy.core.cluster.capabilities import SERVICE_DRY_RUN, has_capability
 from swarmpy.core.container.images import registry_name, registry_of, resolvable_images
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.network.attachments import is_attachment
@@ -243,23 +242,15 @@ async def _log_in(
     header = request.headers.get("x-registry-auth")
     try:
         credentials = parse_registry_auth(header, registry) if header else None
-        can_dry_run = credentials is not None and await _managers_support_dry_run(client)
-    except (InvalidInput, PermissionDenied) as error:
+    except InvalidInput as error:
         result.ignore("X-Registry-Auth", error.message)
         return
-    if can_dry_run:
-        await dry_run()
     if credentials:
+        await dry_run()
         try:
             await client.login_registry(registry, *credentials)
         except (InvalidInput, PermissionDenied) as error:
             result.ignore("X-Registry-Auth", error.message)
-
-
-async def _managers_support_dry_run(client: Client) -> bool:
-    """A leader of the first release would ignore the flag and write the service."""
-    managers = [node for node in (await client.nodes()).nodes if node.HasField("manager")]
-    return all(has_capability(node, SERVICE_DRY_RUN) for node in managers)
 
 
 def parse_registry_auth(header: str, registry: str) -> tuple[str, str] | None:

@@ -73,7 +73,7 @@ async def websocket_handler(
     if resource.subresource != "portforward":
         return partial(serve_exec, client, pod)
     await require(client, resource, "create")
-    return partial(forward_to_pod, client, pod, await client.task(pod["metadata"]["uid"]))
+    return partial(forward_to_pod, client, await client.task(pod["metadata"]["uid"]))
 
 
 async def serve_exec(client: Client, pod: Object, socket: WebSocket) -> None:

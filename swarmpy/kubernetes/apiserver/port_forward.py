@@ -20,7 +20,6 @@ from starlette.websockets import WebSocket, WebSocketState
 from swarmpy.client.client import Client
 from swarmpy.errors import SwarmPyError
 from swarmpy.kubernetes.apiserver.spdy import Frame, Spdy
-from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.pod_ports import PodPorts, StreamPair, pod_ports
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.task_group import TaskGroup
@@ -29,9 +28,9 @@ TUNNEL_PROTOCOL, CHANNEL_PROTOCOL = "SPDY/3.1+portforward.k8s.io", "v4.channel.k
 CHUNK_BYTES = 64 * 1024
 
 
-async def forward_to_pod(client: Client, pod: Object, task: Task, socket: WebSocket) -> None:
+async def forward_to_pod(client: Client, task: Task, socket: WebSocket) -> None:
     """Serve a port-forward request for a pod."""
-    async with pod_ports(client, pod, task) as ports:
+    async with pod_ports(client, task) as ports:
         await forward(ports, socket)
 
 

@@ -6,13 +6,9 @@ Cluster objects are returned without their private keys.
 from __future__ import annotations
 
 from swarmpy.core.cluster.capabilities import (
-    CA_ROTATION,
     CAPABILITIES,
-    TRUSTED_PROXIES,
-    require_capability,
 )
 from swarmpy.core.cluster.settings import merge_settings
-from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.core.validation.route import validate_external_account
 from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.errors import WrongState
@@ -73,8 +69,6 @@ class Clusters:
                     change_acme_dns(tx, cluster, request)
                 if request.settings.HasField("dashboard"):
                     change_dashboard(self._ctx, tx.view, cluster, request.settings.dashboard)
-                if set(request.settings.trusted_proxies) - {"", *cluster.spec.trusted_proxies}:
-                    require_capability(filter(is_ingress_node, tx.view.nodes), TRUSTED_PROXIES)
                 merge_settings(cluster.spec, request.settings)
 
         await self._ctx.write(decide)
@@ -112,7 +106,6 @@ class Clusters:
         def decide(tx: Transaction) -> None:
             with tx.clusters.edit(tx.view.cluster.id) as cluster:
                 if not cluster.HasField("ca_rotation"):
-                    require_capability(tx.view.nodes, CA_ROTATION)
                     cluster.ca_rotation.CopyFrom(self._new_rotation(cluster))
                 if request.pause and cluster.ca_rotation.phase != CA_ROTATION_PHASE_TRUST:
                     raise WrongState(

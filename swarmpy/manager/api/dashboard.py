@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from swarmpy.core.cluster.capabilities import DASHBOARD, require_capability
 from swarmpy.core.cluster.dashboard import dashboard_route, dashboard_urls, port_of
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.network.reserved_ports import listeners_of
 from swarmpy.core.routes.rate_limit import RateLimit
-from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.errors import InvalidInput, PermissionDenied, StateConflict, WrongState
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.auth.credential_check import PRESENTED, authenticate_token
@@ -98,7 +96,6 @@ def change_dashboard(
     """Check new settings against the swarm. `cluster` still has the old ones.
 
     Raises:
-        WrongState: a node that has to serve the dashboard is too old.
         StateConflict: the port or the host is in use.
         InvalidInput: the secret has no certificate for the host.
     """
@@ -109,9 +106,6 @@ def change_dashboard(
     _require_free_port(view, port_of(settings))
     if (route := dashboard_route(settings)) is None:
         return
-    require_capability(
-        filter(is_ingress_node, view.nodes), DASHBOARD, "serve the dashboard through the ingress"
-    )
     host = settings.host.lower()
     for other in view.routes:
         if any(host == name.lower() for match in other.spec.matches for name in match.hosts):

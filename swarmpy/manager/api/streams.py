@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import closing, suppress
 from typing import Final
 
-from swarmpy.core.cluster.capabilities import UNDECLARED_PORTS, has_capability
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.pod import container_key
 from swarmpy.core.model.task import is_terminated
@@ -120,8 +119,6 @@ class PortForward:
         try:
             port = node_port(task, first.port)
         except NotFound:
-            if not has_capability(node, UNDECLARED_PORTS):
-                raise
             await self._relay_through_agent(task, first.port, frames, send)
             return
         try:

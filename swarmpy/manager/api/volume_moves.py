@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from swarmpy.core.allocator.volume_reattach import owner_id
-from swarmpy.core.cluster.capabilities import VOLUME_MOVES, has_capability, require_capability
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.standby import needs_conversion
 from swarmpy.core.model.volumes import is_before_switch, is_moving
@@ -66,14 +65,11 @@ class VolumeMoves:
                     target_hostname=target.description.hostname,
                     phase=MOVE_PHASE_COMPLETED,
                 )
-            operation = f"move volume {row.spec.name!r}"
-            ends = filter(None, (view.nodes.find(source_id), target))
-            require_capability(ends, VOLUME_MOVES, operation)
             avoided = {source_id, *(find_node(view, node).id for node in request.avoid)}
             targets = [
                 node
                 for node in (view.nodes if target is None else [target])
-                if node.id not in avoided and has_capability(node, VOLUME_MOVES)
+                if node.id not in avoided
             ]
             plan = plan_move(row, targets, state, force=request.force)
             move, actions = begin(plan, ctx.ids.new_id(), state)

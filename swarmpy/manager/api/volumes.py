@@ -10,7 +10,6 @@ from swarmpy.core.allocator.volume_reattach import (
     owner_id,
     reattach,
 )
-from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, require_capability
 from swarmpy.core.model.claims import outlives_claim, release
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.references import task_spec
@@ -206,9 +205,6 @@ def redeclare_volume(tx: Transaction, row: Volume, spec: VolumeSpec, now_ms: int
     Raises as `binding.redeclared`.
     """
     changed = redeclared(row, spec, volume_users(tx.view, spec.name), now_ms)
-    if changed.engine_name != row.engine_name:  # an older agent would derive it from the scope
-        holders = filter(None, map(tx.view.nodes.find, row.node_ids))
-        require_capability(holders, BOUND_VOLUMES, f"change the scope of volume {spec.name!r}")
     with tx.volumes.edit(row.id) as volume:
         volume.CopyFrom(changed)
     for made in tx.view.volumes.by("made_like", spec.name):

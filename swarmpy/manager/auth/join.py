@@ -23,7 +23,7 @@ import structlog
 
 from swarmpy.core.auth.audit import ANONYMOUS, printable, set_outcome
 from swarmpy.core.auth.ca_rotation import other_root, trusted_roots
-from swarmpy.core.cluster.capabilities import CA_ROTATION, capabilities_of
+from swarmpy.core.cluster.capabilities import capabilities_of, require_supported_release
 from swarmpy.core.cluster.protocol_versions import (
     SUPPORTED,
     from_wire,
@@ -112,18 +112,12 @@ class Enrollment:
             TokenRefused: the token is unknown, expired, used up, or meant for another node.
             PermissionDenied: the proof of possession is invalid, the node was removed, or the grace
                 period is over and there is no token.
-            WrongState: the clock skew is too large, or the protocol versions are incompatible.
+            WrongState: the clock skew is too large, or the node's version is incompatible.
             InvalidInput: the certificate signing request is invalid.
             NotLeader, OutcomeUnknown: as for any write.
         """
         self._check_clock(request)
-        is_rotating = self._ctx.store.view.cluster.HasField("ca_rotation")
-        if is_rotating and CA_ROTATION.name not in capabilities_of(request):
-            raise WrongState(
-                "the swarm is rotating its CA, and this node's version lacks the capability "
-                + CA_ROTATION.name,
-                remedy="upgrade this node, or join when the rotation has finished",
-            )
+        require_supported_release("this node", request)
         if request.expired_certificate_pem:
             return await self._renew(request)
         return await self._add(request)

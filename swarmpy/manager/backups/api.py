@@ -18,7 +18,6 @@ from swarmpy.core.backups.repositories import (
     without_credentials,
 )
 from swarmpy.core.backups.snapshots import volume_selector, volume_snapshot
-from swarmpy.core.cluster.capabilities import VOLUME_BACKUPS, require_capability
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.recovery.state_snapshots import (
@@ -80,7 +79,6 @@ class Repositories:
         validate_repository(name, access, node_credentials=request.node_credentials)
         validate_state_schedule(request.state_schedule)
         view = await ctx.read()
-        require_capability(ctx.managers(), VOLUME_BACKUPS)
         known = view.repositories.by("name", name)
         access.restic_id = known[0].access.restic_id if known else ""
         access.key_hint = known[0].access.key_hint if known else ""
@@ -227,7 +225,6 @@ class Repositories:
 
         async def problem_of(node: Node) -> str:
             try:
-                require_capability([node], VOLUME_BACKUPS)
                 async with transfers.open(node.id, kinds.OPEN, row.id) as stream:
                     await stream.send(row.access.SerializeToString())
                     await stream.receive()

@@ -87,7 +87,7 @@ class LeaderBackups:
 
     def _planned(self, view: View, volume: Volume) -> BackupStatus:
         try:
-            check_source(volume, nodes_of(view, volume))
+            check_source(volume)
             repository_for(volume, view.repositories)
         except SwarmPyError as obstacle:
             return planned_status(volume, obstacle, self._ctx.now_ms)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from swarmpy.core.cluster.capabilities import DISK_USAGE, has_capability
 from swarmpy.core.container.cleanup import (
     Workloads,
     expired_images,
@@ -159,9 +158,9 @@ class StorageBroker:
     ) -> dict[str, StorageReport]:
         """Return a report for every node; it has an error if the node cannot provide one."""
         skipped = {
-            node.id: StorageReport(errors=[reason])
+            node.id: StorageReport(errors=["the node is down"])
             for node in nodes
-            if (reason := _unavailable_reason(node))
+            if node.status.state == NODE_STATE_DOWN
         }
         request = StorageRequest(measure=measure)
         wanted = {node.id: request for node in nodes if node.id not in skipped}
@@ -193,14 +192,6 @@ class StorageBroker:
         reports = await self._fan_out.gather(requests, build, timeout_s) if requests else {}
         missing = StorageReport(errors=["the node is not connected or did not respond in time"])
         return {node_id: reports.get(node_id, missing) for node_id in requests}
-
-
-def _unavailable_reason(node: Node) -> str:
-    if node.status.state == NODE_STATE_DOWN:
-        return "the node is down"
-    if not has_capability(node, DISK_USAGE):
-        return f"the node runs an older version that lacks {DISK_USAGE.name}; upgrade it"
-    return ""
 
 
 def _add_totals(usage: NodeDiskUsage, storage: NodeStorage, prunable: Selection) -> None:

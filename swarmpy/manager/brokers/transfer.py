@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 
-from swarmpy.core.cluster.capabilities import TRANSFERS, require_capability
 from swarmpy.core.model.events import node_display_name
 from swarmpy.errors import NotFound, SwarmPyError, TimedOut, Unavailable
 from swarmpy.manager.auth.transfers import require_transfer_allowed
@@ -50,14 +49,12 @@ class TransferBroker:
 
         Raises:
             NotFound: there is no such node.
-            WrongState: it lacks the capability.
             Unavailable: its agent is not connected.
             TimedOut: its agent did not attach in time.
         """
         node = self._ctx.store.view.nodes.get(node_id)
         if node is None:
             raise NotFound.named("node", node_id)
-        require_capability([node], TRANSFERS)
         name = f"node {node_display_name(node)}"
         request = TransferRequest(
             id=self._ctx.ids.new_id(), kind=kind, subject=subject, caller_id=caller_id

@@ -10,7 +10,6 @@ from functools import partial
 from typing import TypeVar, assert_never
 
 from swarmpy.core.allocator.ports import set_ports
-from swarmpy.core.cluster.capabilities import SUB_PATHS, has_capability
 from swarmpy.core.container.images import digests_for
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
 from swarmpy.core.model.actions import (
@@ -57,7 +56,6 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.claims import release
 from swarmpy.core.model.events import RecordEvent
-from swarmpy.core.model.pod import has_sub_paths
 from swarmpy.core.model.pod_identity import (
     ID_SUFFIX_LENGTH,
     pod_identity,
@@ -129,7 +127,7 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
             volume.id = ids.new_id()
             volume.node_ids.append(node_id)
             volume.storage = wanted_storage(volume)
-            volume.has_sub_paths &= not _may_ignore_sub_paths(tx, task, node_id)
+            volume.has_sub_paths &= not _is_first_release_pod(task)
             claimed[use.source] = tx.volumes.create(volume).id
             continue
         row = tx.volumes.find(use.volume.id)
@@ -169,7 +167,7 @@ def _bind_volume(tx: Transaction, row: Volume, source: str, task: Task, node_id:
             if is_per_slot:
                 volume.spec.when_deleted = template.spec.when_deleted
                 volume.spec.when_scaled = template.spec.when_scaled
-        if not volume.node_ids and _may_ignore_sub_paths(tx, task, node_id):
+        if not volume.node_ids and _is_first_release_pod(task):
             volume.has_sub_paths = False
         if not (volume.node_ids or volume.candidate_node_ids or is_per_node(volume)):
             volume.storage = wanted_storage(volume)  # there is no data to convert yet
@@ -182,14 +180,9 @@ def _bind_volume(tx: Transaction, row: Volume, source: str, task: Task, node_id:
             volume.service_id, volume.slot = task.service_id, task.slot
 
 
-def _may_ignore_sub_paths(tx: Transaction, task: Task, node_id: str) -> bool:
-    """Return whether the first release decoded this pod, or would run it on that node."""
-    if not task.spec.HasField("pod"):
-        return any(container.expands for container in task.spec.containers)
-    node = tx.view.nodes.find(node_id)
-    if node is None or not has_sub_paths(task.spec):
-        return False
-    return not has_capability(node, SUB_PATHS)
+def _is_first_release_pod(task: Task) -> bool:
+    """Return whether the first release decoded this pod, and so left out its sub-paths."""
+    return not task.spec.HasField("pod") and any(one.expands for one in task.spec.containers)
 
 
 R = TypeVar("R", Service, Event)

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, has_capability
 from swarmpy.core.container.images import images_of, registry_of
 from swarmpy.core.container.offline_restart import offline_restart_ban
 from swarmpy.core.model.file_versions import (
@@ -21,7 +20,7 @@ from swarmpy.core.model.file_versions import (
 )
 from swarmpy.core.model.volumes import engine_name, has_identity
 from swarmpy.core.routes.role import is_ingress_node
-from swarmpy.core.volumes.identity import named_by_scope, with_discarded
+from swarmpy.core.volumes.identity import with_discarded
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.dispatcher.ingress import ingress_assignments
@@ -278,9 +277,6 @@ def _volume(volume: Volume, node_id: str, view: View) -> Iterator[tuple[tuple[st
     earlier = [old for old in named if old.removing and engine_name(old) == engine_name(volume)]
     if any(node_id in (*old.node_ids, *(copy.node_id for copy in old.copies)) for old in earlier):
         return
-    node = view.nodes.find(node_id) if volume.engine_name else None
-    if node is not None and not has_capability(node, BOUND_VOLUMES):
-        volume = named_by_scope(volume)
     yield ("volumes", volume.id), with_discarded(volume, earlier)
 
 

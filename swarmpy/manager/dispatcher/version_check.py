@@ -1,4 +1,4 @@
-"""Rejects the session of a node that lacks a common protocol version or a needed capability."""
+"""Rejects the session of a node that is too old, or lacks a protocol version or a capability."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.cluster.capabilities import capabilities_of
+from swarmpy.core.cluster.capabilities import capabilities_of, require_supported_release
 from swarmpy.core.cluster.protocol_versions import (
     GOSSIP,
     SUPPORTED,
@@ -54,6 +54,7 @@ class VersionCheck:
         view, name = self._ctx.store.view, hello.description.hostname or peer.node_id
         supported = from_wire(hello.description.protocols)
         try:
+            require_supported_release(f"node {name}", hello.description)
             self._check(peer, name, supported)
             if effective_role(view.nodes.get(peer.node_id)) == NODE_ROLE_MANAGER:
                 require_can_manage(view, f"node {name}", capabilities_of(hello.description))

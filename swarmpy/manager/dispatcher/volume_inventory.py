@@ -6,13 +6,11 @@ from collections.abc import Iterator
 from functools import partial
 
 from swarmpy.core.allocator.volume_reattach import can_be_reattached, owner_id, replaces
-from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, has_capability
 from swarmpy.core.model.actions import Action, SetDesiredState, SetVolumeIdentity
 from swarmpy.core.model.task import has_node
 from swarmpy.core.model.volumes import (
     engine_name,
     has_identity,
-    has_plain_name,
     is_moving,
     mounted_volumes,
 )
@@ -128,11 +126,7 @@ def _candidate_changes(
     """Yield a volume with the identity that the node now has, or with None if it has no data."""
     held = {row.id: row for row in _held(view, inventory)}
     for row in view.volumes.by("candidate_node_id", node_id):
-        # A node of release 0.2 does not report plain names.
-        is_reported = not has_plain_name(row) or has_capability(
-            view.nodes.get(node_id), BOUND_VOLUMES
-        )
-        if is_reported and row.id not in held:
+        if row.id not in held:
             yield row, None
     for row in held.values():
         left_by_moves = (copy.node_id for copy in row.copies if copy.has_volume)

@@ -6,6 +6,7 @@ import re
 from collections.abc import AsyncIterator, Callable
 
 from swarmpy.core.container.cleanup import image_key
+from swarmpy.core.container.platforms import has_engine
 from swarmpy.core.container.pushed_images import (
     CHUNK_BYTES,
     FORMAT,
@@ -28,7 +29,7 @@ from swarmpy.errors import (
 )
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.images.keeper import COPY_ATTEMPTS, can_store, next_frame
+from swarmpy.manager.images.keeper import COPY_ATTEMPTS, next_frame
 from swarmpy.manager.images.queries import stack_id_of, used_in
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
@@ -106,7 +107,7 @@ class PushedImages:
     ) -> tuple[Node, int]:
         """Relay the layers to the first node that accepts the offer. Return it and their size."""
         view, transfers = self._ctx.store.view, self._leader_state().transfers
-        nodes = filter(can_store, view.nodes)
+        nodes = filter(has_engine, view.nodes)
         refusals: list[SwarmPyError] = []
         candidates = copy_candidates(image, nodes, view.pushed_images, self._ctx.node_id)
         for node in candidates[:COPY_ATTEMPTS]:

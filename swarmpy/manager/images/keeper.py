@@ -10,7 +10,6 @@ from weakref import WeakValueDictionary
 
 import structlog
 
-from swarmpy.core.cluster.capabilities import PUSHED_IMAGES, has_capability
 from swarmpy.core.container.platforms import has_engine
 from swarmpy.core.container.pushed_images import copy_candidates, missing_copies, subject_of
 from swarmpy.core.model.events import node_display_name
@@ -38,10 +37,6 @@ SWEEP_TIMEOUT_S = 10.0
 SWEEPS_MAX = 32
 COPY_ATTEMPTS = 3
 """The number of failed targets after which an image waits for the next round."""
-
-
-def can_store(node: Node) -> bool:
-    return has_engine(node) and has_capability(node, PUSHED_IMAGES)
 
 
 async def next_frame(stream: TransferStream) -> bytes:
@@ -102,7 +97,7 @@ class ImageKeeper:
         may still have the images that it ran. The next sweep records the holder.
         """
         view = self._ctx.store.view
-        nodes = [node.id for node in view.nodes if is_ready(node) and can_store(node)]
+        nodes = [node.id for node in view.nodes if is_ready(node) and has_engine(node)]
         for image in [row for row in view.pushed_images if set(row.node_ids).isdisjoint(nodes)]:
             for node_id in nodes:
                 with suppress(SwarmPyError):  # it does not have the image
@@ -133,7 +128,7 @@ class ImageKeeper:
         async with self._locks.setdefault(image_id, asyncio.Lock()):
             while True:
                 view = self._ctx.store.view
-                image, nodes = view.pushed_images.find(image_id), [*filter(can_store, view.nodes)]
+                image, nodes = view.pushed_images.find(image_id), [*filter(has_engine, view.nodes)]
                 if image is None or not missing_copies(image, nodes):
                     return copied_bytes, []
                 targets = [
@@ -223,7 +218,7 @@ class ImageKeeper:
 
         async with TaskGroup() as group:
             for node in nodes:
-                if is_ready(node) and can_store(node):
+                if is_ready(node) and has_engine(node):
                     group.create_task(sweep_node(node.id))
         held = {
             node_id: frozenset(report.held)

@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from swarmpy.core.cluster.capabilities import PUSHED_IMAGES, has_capability
 from swarmpy.core.container.cleanup import MAX_AGE_S, Workloads
 from swarmpy.core.container.images import images_of
 from swarmpy.core.container.pushed_images import (
-    ENGINE_HOST,
     expirable_images,
     find_pushed,
     resolved_image,
@@ -17,19 +15,17 @@ from swarmpy.core.container.pushed_images import (
     used_ids,
 )
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import NO_STACK, is_pulling
 from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.core.orchestrator.task_factory import new_task
 from swarmpy.core.volumes.hold import writers
 from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
 from swarmpy.pb.objects_pb2 import Service, Task
-from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER, TASK_STATE_RUNNING
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.store.view import View
 
 SOURCES_MAX = 8
 """The number of holders that a node is told about."""
-UPGRADE_NOTICE = f"{ENGINE_HOST}/upgrade-swarmpy-on-this-node-to-run-pushed-images"
 
 
 def namespace_of_service(view: View, service: Service) -> str:
@@ -67,15 +63,8 @@ def with_pushed_images(task: Task, view: View) -> Task:
     """Return a task as its node gets it: with its pushed images and where to fetch them."""
     if not len(view.pushed_images) or not (images := images_of_task(view, task)):
         return task
-    assigned, node = Task(), view.nodes.find(task.node_id)
+    assigned = Task()
     assigned.CopyFrom(task)
-    if node is not None and not has_capability(node, PUSHED_IMAGES):
-        # The first release would pull a public image of the same name. This way it rejects the
-        # task, with the notice in its message.
-        for container in all_containers(assigned.spec):
-            if container.image in images:
-                container.image, container.pull_policy = UPGRADE_NOTICE, PULL_POLICY_NEVER
-        return assigned
     for name, image in images.items():
         assigned.pushed_images[name].CopyFrom(as_source(view, image))
     return assigned

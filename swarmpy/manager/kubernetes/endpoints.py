@@ -9,8 +9,6 @@ from __future__ import annotations
 from typing import Final
 
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer
-from swarmpy.core.cluster.capabilities import MANUAL_ENDPOINTS, has_capability
-from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.kubernetes_index import ENDPOINT_KINDS, service_of_endpoints
 from swarmpy.core.model.kubernetes_object import Object, display_name
 from swarmpy.core.model.service import NO_STACK
@@ -57,7 +55,3 @@ def check_endpoints(
             raise PermissionDenied(f"{name}: {address} is {reason}", remedy=REMEDY)
     for address, reason in unusable[:WARNINGS_MAX]:
         warn(f"{name}: {address} gets no traffic, because it is {reason}; {REMEDY}")
-    older = [node for node in view.nodes if not has_capability(node, MANUAL_ENDPOINTS)]
-    if older and len(unusable) < len(added):
-        nodes = ", ".join(sorted(map(node_display_name, older)))
-        warn(f"{name}: these nodes reach no external address until they are upgraded: {nodes}")

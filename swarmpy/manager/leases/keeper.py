@@ -179,5 +179,4 @@ class LeaseKeeper:
             node_ids.append(terms.standby_node_id)
         for node in filter(None, map(view.nodes.find, node_ids)):
             with suppress(Unavailable):
-                if has_capability(node, VOLUME_STANDBYS):
-                    self._sessions.send_request(node.id, ManagerMessage(sync_leases=True))
+                self._sessions.send_request(node.id, ManagerMessage(sync_leases=True))

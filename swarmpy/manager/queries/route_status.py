@@ -13,7 +13,6 @@ from swarmpy.core.validation.errors import ErrorList
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.dispatcher.certificates import CHAIN_KEY, PRIVATE_KEY_KEY
 from swarmpy.manager.queries.manual_endpoints import manual_backends, manual_endpoints
-from swarmpy.manager.queries.route_options import option_problems
 from swarmpy.manager.queries.selectors import selected_tasks, served_routes
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service, Task
@@ -38,7 +37,6 @@ def configuration_problems(view: View, route: Route, now_s: float) -> list[str]:
     }
     return [
         *route_problems(route, competing.values(), partial(_target, view)),
-        *option_problems(view, route.spec),
         *certificate_problems(view, route.spec, now_s),
     ]
 

@@ -6,7 +6,6 @@ import re
 from typing import Final
 
 from swarmpy.core.backups.repositories import repository_for
-from swarmpy.core.cluster.capabilities import VOLUME_BACKUPS, require_capability
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.core.volumes.hold import check_available
 from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
@@ -65,7 +64,6 @@ class VolumeRestores:
                 volume.restore.CopyFrom(restore)
                 requested = find_node(view, request.node) if request.node else None
                 node = choose_node(volume, requested, cluster_state(view, ctx.now_ms))
-                require_capability([node], VOLUME_BACKUPS, f"restore volume {row.spec.name!r}")
                 volume.restore.node_id = node.id
                 return volume
 

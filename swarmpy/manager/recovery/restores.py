@@ -15,7 +15,6 @@ import structlog
 
 from swarmpy.core.backups.repositories import find_repository
 from swarmpy.core.backups.snapshots import SHORT_ID_LENGTH, Snapshot, volume_selector
-from swarmpy.core.cluster.capabilities import VOLUME_BACKUPS, require_capability
 from swarmpy.core.container.volume_archive import DOWNLOAD, RESTORE_PREFIX
 from swarmpy.core.model.events import format_utc_time, node_display_name, volume_event
 from swarmpy.core.model.node import is_ready
@@ -107,7 +106,6 @@ class RestoreJob:
         is_chosen = row.restore.is_committing or row.restore.has_requested_node
         requested = view.nodes.find(row.restore.node_id) if is_chosen else None
         node = choose_node(row, requested, cluster_state(view, self._ctx.now_ms))
-        require_capability([node], VOLUME_BACKUPS, f"restore volume {row.spec.name!r}")
         with tx.volumes.edit(row.id) as volume:
             restore = volume.restore
             restore.is_committing &= restore.node_id == node.id

@@ -11,14 +11,12 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
-from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, has_capability
 from swarmpy.core.container.volume_archive import EXPORT, IMPORT, RESTORE_PREFIX
 from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.volumes import ANY_IDENTITY, is_per_node, mounted_volumes
 from swarmpy.core.volumes.archive_node import backup_node, restore_node
 from swarmpy.core.volumes.hold import writers
-from swarmpy.core.volumes.identity import named_by_scope
 from swarmpy.errors import (
     InvalidInput,
     NotFound,
@@ -158,7 +156,6 @@ class _Session:
     ) -> None:
         self._ctx = ctx
         self._row = row
-        self._sent_row = row if has_capability(node, BOUND_VOLUMES) else named_by_scope(row)
         self._node = node
         self._hold = hold
         self._stream = stream
@@ -168,7 +165,7 @@ class _Session:
         )
 
     async def backup(self, *, live: bool) -> None:
-        await self._ask(VolumeArchiveStart(volume=self._sent_row, live=live).SerializeToString())
+        await self._ask(VolumeArchiveStart(volume=self._row, live=live).SerializeToString())
         if not live:
             await self._stop_tasks()
         await self._send(VolumeArchiveEvent(phase=VOLUME_ARCHIVE_PHASE_COPYING))
@@ -186,7 +183,7 @@ class _Session:
 
     async def restore(self, upload: _Upload, *, force: bool) -> None:
         staging_id = f"{RESTORE_PREFIX}{self._hold.owner_id}"
-        start = VolumeArchiveStart(volume=self._sent_row, force=force, staging_id=staging_id)
+        start = VolumeArchiveStart(volume=self._row, force=force, staging_id=staging_id)
         await self._ask(start.SerializeToString())
         # Tasks keep running on existing data, but none may fill an empty volume meanwhile.
         stops_first = not force or self._node.id not in self._row.node_ids

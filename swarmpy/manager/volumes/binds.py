@@ -13,7 +13,7 @@ from swarmpy.core.binds.directories import Directory, recorded, unrecorded, with
 from swarmpy.core.binds.plan import BindPlan, plan_binds
 from swarmpy.core.binds.sources import paths_to_inspect, sources_of, workloads_of
 from swarmpy.core.binds.state import BindState
-from swarmpy.core.cluster.capabilities import BIND_DIRECTORIES, has_capability
+from swarmpy.core.cluster.capabilities import BIND_DIRECTORIES
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_one_off
@@ -49,7 +49,7 @@ async def inspect_and_plan(
     deployed, started = _deployed(view, spec.name)
     asked: list[Node] = []
     if allows_host_paths and not managers_lacking(view, ctx.node_id, BIND_DIRECTORIES):
-        asked = [node for node in nodes.values() if has_capability(node, BIND_DIRECTORIES)]
+        asked = list(nodes.values())
     paths: dict[str, Mapping[str, PathState.ValueType]] = {
         key: {} for key in nodes.keys() - {node.id for node in asked}
     }

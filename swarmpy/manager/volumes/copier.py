@@ -13,7 +13,6 @@ from typing import Final
 
 import structlog
 
-from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, has_capability
 from swarmpy.core.model.events import task_name, volume_event
 from swarmpy.core.model.task import is_running
 from swarmpy.core.model.volumes import is_before_switch
@@ -233,10 +232,7 @@ class _PhaseJob:
             WrongState: the source has lost the volume's data.
             AlreadyExists: the volume does not exist yet, and the target has one of its name.
         """
-        move, nodes = self._move, self._ctx.store.view.nodes
-        ends = [nodes.find(node_id) for node_id in (move.source_node_id, move.target_node_id)]
-        if not all(node is not None and has_capability(node, BOUND_VOLUMES) for node in ends):
-            return False
+        move = self._move
         incoming = as_copy(volume, incoming_copy(volume))
         source, target = [
             await self._transfers.run_step(node_id, kinds.LOCATE, volume.id, _request(row, move))

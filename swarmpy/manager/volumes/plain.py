@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
-from swarmpy.core.cluster.capabilities import BOUND_VOLUMES, VOLUME_MOVES, has_capability
+from swarmpy.core.cluster.capabilities import BOUND_VOLUMES
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetVolumeError
 from swarmpy.core.model.events import service_event
 from swarmpy.core.model.template_text import is_template
@@ -174,7 +174,7 @@ class VolumeRelocationController(Controller):
         if not self._suspects and not reported:
             return NO_ACTION
         state = cluster_state(view, now_ms)
-        targets = [node for node in view.nodes if has_capability(node, VOLUME_MOVES)]
+        targets = list(view.nodes)
         moves = {row.move.id for row in view.volumes.by("has_copies", "yes") if is_moving(row)}
         errors, requeues = {service.id: "" for service in reported}, []
         for volume_id in list(self._suspects):

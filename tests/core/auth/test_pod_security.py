@@ -181,23 +181,16 @@ def test_the_user_comes_from_the_image_and_is_not_root():
 
 
 @pytest.mark.parametrize(
-    ("level", "engine", "is_released", "fits"),
+    ("level", "engine", "fits"),
     [
-        ("", "process", False, True),
-        ("baseline", "process", False, False),
-        ("restricted", "process", False, False),
-        ("restricted", "docker 28", False, True),
-        ("restricted", "docker 28", True, False),
-        ("baseline", "docker 28", True, True),
+        ("", "process", True),
+        ("baseline", "process", False),
+        ("restricted", "process", False),
+        ("restricted", "docker 28", True),
     ],
 )
-def test_a_task_is_placed_only_on_nodes_that_enforce_its_level(level, engine, is_released, fits):
+def test_a_task_is_placed_only_on_nodes_that_enforce_its_level(level, engine, fits):
     node = builders.node("n")
     node.description.engine = engine
-    node.description.ClearField("protocols")
-    if not is_released:
-        node.description.protocols.add(protocol="dispatcher", min_version=1, max_version=2)
-    need = TaskRequirements.of(
-        Task(pod_security=level, spec={"containers": [{"run_as_non_root": True}]})
-    )
+    need = TaskRequirements.of(Task(pod_security=level))
     assert pass_all(applicable_filters(NODE_FILTERS, need), need, NodeInfo(node)) is fits

@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.core.container.template import expand_references, expand_variables
 from swarmpy.core.model.volumes import no_volume
 from swarmpy.core.orchestrator.one_off import one_off_service
@@ -15,12 +14,12 @@ from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, TASK_STATE_SHUTDOWN
 
 
-def node(name, engine="docker 28", capabilities=tuple(CAPABILITIES)):
-    description = {"hostname": name, "engine": engine, "capabilities": capabilities}
+def node(name, engine="docker 28"):
+    description = {"hostname": name, "engine": engine}
     return Node(id=name, description=description)
 
 
-NEW, OLD, PROCESS = node("new"), node("old", capabilities=["base"]), node("bare", "process")
+NEW, PROCESS = node("new"), node("bare", "process")
 
 
 def web(*others, task=None, **container):
@@ -99,13 +98,13 @@ def test_local_data_selects_the_node_of_the_current_task():
     origin = web(mounts=[{"source": "undeclared", "target": "/data"}])
     row = derive(origin, tasks, (NEW, node("other")))
     assert row.spec.task.placement.constraints == ["node.id==new"]
-    tasks[0].node_id = "old"
-    with pytest.raises(WrongState, match=r"lack the capability one-off-tasks.*: old"):
-        derive(origin, tasks, (NEW, OLD))
+    tasks[0].node_id = "bare"
+    with pytest.raises(WrongState, match=r"process runtime.*: bare"):
+        derive(origin, tasks, (NEW, PROCESS))
 
 
 def test_nodes_that_cannot_attach_are_avoided_or_named():
-    row = derive(web(), nodes=(NEW, OLD, PROCESS))
-    assert row.spec.task.placement.constraints == ["node.id!=bare", "node.id!=old"]
+    row = derive(web(), nodes=(NEW, PROCESS))
+    assert row.spec.task.placement.constraints == ["node.id!=bare"]
     with pytest.raises(WrongState, match=r"process runtime.*: bare"):
         derive(web(), nodes=(PROCESS,))

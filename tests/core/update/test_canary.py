@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_2
 from swarmpy.core.routes.table import ingress_table
 from swarmpy.core.update.canary import canary_obstacle
 from swarmpy.pb.dispatcher_pb2 import CanarySplit, ServiceEndpoints
@@ -18,10 +17,9 @@ from swarmpy.testing.builders import node, service, service_spec
 from tests.core.update.test_rollout import deployed
 
 
-def router(name, capabilities=CAPABILITIES):
+def router(name):
     row = node(name)
     row.description.has_ingress = True
-    row.description.capabilities.extend(capabilities)
     return row
 
 
@@ -32,14 +30,9 @@ def router(name, capabilities=CAPABILITIES):
         (RouteBackend(service="nginx"), [router("n1")], "no route"),
         (RouteBackend(service="web", mirror_percent=5), [router("n1")], "no route"),
         (RouteBackend(service="web"), [node("n1")], "no node runs the ingress"),
-        (
-            RouteBackend(service="web"),
-            [router("n1"), router("n2", RELEASE_0_2)],
-            "these nodes run the ingress of an older version: n2",
-        ),
     ],
 )
-def test_a_canary_needs_a_route_and_routers_that_can_split_it(backend, nodes, obstacle):
+def test_a_canary_needs_a_route_and_a_router(backend, nodes, obstacle):
     web = service("s1", service_spec("web"))
     found = canary_obstacle(web, [RouteSpec(backends=[backend])], nodes)
     assert found.startswith(obstacle)

@@ -87,6 +87,8 @@ def test_unavailable_slots_are_replaced_without_budget() -> None:
         cluster.kill(task)
     cluster.deploy(spec)
     cluster.decide()
+    cluster.pull_images()
+    cluster.decide()
     made = [task for task in cluster.tasks() if task.spec.containers[0].image == "web:2"]
     assert len(made) >= 2
 

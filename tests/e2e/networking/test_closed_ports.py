@@ -301,20 +301,18 @@ def test_leaving_removes_the_tunnels(cluster):
 
 
 @pytest.mark.long
-def test_a_rolling_upgrade_keeps_serving_and_closes_the_ports_of_running_containers(
-    make_hosts, tmp_path
-):
+def test_an_upgrade_from_0_1_closes_the_ports_of_running_containers(make_hosts, tmp_path):
     """It replaces the hosts of the other tests, so it comes last."""
     release_tree()
     cluster = start_swarm(MixedCluster(make_hosts(3), release=FIRST), tmp_path)
     first, second, third = cluster.hosts
     check_serving(cluster)
     before = {host: containers(host) for host in cluster.hosts}
-    for host, service in ((second, "plain"), (third, "routed"), (first, "secret")):
-        port, _ = binding(cluster, service)
-        assert fetch(host, port), "the release leaves it open"
-        cluster.upgrade(host)
-        until(lambda: not fetch(host, port), WAIT_S, f"{host.name} closes it")  # noqa: B023
-        check_serving(cluster)
+    services = {second: "plain", third: "routed", first: "secret"}
+    ports = [(host, binding(cluster, service)[0]) for host, service in services.items()]
+    assert all(fetch(*port) for port in ports), "the release leaves them open"
+    cluster.upgrade_all_stopped()
+    until(lambda: not any(fetch(*port) for port in ports), WAIT_S, "the ports are closed")
+    check_serving(cluster)
     assert {host: containers(host) for host in cluster.hosts} == before
     check_open_ports(cluster)

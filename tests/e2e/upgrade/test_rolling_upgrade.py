@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 import swarmpy
-from swarmpy.core.cluster.capabilities import CAPABILITIES
+from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_3
 from swarmpy.errors import SwarmPyError
 from tests.e2e.cluster import until
 from tests.e2e.hosts import FABRIC, run
@@ -195,7 +195,9 @@ def check_versions(cluster):
     """Each node is described by the version that it runs, whichever version the leader has."""
     for node in cluster.rows(cluster.hosts[0]).node:
         is_new = node.status.address in {host.address for host in cluster.upgraded}
-        expected = (swarmpy.__version__, sorted(CAPABILITIES)) if is_new else (LATEST, [])
+        expected = (
+            (swarmpy.__version__, sorted(CAPABILITIES)) if is_new else (LATEST, sorted(RELEASE_0_3))
+        )
         assert (node.description.swarmpy_version, node.description.capabilities) == expected
 
 
@@ -277,55 +279,7 @@ def test_a_new_leader_leads_a_released_manager(cluster):
 
 
 @pytest.mark.long
-def test_a_released_node_opens_no_port_for_a_loopback_port(cluster):
-    upgrade_remaining(cluster)
-    old, new, _ = cluster.hosts
-    restart_with_release(cluster, old)
-    rows = cluster.rows(new).node
-    [node_id] = [node.id for node in rows if node.status.address == old.address]
-    stack = f"""
-        services:
-          web:
-            image: swarmpy/hello:1
-            ports: ["127.0.0.1:8099:80"]
-            stop_grace_period: 0s
-            deploy: {{placement: {{constraints: [node.id == {node_id}]}}}}
-    """
-
-    def listening():
-        lines = (host.exec("ss", "-Hltn").splitlines() for host in cluster.hosts)
-        return [sorted(line.split()[3] for line in one if ":53 " not in line) for one in lines]
-
-    before = listening()
-    result = cluster.swarmpy(new, "stack", "deploy", "-c", "-", "local", stdin=stack)
-    assert "127.0.0.1:8099 is not published" in result.stderr
-    [container] = old.docker("ps", "-q", "--filter", "name=local_web").split()
-    assert old.docker("port", container) == ""
-    assert listening() == before
-    for host in cluster.hosts:
-        assert not re.search(r"\b8099\b", host.exec("nft", "list", "ruleset"))
-    cluster.swarmpy(new, "stack", "rm", "local")
-
-
-@pytest.mark.long
-@pytest.mark.parametrize(
-    ("policy", "capability"),
-    [
-        (("--standby", "{every: 30s}"), "volume-standbys"),
-        (("--backup", '{schedule: "@daily"}'), "volume-backups"),
-    ],
-)
-def test_a_released_manager_prevents_standbys_and_backups(cluster, policy, capability):
-    upgrade_remaining(cluster)
-    old, new, _ = cluster.hosts
-    restart_with_release(cluster, old)
-    create = ("volume", "create", "data", "--scope", "pinned", *policy)
-    assert capability in cluster.swarmpy(new, *create, check=False).stderr
-    assert not cluster.rows(new).volume
-
-
-@pytest.mark.long
-def test_a_downgraded_manager_loses_its_capabilities(cluster):
+def test_a_manager_goes_back_to_the_release(cluster):
     upgrade_remaining(cluster)
     with nothing_is_disturbed(cluster):
         restart_with_release(cluster, cluster.leader(cluster.hosts[0]))

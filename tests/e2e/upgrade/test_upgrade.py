@@ -1,7 +1,7 @@
 """Today's code opens a swarm that a release has stored, from its files and from its backups.
 
-Release 0.1 fills the swarm. Release 0.2 then migrates it and adds what only 0.2 stores; the long
-tier also opens the files of 0.1 directly.
+Release 0.1 fills the swarm. The latest release then migrates it and adds what 0.1 cannot store. The
+long tier also takes over from each earlier release.
 """
 
 import json
@@ -94,7 +94,13 @@ class History:
     join_token: str
 
 
-@pytest.fixture(scope="module", params=[LATEST, pytest.param(FIRST, marks=pytest.mark.long)])
+@pytest.fixture(
+    scope="module",
+    params=[
+        LATEST,
+        *(pytest.param(one, marks=pytest.mark.long) for one in RELEASES if one != LATEST),
+    ],
+)
 def last_release(request):
     """The release that today's code takes over from."""
     for version in RELEASES:
@@ -120,6 +126,8 @@ def history(cluster, last_release, tmp_path_factory):
         wait_for_migration(cluster, host, last_release)
         cluster.swarmpy(host, "apply", "-f", "-", stdin=LEASE)
         cluster.swarmpy(host, "image", "push", "swarmpy/hello:2")
+        if "receiver" in TABLES[last_release]:
+            add_receiver_and_repository(cluster, host, directory)
         backup = directory / last_release
         history.recordings[last_release] = record(cluster, host, history.viewer, backup)
     cluster.upgrade(host)
@@ -167,6 +175,13 @@ def fill_with_first_release(cluster, host, directory):
         created = cluster.swarmpy(host, "create", "token", name, "-n", "team")
         (directory / name).write_text(created.stdout)
     return History({}, directory / "viewer", directory / "admin", token)
+
+
+def add_receiver_and_repository(cluster, host, directory):
+    cluster.swarmpy(host, "notify", "add", "hook", "json://127.0.0.1:9099", "-n", "unused")
+    flags = ("--password-file", "-", "--state-schedule=off")
+    location = str(directory / "repository")
+    cluster.swarmpy(host, "repository", "add", "main", location, *flags, stdin="password")
 
 
 def record(cluster, host, identity, backup):
@@ -295,9 +310,8 @@ def test_the_swarm_held_every_kind_of_object(history):
 
 def test_every_row_is_intact_after_the_upgrade(cluster, before):
     after = cluster.rows(cluster.hosts[0])
-    for subnet in (one for node in after.node for one in node.description.subnets):
-        subnet.ClearField("addresses")  # the releases did not report them
-    may_change = r"node\.\w+\.(status\.since_ms|description\.swarmpy_version)"
+    reported = "swarmpy_version|protocols|capabilities|subnets"
+    may_change = rf"node\.\w+\.(status\.since_ms|description\.({reported}))"
     assert lost_from_store(before.rows, after, may_change=may_change) == []
 
 

@@ -1,4 +1,4 @@
-"""A worker keeps its task through restarts while its manager still runs release 0.1."""
+"""A worker keeps its task through restarts while its manager still runs the latest release."""
 
 import contextlib
 import json
@@ -8,7 +8,7 @@ import tempfile
 import pytest
 
 from tests.e2e.command_line import swarmpy
-from tests.release.checkout import environment_for, release_tree
+from tests.release.checkout import LATEST, environment_for, release_tree
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
@@ -20,7 +20,7 @@ if sys.orig_argv[1:3] == ["-m", "swarmpy.daemon"]:
 
 
 def test_slow_restarts_under_a_released_leader_keep_the_task(tmp_path):
-    release = environment_for(release_tree())
+    release = environment_for(release_tree(LATEST))
     (tmp_path / "sitecustomize.py").write_text(SLOW_START)
     with contextlib.ExitStack() as stack:
         root = stack.enter_context(tempfile.TemporaryDirectory())
@@ -42,7 +42,7 @@ def test_slow_restarts_under_a_released_leader_keep_the_task(tmp_path):
         on_worker = ("--constraint", "node.role==worker")
         run("service", "create", "--name", "idle", *on_worker, "none", "sleep", "1000")
         tasks = json.loads(run("service", "ps", "idle", "--format", "json"))
-        for _ in ("announced by the command", "announced by the daemon"):
+        for _ in ("announced by the release", "announced by today's code"):
             run("restart", "--state-dir", f"{root}/2", PYTHONPATH=str(tmp_path))
             assert json.loads(run("service", "ps", "idle", "--format", "json")) == tasks
         assert "NodeDown" not in run("events")

@@ -10,7 +10,6 @@ from tests.e2e.cluster import until
 from tests.e2e.deployments.shop import Shop, import_images
 from tests.e2e.postgres_image import import_postgres
 from tests.e2e.workloads.test_one_writer import Database
-from tests.release.checkout import LATEST, environment_for, release_tree
 from tests.release.mixed_cluster import MixedCluster
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
@@ -30,16 +29,12 @@ volumes:
 """
 
 
-class LatestReleaseCluster(MixedCluster):
-    def environment(self, host):
-        return {} if host in self.upgraded else environment_for(release_tree(LATEST))
-
-
 class Site:
     """Three managers, any of which can run the database."""
 
     def __init__(self, hosts, directory):
-        self.cluster, self.file = LatestReleaseCluster(hosts), directory / "compose.yaml"
+        self.cluster = MixedCluster(hosts, release="0.2.0")  # the last that binds no plain volume
+        self.file = directory / "compose.yaml"
         self.databases = {host: Database(host, directory) for host in hosts}
         self.home = hosts[0]
         """The host on which the database ran last."""
@@ -87,9 +82,7 @@ class Site:
 
 def upgrade(site):
     before = site.containers()
-    for host in site.cluster.hosts:
-        site.cluster.upgraded.add(host)
-        site.cluster.swarmpy(host, "restart", "--state-dir", str(site.cluster.state_dir(host)))
+    site.cluster.upgrade_all_stopped()
 
     def is_bound():
         [summary] = site.cluster.json(site.home, "volume", "ls")

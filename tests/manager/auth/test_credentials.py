@@ -3,7 +3,6 @@
 import pytest
 
 from swarmpy.core.auth.credentials import ACTIVE_MAX, REVOKED_MAX, with_issued, with_revoked
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, WrongState
 from swarmpy.manager.api.access.credentials import Accounts
 from swarmpy.manager.auth.credential_check import (
@@ -21,20 +20,12 @@ from swarmpy.testing import builders
 from tests.manager.one_manager import leader_context, manager_peer, put
 
 
-async def set_protocols(ctx, protocols):
-    async with ctx.store.update() as tx:
-        with tx.nodes.edit("m1") as node:
-            del node.description.protocols[:]
-            node.description.protocols.extend(protocols)
-
-
 @pytest.fixture
 async def ctx():
     leader = await leader_context()
     await put(
         leader.store, accounts=[Account(id=name, spec={"name": name}) for name in ("ci", "qa")]
     )
-    await set_protocols(leader, to_wire(SUPPORTED))
     return leader
 
 

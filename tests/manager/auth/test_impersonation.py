@@ -2,8 +2,7 @@
 
 import pytest
 
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
-from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.rpc.call_metadata import IMPERSONATE, Impersonation, attached
@@ -17,17 +16,9 @@ def acting_as(user, *groups):
     return attached(IMPERSONATE, Impersonation(user, groups).encode())
 
 
-async def set_leader_versions(swarm, protocols):
-    async with swarm.store.update() as tx:
-        with tx.nodes.edit("m1") as leader:
-            leader.description.ClearField("protocols")
-            leader.description.protocols.extend(protocols)
-
-
 @pytest.fixture
 async def swarm():
     async with tenants() as fixture:
-        await set_leader_versions(fixture, to_wire(SUPPORTED))
         yield fixture
 
 
@@ -80,12 +71,6 @@ async def test_rules_are_listed_for_one_namespace(swarm):
     assert await swarm.ed.access_rules("b") == []
     rules = [(one.verbs, one.resources, one.paths) for one in await swarm.admin.access_rules("b")]
     assert rules == [(["*"], ["*"], []), (["*"], [], ["*"])]
-
-
-async def test_a_follower_does_not_forward_to_a_leader_that_would_ignore_it(swarm):
-    await set_leader_versions(swarm, [])
-    with acting_as(UNKNOWN_USER), pytest.raises(WrongState, match="older version"):
-        await swarm.admin.scale("b_web", 0)
 
 
 @pytest.mark.parametrize("value", ["", "[]", '[""]', '["", "group"]', "[1]", '"alice"', "[" * 2000])

@@ -26,7 +26,14 @@ from swarmpy.security.certificates import new_key_and_csr, read_certificate, sub
 from swarmpy.security.tokens import Token, parse
 from swarmpy.testing import builders
 from tests.manager.fake_agent import Swarm
-from tests.manager.one_manager import AUTHORITY, leader_context, manager_peer, put, worker
+from tests.manager.one_manager import (
+    AUTHORITY,
+    leader_context,
+    manager_peer,
+    put,
+    this_version,
+    worker,
+)
 from tests.manager.stopped_clock import StoppedClock
 
 _, CSR_PEM = new_key_and_csr()
@@ -58,6 +65,7 @@ class JoinFixture:
             secret=self.token.secret,
             csr_pem=CSR_PEM,
             now_ms=self.ctx.now_ms,
+            **this_version(),
         )
         request.MergeFrom(JoinRequest(**changes))  # type: ignore[arg-type]
         return request
@@ -96,6 +104,17 @@ async def test_a_manager_token_returns_a_manager_certificate_and_the_quorum_memb
     response = await fixture.join()
     assert subject_of(read_certificate(response.certificate_pem)).role == NODE_ROLE_MANAGER
     assert [(m.node_id, m.raft_address) for m in response.members] == [("m1", "m1:2377")]
+
+
+@pytest.mark.parametrize("role", [NODE_ROLE_WORKER, NODE_ROLE_MANAGER])
+async def test_a_node_of_release_0_2_is_refused_and_the_token_stays_valid(role) -> None:
+    fixture = await new_join_fixture(role)
+    request = fixture.request()
+    request.ClearField("capabilities")
+    with pytest.raises(WrongState, match=r"before 0\.3.*upgrade it") as refused:
+        await Enrollment(fixture.ctx).admit(request)
+    assert "install.sh" in refused.value.remedy
+    assert (len(fixture.ctx.store.view.nodes), fixture.uses_left()) == (1, 1)
 
 
 async def test_a_token_is_limited_to_its_number_of_uses() -> None:

@@ -20,7 +20,7 @@ from swarmpy.security.possession import sign_request
 from swarmpy.security.tokens import parse
 from swarmpy.testing import builders
 from tests.manager.auth.test_join import join_over_sockets
-from tests.manager.one_manager import AUTHORITY, leader_context, put
+from tests.manager.one_manager import AUTHORITY, leader_context, put, this_version
 from tests.manager.stopped_clock import EPOCH_S
 
 DAY_S = 86400
@@ -44,6 +44,7 @@ def request(identity, token=None):
         csr_signature=sign_request(identity.key_pem, CSR_PEM),
         token_id=token and token.token_id,
         secret=token and token.secret,
+        **this_version(),
     )
 
 

@@ -7,19 +7,17 @@ from dataclasses import replace
 import pytest
 
 from swarmpy.core.auth.ca_rotation import advance, pending_nodes, required_state, trusted_roots
-from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.daemon.keys.self_signing import sign_from_state
 from swarmpy.errors import PermissionDenied, Unavailable, WrongState
 from swarmpy.manager.api.access.credentials import Accounts, Tokens
 from swarmpy.manager.api.cluster import Clusters
 from swarmpy.manager.auth.credential_check import require_valid
-from swarmpy.manager.auth.join import Enrollment, JoinServer, sign_node_certificate
+from swarmpy.manager.auth.join import JoinServer, sign_node_certificate
 from swarmpy.manager.certs.ca_rotation import CaRotator
 from swarmpy.manager.certs.host_certificates import HostCertificateIssuer
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.dispatcher_pb2 import RenewCertificateRequest, ReportCaRequest
-from swarmpy.pb.join_pb2 import JoinRequest
 from swarmpy.pb.objects_pb2 import (
     CA_ROTATION_PHASE_ISSUE,
     CA_ROTATION_PHASE_RETIRE,
@@ -46,10 +44,6 @@ from tests.manager.one_manager import leader_context, put, worker
 async def ctx():
     leader = await leader_context()
     await put(leader.store, nodes=[builders.node("w1")], accounts=[Account(id="ci")])
-    async with leader.store.update() as tx:
-        for node_id in ("m1", "w1"):
-            with tx.nodes.edit(node_id) as node:
-                node.description.protocols.extend(to_wire(SUPPORTED))
     return leader
 
 
@@ -133,18 +127,6 @@ async def test_a_credential_issued_during_the_pause_outlasts_the_rotation(ctx):
     await next_phase(ctx)
     peer = peer_of_certificate(read_certificate(response.certificate_pem))
     require_valid(ctx.store.view, peer.certificate)
-
-
-async def test_older_nodes_prevent_a_rotation_and_cannot_join_during_one(ctx):
-    await put(ctx.store, nodes=[builders.node("old")])
-    with pytest.raises(WrongState, match=r"older version.*old"):
-        await rotate(ctx)
-    assert not ctx.store.view.cluster.HasField("ca_rotation")
-    async with ctx.store.update() as tx:
-        tx.nodes.delete("old")
-    await rotate(ctx)
-    with pytest.raises(WrongState, match="rotating its CA"):
-        await Enrollment(ctx).admit(JoinRequest(now_ms=ctx.now_ms))
 
 
 @pytest.mark.parametrize("steps", [0, 1])

@@ -1,7 +1,8 @@
-"""The leader rejects a node that has no protocol version in common with the swarm."""
+"""The leader rejects a node that is too old, or shares no protocol version with the swarm."""
 
 import pytest
 
+from swarmpy.core.cluster.capabilities import RELEASE_0_3
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, VersionRange, from_wire, to_wire
 from swarmpy.core.model.node import is_incompatible
 from swarmpy.errors import WrongState
@@ -11,11 +12,13 @@ from tests.manager.one_manager import hello, manager_peer, worker
 from tests.manager.stopped_clock import settle
 
 
-async def connect(swarm, peer, **versions):
+async def connect(swarm, peer, capabilities=RELEASE_0_3, **versions):
     message = hello(peer.node_id)
     message.description.hostname = peer.node_id
     ranges = {name: VersionRange(*ends) for name, ends in versions.items()}
-    message.description.protocols.extend(to_wire(ranges))
+    message.description.capabilities[:] = capabilities
+    message.description.ClearField("protocols")
+    message.description.protocols.extend(to_wire({**SUPPORTED, **ranges}))
     agent = FakeAgent(peer)
     agent.send(hello=message)
     swarm.run(agent.run_session(swarm.agents, swarm.leader_state))
@@ -23,9 +26,25 @@ async def connect(swarm, peer, **versions):
     return agent
 
 
-async def test_a_node_that_lists_no_versions_is_admitted_and_gets_the_leaders(swarm):
-    agent = await connect(swarm, worker("w1"))
+async def test_a_node_of_release_0_3_is_admitted_and_gets_the_leaders_versions(swarm):
+    agent = await connect(swarm, worker("w1"), dispatcher=(1, 2))
     assert from_wire(agent.last("welcome").protocols) == SUPPORTED
+
+
+@pytest.mark.parametrize("dispatcher", [(1, 1), (1, 2)], ids=["0.1", "0.2"])
+@pytest.mark.parametrize("peer", [worker("w1"), manager_peer("w1")], ids=["worker", "manager"])
+async def test_an_older_release_is_refused_until_it_is_upgraded(swarm, peer, dispatcher):
+    for _ in range(2):
+        agent = await connect(swarm, peer, capabilities=(), dispatcher=dispatcher)
+    assert isinstance(agent.error, WrongState)
+    assert "swarmpy upgrade --force" in agent.error.remedy
+    assert agent.received == []
+    view = swarm.ctx.store.view
+    assert is_incompatible(view.nodes.get("w1"))
+    assert "before 0.3" in view.nodes.get("w1").status.incompatibility
+    assert [event.reason for event in view.events].count("NodeIncompatible") == 1
+    assert (await connect(swarm, peer)).error is None
+    assert not is_incompatible(view.nodes.get("w1"))
 
 
 @pytest.mark.parametrize("protocol", ["dispatcher", "gossip", "tunnel"])

@@ -36,7 +36,7 @@ from swarmpy.image_archive import ZSTD_MAGIC
 from swarmpy.manager.dispatcher.assignments import assignments_for
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.images import keeper
-from swarmpy.manager.images.queries import UPGRADE_NOTICE, may_fetch
+from swarmpy.manager.images.queries import may_fetch
 from swarmpy.manager.server import ResponseWriter
 from swarmpy.manager.version_gate import require_can_manage
 from swarmpy.pb.audit_pb2 import AUDIT_OUTCOME_STARTED, AUDIT_OUTCOME_SUCCEEDED, AuditQuery
@@ -465,14 +465,8 @@ async def test_a_push_to_the_default_namespace_is_pointed_out_to_a_stack(swarm):
     assert "swarmpy image push app:1 --namespace a" in warnings[0]
 
 
-async def test_nodes_of_the_first_release_get_no_pushed_image(swarm):
+async def test_a_manager_must_know_pushed_images_once_one_is_stored(swarm):
     await swarm.push(ONE)
-    await swarm.deploy()
-    await swarm.edit_node("w3", lambda node: node.description.ClearField("protocols"))
-
-    with pytest.raises(WrongState, match=r"capability pushed-images, .*: w3"):
-        await swarm.push(TWO)
-    assert (await swarm.assign("w3")).spec.containers[0].image == UPGRADE_NOTICE
     with pytest.raises(WrongState, match=r"this swarm uses: .*pushed-images"):
         require_can_manage(swarm.store.view, "w3", RELEASE_0_1)
 

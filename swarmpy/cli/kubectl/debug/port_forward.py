@@ -37,7 +37,7 @@ def port_forward(
         found = find_pods(client, pod, Selection(namespace))[0]
         task = client.task(found["metadata"]["uid"])
         mappings = [_parse_port_mapping(text) for text in ports]
-        client.run(_forward(address, pod_ports(client.client, found, task), mappings))
+        client.run(_forward(address, pod_ports(client.client, task), mappings))
 
 
 def _parse_port_mapping(text: str) -> tuple[int, int]:

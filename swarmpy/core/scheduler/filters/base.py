@@ -11,7 +11,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
-from swarmpy.core.auth.pod_security import checks_image_user
 from swarmpy.core.cluster.capabilities import Capability, capabilities_for
 from swarmpy.core.container.devices import plugins_of
 from swarmpy.core.model.binds import BindLocation, bind_locations
@@ -48,8 +47,6 @@ class TaskRequirements:
     priority: int = 0
     pod_security: str = ""
     """The Pod Security Standard that the task was admitted under, if any."""
-    checks_image_user: bool = False
-    """The node must verify that the image's user is not root."""
     capabilities: frozenset[Capability] = frozenset()
     binds: tuple[BindLocation, ...] = ()
     image_platforms: tuple[str, ...] = ()
@@ -93,7 +90,6 @@ class TaskRequirements:
             plugins_of(task),
             task.spec.priority,
             task.pod_security,
-            checks_image_user(task),
             capabilities_for(task.spec),
             bind_locations(task.spec),
             tuple(task.image_platforms),
