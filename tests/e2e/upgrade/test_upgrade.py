@@ -449,5 +449,6 @@ def test_the_backup_of_each_release_is_restored_whole(cluster, history):
         until(lambda: "second" in cluster.get(empty, 8080), WAIT_S, "the restored swarm serves")
         # A restore replaces the old managers, so their tasks and images are placed again.
         may_change = r"node\.|task\.|(volume|pushed_image)\.\w+\.node_ids|cluster\.\w+\.gossip_keys"
+        may_change += r"|repository\.\w+\.owner_id"  # the restored swarm takes it over
         assert lost_from_store(recording.rows, cluster.rows(empty), may_change=may_change) == []
         leave(cluster, empty)
