@@ -138,7 +138,7 @@ class ClusterCalls(Calls):
         nodes trust both roots, so that account credentials can be replaced first.
 
         Raises:
-            WrongState: a node runs an older version, or it is too late to pause.
+            WrongState: it is too late to pause.
         """
         return await self._connection.write(lambda c: c.RotateCa, RotateCaRequest(pause=pause))
 

@@ -108,7 +108,7 @@ class ImageCalls(StreamCalls, ServiceCalls):
         Raises:
             NotFound: the local engine has no such image.
             CannotBePlaced: no node has the image's platform.
-            WrongState: a node runs an older version, or no node has an engine.
+            WrongState: no node has an engine, or a manager lacks the capability.
             StorageFull, Unavailable: the image was not stored; the name keeps its old content.
         """
         from swarmpy.client.image_upload import LocalImage, push_without_layers, upload  # noqa: PLC0415
