@@ -327,6 +327,8 @@ def _apply_health(container: ContainerSpec, flags: ContainerFlags) -> None:
             setattr(check, f"{field}_s", duration_s(text))
     if flags.health_retries is not None:
         check.retries = flags.health_retries
+    if not check.ListFields():
+        container.ClearField("health_check")  # the managers reject an empty one
 
 
 def _apply_probes_and_hooks(container: ContainerSpec, flags: ContainerFlags) -> None:
