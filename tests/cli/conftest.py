@@ -8,29 +8,39 @@ import pytest
 from typer.testing import CliRunner
 
 from swarmpy.cli.main import app
-from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from tests.client.fake_control import FakeControl
-from tests.client.served import served
+from tests.client.served import Endpoint, ServedSwarm, served
 
 Run = Callable[..., Any]
 
 
 @pytest.fixture
-def control() -> FakeControl:
-    return FakeControl()
+def swarm() -> Iterator[ServedSwarm]:
+    with served() as swarm:
+        yield swarm
 
 
 @pytest.fixture
-def run(control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Run]:
-    """Return a function that runs `swarmpy` with the given arguments against a fake swarm."""
-    with served(control, tmp_path / "s.sock") as address:
-        monkeypatch.setenv("SWARMPY_HOST", address)
-        monkeypatch.delenv("SWARMPY_DEBUG", raising=False)
-        yield lambda *words, stdin=None: CliRunner().invoke(app, list(words), input=stdin)
+def endpoint(swarm: ServedSwarm, tmp_path: Path) -> Iterator[Endpoint]:
+    with swarm.listening(tmp_path / "s.sock") as endpoint:
+        yield endpoint
 
 
-def only_spec(control: FakeControl) -> ServiceSpec:
-    [service] = control.rows["services"].values()
-    assert isinstance(service, Service)
-    return service.spec
+@pytest.fixture
+def run(endpoint: Endpoint, monkeypatch: pytest.MonkeyPatch) -> Run:
+    """Return a function that runs `swarmpy` with the given arguments against `swarm`."""
+    monkeypatch.setenv("SWARMPY_HOST", endpoint.address)
+    monkeypatch.delenv("SWARMPY_DEBUG", raising=False)
+    return lambda *words, stdin=None: CliRunner().invoke(app, list(words), input=stdin)
+
+
+def only_spec(swarm: ServedSwarm) -> ServiceSpec:
+    return swarm.only("services").spec
+
+
+def create_objects(run: Run, **names: str) -> None:
+    """Create objects for a service to refer to: `create_objects(run, secret="key other")`."""
+    for kind, listed in names.items():
+        for name in listed.split():
+            file = [] if kind == "network" else ["-"]
+            assert run(kind, "create", name, *file, stdin="content").exit_code == 0

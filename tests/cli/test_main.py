@@ -16,7 +16,7 @@ from swarmpy.cli.main import COMMANDS, app
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.raft.storage.disk import LocalDisk
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
+from tests.client.served import Endpoint
 
 
 def test_help_names_every_command() -> None:
@@ -80,9 +80,9 @@ def test_an_unknown_command_suggests_the_right_one(args: list[str], suggestion: 
     ids=lambda value: type(value).__name__ if isinstance(value, Exception) else str(value),
 )
 def test_errors_set_their_exit_code(
-    run: Run, control: FakeControl, error: errors.SwarmPyError, code: int
+    run: Run, endpoint: Endpoint, error: errors.SwarmPyError, code: int
 ) -> None:
-    control.failures["ListStacks"] = [error]
+    endpoint.failures["ListStacks"] = [error]
     assert run("stack", "ls").exit_code == code
 
 

@@ -75,7 +75,7 @@ def test_every_client_command_and_the_sdk_can_be_imported():
     [
         "node ls",
         "stack deploy -d -c {root}/compose-examples/hello.yaml hello",
-        "describe node alpha",
+        "describe node m1",
     ],
 )
 def test_commands_run_without_those_modules(run, command):

@@ -1,28 +1,29 @@
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
 
 from swarmpy.client.client import Client
-from tests.client.fake_control import FakeControl, serving
+from tests.client.served import Endpoint, ServedSwarm, served
 
 
 @pytest.fixture
-def control() -> FakeControl:
-    return FakeControl()
+def swarm() -> Iterator[ServedSwarm]:
+    with served() as swarm:
+        yield swarm
 
 
 @pytest.fixture
-async def address(control: FakeControl, tmp_path: Path) -> AsyncIterator[str]:
-    async with serving(control, tmp_path / "s.sock") as address:
-        yield address
+def endpoint(swarm: ServedSwarm, tmp_path: Path) -> Iterator[Endpoint]:
+    with swarm.listening(tmp_path / "s.sock") as endpoint:
+        yield endpoint
 
 
 @pytest.fixture
-async def client(address: str) -> AsyncIterator[Client]:
-    async with await Client.connect(address) as client:
+async def client(endpoint: Endpoint) -> AsyncIterator[Client]:
+    async with await Client.connect(endpoint.address) as client:
         yield client
 
 

@@ -12,14 +12,13 @@ from swarmpy.pb.specs_pb2 import (
 from swarmpy.testing import builders
 
 
-def web(name: str = "web", *, replicas: int = 2, fake: str = "") -> ServiceSpec:
-    """Return a single-container service; `fake` scripts the outcome of its tasks."""
-    return ServiceSpec(
-        name=name,
-        labels={"fake": fake} if fake else {},
-        replicated=ReplicatedMode(replicas=replicas),
-        task=TaskSpec(containers=[ContainerSpec(name="main", image="demo")]),
-    )
+def web(name: str = "web", *, replicas: int = 2, cpus: float = 0, **script: object) -> ServiceSpec:
+    """Return a single-container service. `script` has the `fake.*` labels of `FakeRuntime`."""
+    labels = {f"fake.{key}": str(value) for key, value in script.items()}
+    task = TaskSpec(containers=[ContainerSpec(name="main", image="demo", labels=labels)])
+    if cpus:
+        task.reservations.CopyFrom(builders.resources(cpus))
+    return ServiceSpec(name=name, replicated=ReplicatedMode(replicas=replicas), task=task)
 
 
 def nightly() -> CronJobSpec:

@@ -21,7 +21,7 @@ from swarmpy.errors import (
     SwarmPyError,
     Unavailable,
 )
-from tests.client.fake_control import FakeControl, serving
+from tests.client.served import Endpoint, ServedSwarm
 from tests.client.specs import web
 
 
@@ -31,11 +31,11 @@ from tests.client.specs import web
     ids=lambda error: type(error).__name__,
 )
 async def test_a_read_is_retried_when_the_managers_are_unavailable(
-    client: Client, control: FakeControl, error: SwarmPyError
+    client: Client, endpoint: Endpoint, error: SwarmPyError
 ) -> None:
-    control.failures["ListNodes"] = [error, error]
+    endpoint.failures["ListNodes"] = [error, error]
     assert len((await client.nodes()).nodes) == 2
-    assert control.calls == ["ListNodes"] * 3
+    assert endpoint.calls == ["ListNodes"] * 3
 
 
 @pytest.mark.parametrize(
@@ -44,46 +44,46 @@ async def test_a_read_is_retried_when_the_managers_are_unavailable(
     ids=lambda error: type(error).__name__,
 )
 async def test_a_write_is_retried_when_nothing_was_written(
-    client: Client, control: FakeControl, error: SwarmPyError
+    client: Client, endpoint: Endpoint, error: SwarmPyError
 ) -> None:
-    control.failures["CreateService"] = [error]
+    endpoint.failures["CreateService"] = [error]
     await client.create_service(web())
-    assert control.calls == ["CreateService"] * 2
+    assert endpoint.calls == ["CreateService"] * 2
 
 
 async def test_a_write_with_an_unknown_outcome_is_not_retried(
-    client: Client, control: FakeControl
+    client: Client, endpoint: Endpoint
 ) -> None:
-    control.failures["CreateService"] = [OutcomeUnknown("leadership was lost meanwhile")]
+    endpoint.failures["CreateService"] = [OutcomeUnknown("leadership was lost meanwhile")]
     with pytest.raises(OutcomeUnknown, match="leadership was lost"):
         await client.create_service(web())
-    assert control.calls == ["CreateService"]
+    assert endpoint.calls == ["CreateService"]
 
 
 async def test_a_write_whose_connection_breaks_may_have_happened(
-    client: Client, control: FakeControl
+    client: Client, endpoint: Endpoint
 ) -> None:
-    control.failures["CreateService"] = [Unavailable("socket closed")]
+    endpoint.failures["CreateService"] = [Unavailable("socket closed")]
     with pytest.raises(OutcomeUnknown, match="socket closed") as caught:
         await client.create_service(web())
     assert "check" in caught.value.remedy
-    assert control.calls == ["CreateService"]
+    assert endpoint.calls == ["CreateService"]
 
 
-async def test_an_unavailable_engine_is_not_retried(client: Client, control: FakeControl) -> None:
-    control.failures["ListNodes"] = [EngineUnavailable("no docker here")]
+async def test_an_unavailable_engine_is_not_retried(client: Client, endpoint: Endpoint) -> None:
+    endpoint.failures["ListNodes"] = [EngineUnavailable("no docker here")]
     with pytest.raises(EngineUnavailable):
         await client.nodes()
-    assert control.calls == ["ListNodes"]
+    assert endpoint.calls == ["ListNodes"]
 
 
-async def test_retries_time_out(address: str, control: FakeControl) -> None:
-    control.failures["ListNodes"] = [NoLeader.counted(1, 3) for _ in range(100)]
-    target = address.replace("unix://", "unix:")
+async def test_retries_time_out(endpoint: Endpoint) -> None:
+    endpoint.failures["ListNodes"] = [NoLeader.counted(1, 3) for _ in range(100)]
+    target = endpoint.address.replace("unix://", "unix:")
     async with Client(Connection([target], dial_local, patience_s=1)) as client:
         with pytest.raises(NoLeader, match="1 of 3 managers"):
             await client.nodes()
-    assert 1 < len(control.calls) < 20
+    assert 1 < len(endpoint.calls) < 20
 
 
 async def test_a_missing_socket_fails_immediately(tmp_path: Path) -> None:
@@ -100,42 +100,37 @@ async def test_a_stale_socket_file_fails_immediately(tmp_path: Path) -> None:
 
 
 async def test_the_client_reconnects_to_a_restarted_daemon(
-    control: FakeControl, tmp_path: Path
+    swarm: ServedSwarm, tmp_path: Path
 ) -> None:
     path = tmp_path / "s.sock"
-    async with serving(control, path) as address:
-        client = await Client.connect(address)
-
-    async def restart() -> None:
-        async with serving(control, path):
-            await asyncio.sleep(2)
-
+    with swarm.listening(path) as endpoint:
+        client = await Client.connect(endpoint.address)
     async with client, asyncio.timeout(5), asyncio.TaskGroup() as group:
-        restarted = group.create_task(restart())
-        assert len((await client.nodes()).nodes) == 2
-        restarted.cancel()
+        listing = group.create_task(client.nodes())
+        await asyncio.sleep(0)
+        with swarm.listening(path):
+            assert len((await listing).nodes) == 2
 
 
 @pytest.fixture
 async def two_managers(
-    control: FakeControl, tmp_path: Path
-) -> AsyncIterator[tuple[Client, FakeControl, FakeControl]]:
-    """Two managers that are dialled by name; the first is `control`."""
-    leader = FakeControl()
+    swarm: ServedSwarm, tmp_path: Path
+) -> AsyncIterator[tuple[Client, Endpoint, Endpoint]]:
+    """Two addresses that are dialled by name, after one that is unreachable."""
 
     def dial(name: str) -> grpc.aio.Channel:
         return dial_local(f"unix:{tmp_path}/{name}.sock")
 
-    async with (
-        serving(control, tmp_path / "follower.sock"),
-        serving(leader, tmp_path / "leader.sock"),
-        Client(Connection(["away", "follower"], dial)) as client,
+    with (
+        swarm.listening(tmp_path / "follower.sock") as follower,
+        swarm.listening(tmp_path / "leader.sock") as leader,
     ):
-        yield client, control, leader
+        async with Client(Connection(["away", "follower"], dial)) as client:
+            yield client, follower, leader
 
 
 async def test_the_next_address_is_tried_when_one_is_unreachable(
-    two_managers: tuple[Client, FakeControl, FakeControl],
+    two_managers: tuple[Client, Endpoint, Endpoint],
 ) -> None:
     client, follower, _ = two_managers
     await client.create_service(web())
@@ -143,7 +138,7 @@ async def test_the_next_address_is_tried_when_one_is_unreachable(
 
 
 async def test_the_reported_leader_is_followed_and_remembered(
-    two_managers: tuple[Client, FakeControl, FakeControl],
+    two_managers: tuple[Client, Endpoint, Endpoint],
 ) -> None:
     client, follower, leader = two_managers
     follower.failures["CreateService"] = [NotLeader.ask("leader")]
@@ -154,28 +149,29 @@ async def test_the_reported_leader_is_followed_and_remembered(
 
 
 async def test_a_watch_resyncs_after_losing_its_manager(
-    client: Client, control: FakeControl
+    client: Client, swarm: ServedSwarm, endpoint: Endpoint
 ) -> None:
+    config = await client.create_config("motd", b"hello")
     seen = []
-    async for changes in client.watch(["nodes"]):
+    async for changes in client.watch(["configs"]):
         seen.append((changes.resync, len(changes.rows)))
         if len(seen) == 1:
-            control.end_watches(NotLeader.ask(""))
+            endpoint.break_calls(NotLeader.ask(""))
         elif len(seen) == 2:
-            control.drop("nodes", control.find("nodes", "beta").id)
+            swarm.delete("configs", config.id)
         else:
-            assert [gone.table for gone in changes.removed] == ["nodes"]
+            assert [gone.table for gone in changes.removed] == ["configs"]
             break
-    assert seen == [(True, 2), (True, 2), (False, 0)]
+    assert seen == [(True, 1), (True, 1), (False, 0)]
 
 
 async def test_closing_a_watch_cancels_it_on_the_manager(
-    client: Client, control: FakeControl
+    client: Client, endpoint: Endpoint
 ) -> None:
     watch = client.watch()
     await anext(watch)
-    assert control.watchers == 1
+    assert endpoint.active["Watch"] == 1
     await watch.aclose()
     async with asyncio.timeout(2):
-        while control.watchers:
+        while endpoint.active["Watch"]:
             await asyncio.sleep(0.01)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
-import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -16,10 +16,7 @@ from swarmpy.client.client import Client
 from swarmpy.client.contexts import Context
 from swarmpy.client.targets import SshManagers, contexts_file
 from swarmpy.errors import InvalidInput, NotFound
-from swarmpy.pb.control_pb2_grpc import add_ControlServicer_to_server
-from swarmpy.rpc.grpc_transport import GrpcTransport
-from swarmpy.security.certificates import Authority
-from tests.client.test_remote import issue
+from tests.client.test_remote import advertise, install_authority, issue
 
 GOLDEN = Path(__file__).parent / "golden/contexts-v1.json"
 """Written by the first version with contexts. Never change it."""
@@ -104,34 +101,24 @@ async def test_an_address_and_a_context_exclude_each_other():
 
 
 async def test_a_tls_context_learns_the_managers_and_survives_the_loss_of_one(
-    control, tmp_path, no_contexts, monkeypatch
+    swarm, tmp_path, no_contexts, monkeypatch
 ):
-    authority = Authority.create("c1", time.time())
-    manager, own = issue(authority, "n1"), issue(authority, "n3")
+    own = issue(install_authority(swarm), "m1")
     identity = tmp_path / "own.pem"
     identity.write_bytes(own.key_pem + own.certificate_pem + own.ca_certificate_pem)
-    first, second = [
-        await GrpcTransport(lambda: manager).serve(
-            "127.0.0.1:0", lambda server: add_ControlServicer_to_server(control, server)
-        )
-        for _ in range(2)
-    ]
-    try:
-        for node, server in zip(control.rows["nodes"].values(), (first, second), strict=True):
-            node.manager.api_address = server.address
+    with swarm.listening(own) as second, ExitStack() as first_server:
+        first = first_server.enter_context(swarm.listening(own))
+        advertise(swarm, m1=first.address, w1=second.address)
         with contexts.edit() as stored:
             stored.contexts["tls"] = Context("tls", first.address, str(identity))
             stored.current = "tls"
         await (await Client.connect()).close()
         assert contexts.load().get("tls").managers == (first.address, second.address)
 
-        await first.stop(0)
+        first_server.close()
         monkeypatch.setenv("SWARMPY_IDENTITY", str(tmp_path / "missing.pem"))
         async with await Client.connect(context="tls") as client:
             assert len((await client.nodes()).nodes) == 2
         assert contexts.load().get("tls").managers == (second.address, first.address)
         with pytest.raises(InvalidInput, match=r"missing\.pem"):
             await Client.connect()
-    finally:
-        await first.stop(0)
-        await second.stop(0)

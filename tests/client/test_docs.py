@@ -1,4 +1,4 @@
-"""The guide's code runs: each block of docs/reference/sdk.md, in order, against one fake swarm."""
+"""The guide's code runs: each block of docs/reference/sdk.md, in order, against one swarm."""
 
 from __future__ import annotations
 
@@ -10,33 +10,31 @@ from pathlib import Path
 
 import pytest
 
-from tests.client.fake_control import FakeControl
-from tests.client.served import served
+from tests.client.served import Endpoint
 
 ROOT = Path(__file__).parents[2]
 GUIDE = (ROOT / "docs/reference/sdk.md").read_text()
 BLOCKS = re.findall(r"^```python\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)
 
 
-def test_every_block_of_the_guide_runs(tmp_path: Path) -> None:
+def test_every_block_of_the_guide_runs(endpoint: Endpoint, tmp_path: Path) -> None:
     assert len(BLOCKS) >= 6, "the guide has lost its code"
     program = tmp_path / "guide.py"
     program.write_text(
         "\n".join(f"def block_{n}():\n{_indented(b)}\nblock_{n}()" for n, b in enumerate(BLOCKS))
     )
-    with served(FakeControl(), tmp_path / "s.sock") as address:
-        done = subprocess.run(
-            [sys.executable, "-W", "error", str(program)],
-            cwd=tmp_path,
-            env={**os.environ, "SWARMPY_HOST": address, "PYTHONPATH": str(ROOT)},
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=False,
-        )
+    done = subprocess.run(
+        [sys.executable, "-W", "error", str(program)],
+        cwd=tmp_path,
+        env={**os.environ, "SWARMPY_HOST": endpoint.address, "PYTHONPATH": str(ROOT)},
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
     assert done.returncode == 0, done.stderr
     for expected in (
-        "alpha 10.0.0.2 leader",
+        "m1 m1 leader",
         "3 of 3 run",
         "exit code 0",
         "created service shop_web",

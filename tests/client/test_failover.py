@@ -12,10 +12,8 @@ from swarmpy.client import connection
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
 from swarmpy.client.dialing import dial_local
-from swarmpy.errors import NoLeader, NotFound, NotLeader, OutcomeUnknown, TimedOut
-from swarmpy.pb.control_pb2 import LogsResponse
+from swarmpy.errors import NoLeader, NotLeader, OutcomeUnknown, TimedOut
 from swarmpy.pb.dispatcher_pb2 import LogLine
-from tests.client.fake_control import FakeControl, serving
 from tests.client.served import served
 from tests.client.specs import web
 
@@ -45,13 +43,23 @@ async def black_hole(path, target):
         yield drops
 
 
-async def test_calls_fail_over_and_a_write_in_flight_is_not_repeated(control, tmp_path):
-    other = FakeControl()
+@pytest.fixture
+def first(swarm, tmp_path):
+    with swarm.listening(tmp_path / "first.sock") as endpoint:
+        yield endpoint
+
+
+@pytest.fixture
+def other(tmp_path):
+    """A manager with an event loop of its own."""
+    with served() as swarm, swarm.listening(tmp_path / "other.sock") as endpoint:
+        yield endpoint
+
+
+async def test_calls_fail_over_and_a_write_in_flight_is_not_repeated(first, other, tmp_path):
     async with (
-        serving(control, tmp_path / "behind.sock"),
-        serving(other, tmp_path / "other.sock"),
-        black_hole(tmp_path / "first.sock", tmp_path / "behind.sock") as drops,
-        client_of(tmp_path, "first", "other") as client,
+        black_hole(tmp_path / "relay.sock", tmp_path / "first.sock") as drops,
+        client_of(tmp_path, "relay", "other") as client,
         contextlib.aclosing(client.watch(["nodes"])) as watch,
         asyncio.timeout(25),
     ):
@@ -66,62 +74,77 @@ async def test_calls_fail_over_and_a_write_in_flight_is_not_repeated(control, tm
         assert sorted(other.calls) == ["ListNodes", "Watch"]
 
 
-async def test_a_manager_with_a_blocked_event_loop_keeps_its_clients(tmp_path):
-    class Busy(FakeControl):
-        async def CreateService(self, request, context):  # noqa: N802
-            time.sleep(7)
-            return await super().CreateService(request, context)
+async def test_a_manager_with_a_blocked_event_loop_keeps_its_clients(first, other, tmp_path):
+    async def block(handler, request, context):
+        time.sleep(7)
+        return await handler(request, context)
 
-    other = FakeControl()
-    with served(Busy(), tmp_path / "busy.sock"):
-        async with (
-            serving(other, tmp_path / "other.sock"),
-            client_of(tmp_path, "busy", "other") as client,
-        ):
-            await client.create_service(web())
+    first.wrappers["CreateService"] = block
+    async with client_of(tmp_path, "first", "other") as client:
+        await client.create_service(web())
     assert other.calls == []
 
 
-class Slow(FakeControl):
-    async def CreateService(self, request, context):  # noqa: N802
-        await asyncio.sleep(1)
-        return await super().CreateService(request, context)
+def hold_calls(endpoint, method):
+    """Make the calls of a method wait. Return the event that releases them."""
+    released = asyncio.Event()
+
+    async def hold(handler, request, context):
+        await released.wait()
+        return await handler(request, context)
+
+    endpoint.wrappers[method] = hold
+    return released
 
 
-async def test_moving_to_another_manager_does_not_cancel_a_write_in_flight(tmp_path):
-    first, other = Slow(), FakeControl()
+async def test_moving_to_another_manager_does_not_cancel_a_write_in_flight(
+    swarm, first, other, tmp_path
+):
+    released = hold_calls(first, "CreateService")
     first.failures["ListNodes"] = [NoLeader.counted(1, 3)]
-    async with (
-        serving(first, tmp_path / "first.sock"),
-        serving(other, tmp_path / "other.sock"),
-        client_of(tmp_path, "first", "other") as client,
-    ):
-        await asyncio.gather(client.create_service(web()), client.nodes())
+
+    async def move_on(client):
+        await client.nodes()
+        swarm.call(released.set)
+
+    async with client_of(tmp_path, "first", "other") as client:
+        await asyncio.gather(client.create_service(web()), move_on(client))
     assert other.calls == ["ListNodes"]
+    assert swarm.only("services").spec.name == "web"
 
 
-async def test_a_write_that_times_out_reports_that_it_may_have_been_applied(tmp_path, monkeypatch):
+async def test_a_write_that_times_out_reports_that_it_may_have_been_applied(
+    first, tmp_path, monkeypatch
+):
     monkeypatch.setattr(connection, "CALL_S", 0.2)
-    async with serving(Slow(), tmp_path / "slow.sock"), client_of(tmp_path, "slow") as client:
+    hold_calls(first, "CreateService")
+    async with client_of(tmp_path, "first") as client:
         with pytest.raises(TimedOut) as caught:
             await client.create_service(web())
     assert "may have been applied" in caught.value.remedy
 
 
-async def test_followed_logs_resume_after_a_leader_change_and_end_with_the_service(tmp_path):
-    lines = [LogLine(task_id="t1", at_ms=7, data=data) for data in (b"one", b"two")]
-    attempts = [(lines[:1], NotLeader.ask("")), (lines, NotLeader.ask("")), ([], NotFound("web"))]
+async def test_followed_logs_resume_after_a_leader_change_and_end_with_the_service(
+    swarm, endpoint, client, monkeypatch
+):
+    await client.create_service(web(replicas=1))
+    task = swarm.only("tasks")
+    printed = [b"one"]
 
-    class Interrupted(FakeControl):
-        async def Logs(self, request, context):  # noqa: N802
-            sent, error = attempts.pop(0)
-            if sent:
-                yield LogsResponse(lines=sent)
-            raise error
+    async def logs(task_id, _options):
+        """Unlike those of `FakeRuntime`, these lines keep their time when they are read again."""
+        for data in printed:
+            yield LogLine(task_id=task_id, node_id=task.node_id, at_ms=7, data=data)
+        await asyncio.Event().wait()
 
-    async with serving(Interrupted(), tmp_path / "m.sock"), client_of(tmp_path, "m") as client:
-        seen = [
-            line async for response in client.logs("web", follow=True) for line in response.lines
-        ]
-    assert seen == lines
-    assert attempts == []
+    monkeypatch.setattr(swarm.simulation.hosts[task.node_id].runtime, "logs", logs)
+    seen = []
+    async for response in client.logs("web", follow=True):
+        for line in response.lines:
+            seen.append(line.data)
+            printed[:] = [b"one", b"two"]
+            endpoint.break_calls(NotLeader.ask(""))
+            if line.data == b"two":
+                await client.remove_service("web")
+    assert seen == [b"one", b"two"]
+    assert endpoint.calls.count("Logs") == 3

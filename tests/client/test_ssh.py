@@ -9,7 +9,7 @@ import asyncio
 import os
 import subprocess
 import sys
-from contextlib import AsyncExitStack, suppress
+from contextlib import ExitStack, suppress
 
 import psutil
 import pytest
@@ -20,7 +20,8 @@ from swarmpy.client.contexts import Context
 from swarmpy.client.ssh import Ssh
 from swarmpy.client.targets import SshAddress, resolve
 from swarmpy.errors import DaemonUnreachable, InvalidInput, WrongState
-from tests.client.fake_control import FakeControl, serving
+from swarmpy.pb.objects_pb2 import Cluster
+from tests.client.test_remote import advertise
 from tests.e2e.command_line import SWARMPY
 
 STAND_IN = """#!/bin/sh
@@ -83,29 +84,24 @@ def ssh_processes():
 
 
 @pytest.fixture
-async def start_manager(tmp_path, monkeypatch, no_contexts):
-    """Return a function that serves a fake swarm at a host, and returns what stops it."""
+def start_manager(swarm, tmp_path, monkeypatch, no_contexts):
+    """Return a function that serves the manager at a host. It returns the endpoint, and a function
+    that stops it.
+    """
     (tmp_path / "ssh").write_text(STAND_IN.format(root=tmp_path, swarmpy=SWARMPY))
     (tmp_path / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    async with AsyncExitStack() as servers:
+    advertise(swarm, m1="10.0.0.1:2378", w1="10.0.0.2:2378")
+    with ExitStack() as servers:
 
-        async def start(host, control, advertised=""):
+        def start(host, advertised=""):
             (tmp_path / host).mkdir(exist_ok=True)
             (tmp_path / host / "node.json").write_text(f'{{"advertise_address": "{advertised}"}}')
-            server = await servers.enter_async_context(AsyncExitStack())
-            await server.enter_async_context(serving(control, tmp_path / host / "s.sock"))
-            return server.aclose
+            server = servers.enter_context(ExitStack())
+            return server.enter_context(swarm.listening(tmp_path / host / "s.sock")), server.close
 
         yield start
     assert ssh_processes() == []
-
-
-def two_managers():
-    control = FakeControl()
-    for node, host in zip(control.rows["nodes"].values(), ("10.0.0.1", "10.0.0.2"), strict=True):
-        node.manager.api_address = f"{host}:2378"
-    return control
 
 
 def create_context(host):
@@ -114,13 +110,12 @@ def create_context(host):
 
 
 async def test_a_context_learns_the_managers_and_fails_over(start_manager):
-    control = two_managers()
-    stop_first = await start_manager("first", control, "10.0.0.1")
-    await start_manager("10.0.0.2", control, "10.0.0.2")
+    _, stop_first = start_manager("first", "10.0.0.1")
+    start_manager("10.0.0.2", "10.0.0.2")
     create_context("ssh://first")
     async with await Client.connect(context="shop") as client:
         assert contexts.load().get("shop").managers == ("ssh://first", "ssh://configured@10.0.0.2")
-        await stop_first()
+        stop_first()
         listings = await asyncio.gather(*(client.nodes() for _ in range(3)))
         assert [len(listing.nodes) for listing in listings] == [2, 2, 2]
         assert len(ssh_processes()) == 1
@@ -129,13 +124,15 @@ async def test_a_context_learns_the_managers_and_fails_over(start_manager):
 
 
 async def test_a_context_does_not_follow_its_host_into_another_swarm(start_manager):
-    stop = await start_manager("first", two_managers(), "10.0.0.1")
+    async def of_another_swarm(handler, request, context):
+        cluster = Cluster.FromString(await handler(request, context))
+        cluster.id = "other"
+        return cluster.SerializeToString()
+
+    endpoint, _ = start_manager("first", "10.0.0.1")
     create_context("ssh://first")
     await (await Client.connect(context="shop")).close()
-    await stop()
-    other = FakeControl()
-    other.cluster.id = "other"
-    await start_manager("first", other)
+    endpoint.wrappers["GetCluster"] = of_another_swarm
     with pytest.raises(DaemonUnreachable) as caught:
         await Client.connect(context="shop")
     first, second = caught.value.message.splitlines()
@@ -144,13 +141,11 @@ async def test_a_context_does_not_follow_its_host_into_another_swarm(start_manag
 
 
 async def test_a_manager_that_became_a_worker_is_skipped(start_manager):
-    worker, control = FakeControl(), FakeControl()
+    (worker, _), (manager, _) = start_manager("first"), start_manager("second")
     worker.failures["GetCluster"] = [WrongState("this node is a worker")]
-    await start_manager("first", worker)
-    await start_manager("second", control)
     async with await Client.connect("ssh://first,ssh://second") as client:
         await client.nodes()
-    assert "ListNodes" in control.calls
+    assert "ListNodes" in manager.calls
     assert "ListNodes" not in worker.calls
 
 

@@ -5,28 +5,18 @@ from __future__ import annotations
 import inspect
 import threading
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 import swarmpy
 from swarmpy.errors import NotFound
-from tests.client.fake_control import FakeControl
-from tests.client.served import served
+from tests.client.served import Endpoint
 from tests.client.specs import web
 
 
 @pytest.fixture
-def control() -> FakeControl:
-    return FakeControl()
-
-
-@pytest.fixture
-def client(control: FakeControl, tmp_path: Path) -> Iterator[swarmpy.SyncClient]:
-    with (
-        served(control, tmp_path / "s.sock") as address,
-        swarmpy.SyncClient.connect(address) as client,
-    ):
+def client(endpoint: Endpoint) -> Iterator[swarmpy.SyncClient]:
+    with swarmpy.SyncClient.connect(endpoint.address) as client:
         yield client
 
 
@@ -43,24 +33,24 @@ def test_it_has_every_method_of_the_async_client() -> None:
 
 
 def test_calls_return_results_and_raise_errors(client: swarmpy.SyncClient) -> None:
-    assert [node.description.hostname for node in client.nodes().nodes] == ["alpha", "beta"]
+    assert [node.description.hostname for node in client.nodes().nodes] == ["m1", "w1"]
     with pytest.raises(NotFound):
         client.service("nothing")
 
 
 def test_streams_are_iterators(client: swarmpy.SyncClient) -> None:
-    service = client.create_service(web(replicas=1))
+    service = client.create_service(web(replicas=1, log="hello"))
     assert [progress.done for progress in client.wait(service, steady_s=0)] == [True]
-    assert [len(response.lines) for response in client.logs("web")] == [1, 0]
+    assert [line.data for response in client.logs("web") for line in response.lines] == [b"hello"]
 
 
-def test_leaving_a_stream_early_ends_it(client: swarmpy.SyncClient, control: FakeControl) -> None:
+def test_leaving_a_stream_early_ends_it(client: swarmpy.SyncClient, endpoint: Endpoint) -> None:
     watch = client.watch()
     next(watch)
-    assert control.watchers == 1
+    assert endpoint.active["Watch"] == 1
     watch.close()  # type: ignore[attr-defined]
     client.nodes()
-    assert control.watchers == 0
+    assert endpoint.active["Watch"] == 0
 
 
 def test_closing_it_ends_its_thread_and_its_streams(

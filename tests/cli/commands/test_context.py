@@ -18,7 +18,7 @@ from swarmpy.errors import Locked
 
 @pytest.fixture
 def swarm_address(run, tmp_path, monkeypatch):
-    """The fake swarm's address. Nothing selects it, and the local socket does not exist."""
+    """The swarm's address. Nothing selects it, and the local socket does not exist."""
     address = os.environ["SWARMPY_HOST"]
     monkeypatch.delenv("SWARMPY_HOST")
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
@@ -32,7 +32,7 @@ def test_create_use_list_and_remove(run, swarm_address):
     assert run("context", "show").stdout == "default\n"
     assert run("node", "ls").exit_code == 1
     assert run("context", "use", "shop").exit_code == 0
-    assert "alpha" in run("node", "ls").stdout
+    assert "m1" in run("node", "ls").stdout
     assert run("config", "ls").exit_code == 0
     assert run("kubectl", "config", "current-context").stdout == "shop\n"
     assert "shop *" in run("context", "ls").stdout
@@ -80,7 +80,7 @@ def test_the_flag_wins_over_the_environment_which_wins_over_the_current_context(
         "get nodes --context=shop",
         "kubectl --context shop get no",
     ):
-        assert "alpha" in run(*words.split()).stdout
+        assert "m1" in run(*words.split()).stdout
     assert os.environ["SWARMPY_HOST"] == "unix:///nowhere"
     assert "SWARMPY_CONTEXT" not in os.environ
     assert run("--context", "", "node", "ls").exit_code == 2
@@ -94,23 +94,23 @@ def test_a_command_for_this_host_refuses_the_flag(run, command):
     assert "acts on this host" in result.stderr
 
 
-def test_commands_for_this_host_ignore_the_current_context(run, swarm_address, control, tmp_path):
+def test_commands_for_this_host_ignore_the_current_context(run, swarm_address, endpoint, tmp_path):
     run("context", "create", "shop", "--host", swarm_address, "--use")
     assert locate.local_socket_path(None) == resolve(None).path == tmp_path / "none"
     assert "Context: shop" in run("status").stderr  # there is no local node
 
-    control.calls.clear()
+    endpoint.calls.clear()
     (tmp_path / "none").touch()
     assert "Context" not in run("status").stderr
-    assert control.calls == []
+    assert endpoint.calls == []
     assert "Context: shop" in run("--context", "shop", "status").stderr
 
 
 def test_backup_of_a_context_never_reads_the_local_nodes_files(
-    run, swarm_address, control, tmp_path
+    run, swarm_address, endpoint, tmp_path
 ):
     run("context", "create", "shop", "--host", swarm_address, "--use")
-    control.failures["GetBackup"] = [Locked.node("manager")]
+    endpoint.failures["GetBackup"] = [Locked.node("manager")]
     assert "this manager is locked" in run("backup", str(tmp_path / "file")).stderr
 
 

@@ -2,19 +2,12 @@
 
 from __future__ import annotations
 
-from swarmpy.pb.objects_pb2 import CronJob
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
+from tests.client.served import ServedSwarm
 
 
-def only_cron_job(control: FakeControl) -> CronJob:
-    [row] = control.rows["cron_jobs"].values()
-    assert isinstance(row, CronJob)
-    return row
-
-
-def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> None:
+def test_create_builds_the_spec_from_flags(run: Run, swarm: ServedSwarm) -> None:
     result = run(
         "cronjob", "create", "30 3 * * *", "backup:2", "--name", "nightly",
         "--time-zone", "Europe/Berlin", "--concurrency", "forbid", "--starting-deadline", "5m",
@@ -22,7 +15,7 @@ def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> No
         "--active-deadline", "1h", "--ttl-after-finish", "1d", "-e", "A=1", "--", "dump", "all",
     )  # fmt: skip
     assert result.exit_code == 0, result.output
-    row = only_cron_job(control)
+    row = swarm.only("cron_jobs")
     assert result.stdout == f"{row.id} nightly\n"
     spec, job = row.spec, row.spec.job
     assert (spec.schedule, spec.time_zone) == ("30 3 * * *", "Europe/Berlin")
@@ -34,34 +27,34 @@ def test_create_builds_the_spec_from_flags(run: Run, control: FakeControl) -> No
     assert list(job.task.containers[0].args) == ["dump", "all"]
 
 
-def test_update_applies_the_given_flags(run: Run, control: FakeControl) -> None:
+def test_update_applies_the_given_flags(run: Run, swarm: ServedSwarm) -> None:
     assert run("cronjob", "create", "@hourly", "backup:2", "--suspend", "-e", "A=1").exit_code == 0
-    assert only_cron_job(control).spec.suspend
+    assert swarm.only("cron_jobs").spec.suspend
     result = run(
         "cronjob", "update", "backup", "--schedule", "@daily", "--image", "backup:3", "--env-rm",
         "A", "--env-add", "B=2", "--failed-history", "5", "--no-suspend", "--args", "dump all",
     )  # fmt: skip
     assert result.stdout == "backup\n", result.output
-    spec = only_cron_job(control).spec
+    spec = swarm.only("cron_jobs").spec
     assert (spec.schedule, spec.failed_history, spec.suspend) == ("@daily", 5, False)
     [container] = spec.job.task.containers
     assert (container.image, dict(container.environment)) == ("backup:3", {"B": "2"})
     assert list(container.args) == ["dump", "all"]
 
 
-def test_a_cron_job_is_suspended_resumed_run_and_removed(run: Run, control: FakeControl) -> None:
+def test_a_cron_job_is_suspended_resumed_run_and_removed(run: Run, swarm: ServedSwarm) -> None:
     run("cronjob", "create", "@hourly", "backup:2")
     assert run("cronjob", "suspend", "backup").stdout == "backup\n"
-    assert only_cron_job(control).spec.suspend
+    assert swarm.only("cron_jobs").spec.suspend
     assert "suspended" in run("cronjob", "ls").stdout
     run("cronjob", "resume", "backup")
-    assert not only_cron_job(control).spec.suspend
+    assert not swarm.only("cron_jobs").spec.suspend
     assert run("cronjob", "run", "backup", "--detach").exit_code == 0
     listed = run("cronjob", "runs", "backup").stdout
     assert "manual" in listed
-    assert "waiting" in listed
+    assert "running" in listed
     run("cronjob", "rm", "backup")
-    assert not control.rows["cron_jobs"]
+    assert not swarm.rows("cron_jobs")
 
 
 def test_an_unknown_concurrency_policy_is_rejected(run: Run) -> None:

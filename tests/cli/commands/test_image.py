@@ -5,12 +5,21 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.cli.output.push_progress import ProgressBar
-from swarmpy.errors import CannotBePlaced, InUse, WrongState
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.core.cluster.capabilities import RELEASE_0_1
+from swarmpy.errors import InUse
+from swarmpy.pb.control_pb2 import DeployStackRequest
+from tests.client.served import served, with_docker
 from tests.images import SampleImage, install_docker
 
 IMAGE = SampleImage(b"layer")
 SHORT_ID = IMAGE.content_id[7:19]
+
+
+@pytest.fixture
+def swarm(tmp_path):
+    with served(with_docker) as swarm:
+        swarm.accept_images(tmp_path)
+        yield swarm
 
 
 @pytest.fixture
@@ -27,14 +36,18 @@ def deploy(run, tmp_path):
     return deploy
 
 
-def deployed_images(control):
-    return [row.spec.task.containers[0].image for row in control.rows["services"].values()]
+def deployed_images(swarm):
+    return [row.spec.task.containers[0].image for row in swarm.rows("services")]
+
+
+def last_deployment(endpoint):
+    return DeployStackRequest.FromString(endpoint.last_request["DeployStack"])
 
 
 def test_an_image_is_pushed_listed_and_removed(run, docker_calls):
     pushed = run("image", "push", "app:1", "-n", "shop")
     assert (pushed.exit_code, pushed.stdout) == (0, f"{IMAGE.content_id}\n")
-    assert "pushed app:1: sent 0B" in pushed.stderr
+    assert "pushed app:1: sent " in pushed.stderr
     assert docker_calls.read_text().splitlines()[-1].startswith("rmi --no-prune swarmpy.invalid/")
     row = run("image", "ls").stdout.splitlines()[1].split()
     assert row[:4] == ["shop", "app:1", SHORT_ID, "linux/amd64"]
@@ -52,12 +65,12 @@ def test_an_image_is_pushed_listed_and_removed(run, docker_calls):
         (["app:1", "-n", "../other"], 2, "invalid namespace"),
     ],
 )
-def test_a_bad_push_is_refused(run, control, tmp_path, monkeypatch, arguments, exit_code, message):
+def test_a_bad_push_is_refused(run, swarm, tmp_path, monkeypatch, arguments, exit_code, message):
     install_docker(tmp_path, monkeypatch, None)
     result = run("image", "push", *arguments)
     assert result.exit_code == exit_code
     assert message in result.stderr
-    assert control.pushed == []
+    assert swarm.rows("pushed_images") == []
 
 
 @pytest.mark.parametrize(
@@ -72,33 +85,37 @@ def test_a_bad_push_is_refused(run, control, tmp_path, monkeypatch, arguments, e
     ],
 )
 def test_a_deployment_pushes_what_it_builds_unless_it_names_a_registry(
-    deploy, control, docker_calls, service, flags, pushed, deployed
+    deploy, swarm, docker_calls, service, flags, pushed, deployed
 ):
     deploy(service, *flags)
-    assert [(row.namespace, row.name, row.built) for row in control.pushed] == [
+    assert [(row.namespace, row.name, row.built) for row in swarm.rows("pushed_images")] == [
         ("shop", name, True) for name in pushed
     ]
-    assert deployed_images(control) == deployed
+    assert deployed_images(swarm) == deployed
 
 
-def test_no_build_deploys_without_a_local_image(deploy, control, tmp_path, monkeypatch):
+def test_no_build_deploys_without_a_local_image(deploy, swarm, tmp_path, monkeypatch):
     install_docker(tmp_path, monkeypatch, None)
     assert deploy("{build: ., image: 'app:1'}", "--no-build").exit_code == 0
-    assert deployed_images(control) == ["app:1"]
+    assert deployed_images(swarm) == ["app:1"]
 
 
-def test_a_swarm_with_old_nodes_gets_the_local_image_and_a_warning(deploy, control, docker_calls):
-    control.push_error = WrongState("these nodes run an older version: old")
+def test_a_swarm_with_old_nodes_gets_the_local_image_and_a_warning(deploy, swarm, docker_calls):
+    with swarm.edit("nodes", "w1") as node:
+        node.description.capabilities[:] = RELEASE_0_1
     result = deploy("{build: .}")
     assert result.exit_code == 0
-    assert "shop-web exists only on this host's engine: these nodes run" in result.stderr
-    assert deployed_images(control) == ["shop-web:0123456789ab"]
+    assert "shop-web exists only on this host's engine: " in result.stderr
+    assert "older version" in result.stderr
+    assert deployed_images(swarm) == ["shop-web:0123456789ab"]
 
 
-def test_nothing_is_deployed_if_a_push_fails(deploy, control, docker_calls):
-    control.push_error = CannotBePlaced("image is for linux/arm64")
+def test_nothing_is_deployed_if_a_push_fails(deploy, swarm, docker_calls):
+    for name in ("m1", "w1"):
+        with swarm.edit("nodes", name) as node:
+            node.description.platform.architecture = "arm64"
     assert deploy("{build: .}").exit_code == 3
-    assert deployed_images(control) == []
+    assert deployed_images(swarm) == []
 
 
 def test_the_progress_bar_redraws_one_line_on_a_terminal(capsys, monkeypatch):
@@ -110,39 +127,40 @@ def test_the_progress_bar_redraws_one_line_on_a_terminal(capsys, monkeypatch):
 
 @pytest.mark.parametrize("service", ["{build: .}", "{build: ., image: 'app:1'}"])
 @pytest.mark.parametrize("flags", [[], ["--no-build"], ["--resolve-image", "never"]])
-def test_a_plan_submits_what_the_deployment_submits(deploy, control, docker_calls, service, flags):
-    description = {"engine": "docker 28", "capabilities": ["pushed-images"]}
-    control.rows["nodes"].clear()
-    for architecture in ("amd64", "arm64"):
-        platform = {"os": "linux", "architecture": architecture}
-        control.put("nodes", Node(description={**description, "platform": platform}))
+def test_a_plan_submits_what_the_deployment_submits(
+    deploy, swarm, endpoint, docker_calls, service, flags
+):
+    with swarm.edit("nodes", "w1") as node:
+        node.description.platform.architecture = "arm64"
     deploy(service, "--dry-run", *flags)
-    assert control.pushed == []
-    planned = control.stack_requests[-1]
+    assert swarm.rows("pushed_images") == []
+    planned = last_deployment(endpoint)
     deploy(service, *flags)
     planned.dry_run = False
-    assert planned == control.stack_requests[-1]
+    assert planned == last_deployment(endpoint)
     assert list(planned.image_digests.values()) == [IMAGE.content_id]
-    assert "ResolveImages" not in control.calls
+    assert "ResolveImages" not in endpoint.calls
 
 
-def test_errors_that_need_no_image_are_reported_before_building(deploy, control, docker_calls):
+def test_errors_that_need_no_image_are_reported_before_building(deploy, endpoint, docker_calls):
     missing = deploy("{build: .}, api: {build: nowhere}")
     assert missing.exit_code == 1
     assert "nowhere does not exist" in missing.stderr
-    control.failures["DeployStack"] = [InUse("port 80 is published by service 'other'")]
+    endpoint.failures["DeployStack"] = [InUse("port 80 is published by service 'other'")]
     assert deploy("{build: .}").exit_code == 6
     assert "build" not in docker_calls.read_text().split()
 
 
-def test_a_plan_pushes_nothing_to_a_registry_and_predicts_the_digest(deploy, control, docker_calls):
-    assert deploy("{build: ., image: r.example/app}", "--dry-run").exit_code == 0
+def test_a_plan_pushes_nothing_to_a_registry_and_predicts_the_digest(
+    deploy, endpoint, docker_calls
+):
+    assert deploy("{build: ., image: r.example/app}", "--dry-run").exit_code == 2  # has changes
     commands = [line.split()[0] for line in docker_calls.read_text().splitlines()]
     assert (sorted(commands[:2]), commands[2:]) == (["builder", "version"], ["build", "image"])
-    planned = dict(control.stack_requests[-1].image_digests)
+    planned = dict(last_deployment(endpoint).image_digests)
     assert deploy("{build: ., image: r.example/app}").exit_code == 0
     assert (
         planned
-        == dict(control.stack_requests[-1].image_digests)
-        == {"r.example/app": "sha256:0123456789abcdef"}
+        == dict(last_deployment(endpoint).image_digests)
+        == {"r.example/app": "sha256:0123456789abcdef" + "0" * 48}
     )

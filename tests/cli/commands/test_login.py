@@ -76,13 +76,19 @@ def test_only_the_redirect_with_the_right_state_ends_the_wait():
         assert responses.get(timeout=60) == "code=b&state=s"
 
 
-def test_sso_set_prints_what_to_register_and_how_to_log_in(run, control):
-    control.cluster.ca_certificate_pem = AUTHORITY.ca_certificate_pem
+def test_sso_set_prints_what_to_register_and_how_to_log_in(run, swarm, monkeypatch):
+    async def accept_provider(_settings):
+        """tests/manager/auth/test_sso.py uses a real provider."""
+
+    monkeypatch.setattr("swarmpy.manager.api.access.sso.check_provider", accept_provider)
+    with swarm.edit("clusters", swarm.cluster.id) as cluster:
+        cluster.ca_certificate_pem = AUTHORITY.ca_certificate_pem
+        cluster.ca_key_pem = AUTHORITY.ca_key_pem
     assert "is off" in run("sso", "show").stdout
     assert run(*SET, "--client-secret-stdin", stdin="\n").exit_code == 2
     assert run(*SET, "--duration", "0s").exit_code == 2
     result = run(*SET, "--client-secret-stdin", "--duration", "8h", stdin="canary\n")
-    assert (control.cluster.sso.client_secret, control.cluster.sso.credential_ttl_s) == (
+    assert (swarm.cluster.sso.client_secret, swarm.cluster.sso.credential_ttl_s) == (
         "canary",
         8 * 3600,
     )

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
+from tests.client.served import Endpoint, ServedSwarm
 
 POD = "{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {containers: [{name: a, image: b}]}}"
 
@@ -30,16 +30,16 @@ def test_apply_is_idempotent_and_delete_removes(run: Run, pods: Path) -> None:
     assert run("delete", "--ignore-not-found", "-f", str(pods / "a.yaml")).exit_code == 0
 
 
-def test_standard_input_and_a_namespace(run: Run, control: FakeControl) -> None:
-    assert run("create", "-n", "shop", "-f", "-", stdin=POD % "a").output == "pod/a created\n"
-    assert [row.spec.name for row in control.rows["services"].values()] == ["shop_a"]
+def test_standard_input_and_a_namespace(run: Run, swarm: ServedSwarm) -> None:
+    assert run("create", "-n", "shop", "-f", "-", stdin=POD % "a").stdout == "pod/a created\n"
+    assert [row.spec.name for row in swarm.rows("services")] == ["shop_a"]
 
 
-def test_a_validation_error_is_reported_before_any_request(run: Run, control: FakeControl) -> None:
+def test_a_validation_error_is_reported_before_any_request(run: Run, endpoint: Endpoint) -> None:
     done = run("apply", "-f", "-", stdin=(POD % "a").replace("image", "imgae"))
     assert done.exit_code == 2
     assert "unknown key 'imgae', did you mean 'image'?" in done.output
-    assert "WriteKubernetesObjects" not in control.calls
+    assert "WriteKubernetesObjects" not in endpoint.calls
 
 
 @pytest.mark.parametrize(

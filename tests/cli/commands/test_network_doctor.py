@@ -7,24 +7,32 @@ import json
 import pytest
 import yaml
 
-from swarmpy.pb.control_pb2 import NodeGossip
-from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, WrongSysctl
+from swarmpy.pb.control_pb2 import ExplainNetworkResponse
+from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeReport, ProbeRequest, WrongSysctl
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_SUSPECT
-from swarmpy.pb.objects_pb2 import ClosedPort
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PROTOCOL_UDP
+from swarmpy.testing.fake_neighbours import FakeNeighbours
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
+from tests.client.served import ServedSwarm
 
 
-def ids(control: FakeControl) -> list[str]:
-    return list(control.rows["nodes"])
+@pytest.fixture
+def probes(monkeypatch: pytest.MonkeyPatch) -> list[NodeProbe]:
+    """The results that the agents report, each those from its own node, instead of probing."""
+    results: list[NodeProbe] = []
+
+    async def probe_all(_membership, _prober, request: ProbeRequest, own_id: str) -> ProbeReport:
+        own = [probe for probe in results if probe.from_id == own_id]
+        return ProbeReport(request_id=request.id, probes=own)
+
+    monkeypatch.setattr("swarmpy.agent.session.probe_all", probe_all)
+    return results
 
 
-def test_doctor_passes_when_every_pair_responds(run: Run, control: FakeControl) -> None:
-    a, b = ids(control)
-    control.probes = [
-        NodeProbe(from_id=a, to_id=b, datagram_s=0.0012, stream_s=0.003),
-        NodeProbe(from_id=b, to_id=a, datagram_s=0.0008, stream_s=0.002),
+def test_doctor_passes_when_every_pair_responds(run: Run, probes: list[NodeProbe]) -> None:
+    probes[:] = [
+        NodeProbe(from_id="m1", to_id="w1", datagram_s=0.0012, stream_s=0.003),
+        NodeProbe(from_id="w1", to_id="m1", datagram_s=0.0008, stream_s=0.002),
     ]
     result = run("net", "doctor")
     assert result.exit_code == 0
@@ -34,44 +42,42 @@ def test_doctor_passes_when_every_pair_responds(run: Run, control: FakeControl) 
 
 
 def test_broken_paths_and_unresponsive_nodes_fail_the_command(
-    run: Run, control: FakeControl
+    run: Run, swarm: ServedSwarm, probes: list[NodeProbe]
 ) -> None:
-    a, b = ids(control)
-    control.probes = [NodeProbe(from_id=a, to_id=b, stream_s=0.003)]
-    control.silent_ids = [b]
+    probes[:] = [NodeProbe(from_id="m1", to_id="w1", stream_s=0.003)]
+    swarm.call(swarm.simulation.crash, "w1")
     result = run("net", "doctor")
     assert result.exit_code == 1
-    assert "✘ alpha → beta: gossip is unreachable over UDP" in result.stdout
-    assert "✘ beta did not report its probe results" in result.stdout
+    assert "✘ m1 → w1: gossip is unreachable over UDP" in result.stdout
+    assert "✘ w1 did not report its probe results" in result.stdout
     assert "open the gossip port" in result.stdout
 
 
 @pytest.mark.parametrize(
     ("purpose", "expected"),
     [
-        ("api", "✘ alpha → beta: API port 10.0.0.2:4243: no answer\n  → open this TCP port"),
+        ("api", "✘ m1 → w1: API port 10.0.0.2:4243: no answer\n  → open this TCP port"),
         (
             "cluster",
-            "✘ alpha → beta: cluster port 10.0.0.2:4243: no answer\n  → open this TCP port",
+            "✘ m1 → w1: cluster port 10.0.0.2:4243: no answer\n  → open this TCP port",
         ),
         (
             "tunnel",
-            "✘ alpha → beta: encrypted network traffic does not arrive\n  → open UDP port 7949",
+            "✘ m1 → w1: encrypted network traffic does not arrive\n  → open UDP port 7949",
         ),
         (
             "clients",
-            "✘ alpha → beta: published-port traffic does not arrive\n  → open UDP port 7948",
+            "✘ m1 → w1: published-port traffic does not arrive\n  → open UDP port 7948",
         ),
     ],
 )
 def test_a_blocked_port_is_reported(
-    run: Run, control: FakeControl, purpose: str, expected: str
+    run: Run, probes: list[NodeProbe], purpose: str, expected: str
 ) -> None:
-    a, b = ids(control)
     port = PortProbe(address="10.0.0.2:4243", purpose=purpose, error="no answer")
-    control.probes = [
-        NodeProbe(from_id=a, to_id=b, datagram_s=0.001, stream_s=0.001, ports=[port]),
-        NodeProbe(from_id=b, to_id=a, datagram_s=0.001, stream_s=0.001),
+    probes[:] = [
+        NodeProbe(from_id="m1", to_id="w1", datagram_s=0.001, stream_s=0.001, ports=[port]),
+        NodeProbe(from_id="w1", to_id="m1", datagram_s=0.001, stream_s=0.001),
     ]
     shown = run("net", "doctor")
     assert shown.exit_code == 1
@@ -83,34 +89,29 @@ def test_a_blocked_port_is_reported(
     ("mtu_bytes", "code", "expected"),
     [
         (9000, 0, "✔ 2 of 2"),
-        (1400, 0, "! alpha → beta: path MTU is 1400 bytes, 9000 elsewhere"),
-        (900, 1, "✘ alpha → beta: path MTU is only 900 bytes"),
+        (1400, 0, "! m1 → w1: path MTU is 1400 bytes, 9000 elsewhere"),
+        (900, 1, "✘ m1 → w1: path MTU is only 900 bytes"),
     ],
 )
 def test_a_low_mtu_is_noted_and_one_below_the_minimum_fails(
-    run: Run, control: FakeControl, mtu_bytes: int, code: int, expected: str
+    run: Run, probes: list[NodeProbe], mtu_bytes: int, code: int, expected: str
 ) -> None:
-    a, b = ids(control)
-    control.probes = [
-        NodeProbe(from_id=a, to_id=b, datagram_s=0.001, stream_s=0.001, mtu_bytes=mtu_bytes),
-        NodeProbe(from_id=b, to_id=a, datagram_s=0.001, stream_s=0.001, mtu_bytes=9000),
+    probes[:] = [
+        NodeProbe(from_id="m1", to_id="w1", datagram_s=0.001, stream_s=0.001, mtu_bytes=mtu_bytes),
+        NodeProbe(from_id="w1", to_id="m1", datagram_s=0.001, stream_s=0.001, mtu_bytes=9000),
     ]
     shown = run("net", "doctor")
     assert (shown.exit_code, expected in shown.stdout) == (code, True)
 
 
-def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, control: FakeControl) -> None:
-    _, b = ids(control)
-    control.rows["nodes"][b].status.closed_ports.extend(
-        [
-            ClosedPort(protocol=PROTOCOL_UDP, port=53, reason="port 53 is in use"),
-            ClosedPort(protocol=PROTOCOL_TCP, port=8080, reason="in use, too"),
-        ]
-    )
+def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, swarm: ServedSwarm) -> None:
+    with swarm.edit("nodes", "w1") as node:
+        node.status.closed_ports.add(protocol=PROTOCOL_UDP, port=53, reason="port 53 is in use")
+        node.status.closed_ports.add(protocol=PROTOCOL_TCP, port=8080, reason="in use, too")
     shown = run("net", "doctor")
     assert shown.exit_code == 1
-    assert "✘ beta: DNS: port 53 is in use\n  → run swarmpy doctor on that node" in shown.stdout
-    assert "✘ beta: published port 8080/tcp: in use, too" in shown.stdout
+    assert "✘ w1: DNS: port 53 is in use\n  → run swarmpy doctor on that node" in shown.stdout
+    assert "✘ w1: published port 8080/tcp: in use, too" in shown.stdout
 
 
 @pytest.mark.parametrize(
@@ -118,7 +119,7 @@ def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, control: Fake
     [
         pytest.param(
             PortProbe(purpose="names", address="10.1.0.254:53", about="front", error="no answer"),
-            "✘ beta: DNS query from network front to 10.1.0.254:53: no answer\n"
+            "✘ w1: DNS query from network front to 10.1.0.254:53: no answer\n"
             "  → open port 53 (UDP and TCP) from containers to their own node",
             id="dns",
         ),
@@ -129,13 +130,13 @@ def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, control: Fake
         ),
         pytest.param(
             PortProbe(purpose="virtual", address="10.1.0.2:9", about="web", error="no answer"),
-            "✘ beta: connection from containers to service web at virtual IP 10.1.0.2: "
+            "✘ w1: connection from containers to service web at virtual IP 10.1.0.2: "
             "no answer\n  → allow that node to forward",
             id="virtual address",
         ),
         pytest.param(
             PortProbe(purpose="published", address="10.0.0.2:8080", error="no answer"),
-            "✘ beta: published port 10.0.0.2:8080: no answer\n  → open this port",
+            "✘ w1: published port 10.0.0.2:8080: no answer\n  → open this port",
             id="published port",
         ),
         pytest.param(
@@ -146,15 +147,14 @@ def test_ports_that_a_node_cannot_listen_on_are_reported(run: Run, control: Fake
     ],
 )
 def test_a_local_problem_is_reported_with_its_remedy(
-    run: Run, control: FakeControl, port: PortProbe, expected: str
+    run: Run, probes: list[NodeProbe], port: PortProbe, expected: str
 ) -> None:
-    _, b = ids(control)
     healthy = PortProbe(purpose="names", address="10.2.0.254:53", about="back", stream_s=0.001)
-    control.probes = [NodeProbe(from_id=b, to_id=b, ports=[healthy])]
+    probes[:] = [NodeProbe(from_id="w1", to_id="w1", ports=[healthy])]
     shown = run("net", "doctor")
     assert shown.exit_code == 0
     assert "✔ 1 of 1 DNS, service and published port checks passed" in shown.stdout
-    control.probes[0].ports.append(port)
+    probes[0].ports.append(port)
     shown = run("net", "doctor")
     assert shown.exit_code == 1
     assert expected in shown.stdout
@@ -163,35 +163,36 @@ def test_a_local_problem_is_reported_with_its_remedy(
     assert run("net", "doctor", "--format", "json").exit_code == 1
 
 
-def test_skipped_checks_are_noted_and_do_not_fail(run: Run, control: FakeControl) -> None:
-    _, b = ids(control)
-    control.probes = [NodeProbe(from_id=b, to_id=b, untried=["2 more networks", "only root may"])]
+def test_skipped_checks_are_noted_and_do_not_fail(run: Run, probes: list[NodeProbe]) -> None:
+    probes[:] = [NodeProbe(from_id="w1", to_id="w1", untried=["2 more networks", "only root may"])]
     shown = run("net", "doctor")
     assert shown.exit_code == 0
-    assert "! beta: skipped: 2 more networks; only root may" in shown.stdout
+    assert "! w1: skipped: 2 more networks; only root may" in shown.stdout
 
 
-def test_probes_are_available_as_json(run: Run, control: FakeControl) -> None:
-    a, b = ids(control)
-    control.probes = [NodeProbe(from_id=a, to_id=b)]
+def test_probes_are_available_as_json(run: Run, probes: list[NodeProbe]) -> None:
+    probes[:] = [NodeProbe(from_id="m1", to_id="w1")]
     result = run("net", "doctor", "--format", "json")
     assert result.exit_code == 1
     nothing = {"ports": [], "mtu_bytes": 0, "untried": []}
     host = {"used_mtu_bytes": 0, "private_address": "", "wrong_sysctls": [], "source_address": ""}
-    assert json.loads(result.stdout) == [{"from_id": a, "to_id": b, **nothing, **host}]
+    assert json.loads(result.stdout) == [{"from_id": "m1", "to_id": "w1", **nothing, **host}]
 
 
-def test_node_ls_and_inspect_show_the_gossip_state(run: Run, control: FakeControl) -> None:
-    _, b = ids(control)
-    control.gossip = [
-        NodeGossip(node_id=b, state=GOSSIP_STATE_SUSPECT, age_s=125, table_hash=0xABC)
-    ]
+def test_node_ls_and_inspect_show_the_gossip_state(run: Run, swarm: ServedSwarm) -> None:
+    daemon = swarm.simulation.hosts["m1"].daemon
+    membership = daemon.running_agent.membership
+    assert yaml.safe_load(run("node", "inspect", "w1").stdout)["gossip"] is None
+    for member in (membership, FakeNeighbours(membership.gossip, "w1", "w1:7947")):
+        swarm.call(member.set_keys, swarm.cluster.gossip_keys)
+    swarm.call(membership.gossip.set_state, "w1", GOSSIP_STATE_SUSPECT)
+    swarm.run_for(125)
     lines = run("node", "ls").stdout.splitlines()
-    assert "suspect 2m" in next(line for line in lines if "beta" in line)
-    shown = yaml.safe_load(run("node", "inspect", "beta").stdout)
+    assert "suspect 2m" in next(line for line in lines if "w1" in line)
+    shown = yaml.safe_load(run("node", "inspect", "w1").stdout)
     assert shown["gossip"]["state"] == "suspect"
-    assert shown["gossip"]["table_hash"] == "0000000000000abc"
-    assert yaml.safe_load(run("node", "inspect", "alpha").stdout)["gossip"] is None
+    table_hash = daemon.manager.leader_state().liveness.table_hashes["w1"]
+    assert shown["gossip"]["table_hash"] == f"{table_hash:016x}"
 
 
 RP_FILTER = WrongSysctl(name="net.ipv4.conf.swarmpy-nodes.rp_filter", value="1", expected="2")
@@ -203,20 +204,19 @@ RP_FILTER = WrongSysctl(name="net.ipv4.conf.swarmpy-nodes.rp_filter", value="1",
         (
             {"mtu_bytes": 1400, "used_mtu_bytes": 1500},
             {},
-            "beta → alpha: path MTU is 1400 bytes, but beta sends packets of up to 1500",
+            "w1 → m1: path MTU is 1400 bytes, but w1 sends packets of up to 1500",
         ),
-        ({}, {"wrong_sysctls": [RP_FILTER]}, f"on beta: sysctl -w {RP_FILTER.name}=2"),
+        ({}, {"wrong_sysctls": [RP_FILTER]}, f"on w1: sysctl -w {RP_FILTER.name}=2"),
     ],
 )
 def test_the_cause_of_a_failing_tunnel_replaces_the_advice_to_open_a_port(
-    run, control, path, local, expected
+    run, probes, path, local, expected
 ):
-    a, b = ids(control)
     ports = [PortProbe(purpose=purpose, error="no answer") for purpose in ("tunnel", "clients")]
-    control.probes = [
-        NodeProbe(from_id=a, to_id=b, datagram_s=0.1, stream_s=0.1, ports=ports),
-        NodeProbe(from_id=b, to_id=a, datagram_s=0.1, stream_s=0.1, ports=ports, **path),
-        NodeProbe(from_id=b, to_id=b, **local),
+    probes[:] = [
+        NodeProbe(from_id="m1", to_id="w1", datagram_s=0.1, stream_s=0.1, ports=ports),
+        NodeProbe(from_id="w1", to_id="m1", datagram_s=0.1, stream_s=0.1, ports=ports, **path),
+        NodeProbe(from_id="w1", to_id="w1", **local),
     ]
     shown = run("net", "doctor")
     assert (shown.exit_code, shown.stdout.count(expected)) == (1, 1)
@@ -226,15 +226,26 @@ def test_the_cause_of_a_failing_tunnel_replaces_the_advice_to_open_a_port(
 @pytest.mark.parametrize(
     ("local", "expected"),
     [
-        ({"source_address": "203.0.113.7"}, "on beta: swarmpy start --advertise-addr 203.0.113.7"),
+        ({"source_address": "203.0.113.7"}, "on w1: swarmpy start --advertise-addr 203.0.113.7"),
         ({"private_address": "192.168.0.2"}, "NAT does not forward it to 192.168.0.2"),
         ({"source_address": "10.0.0.2"}, "open the gossip port"),
     ],
 )
-def test_nat_is_named_only_if_it_explains_an_unreachable_node(run, control, local, expected):
-    a, b = ids(control)
-    control.rows["nodes"][b].status.address = "10.0.0.2"
-    control.probes = [NodeProbe(from_id=a, to_id=b), NodeProbe(from_id=b, to_id=b, **local)]
+def test_nat_is_named_only_if_it_explains_an_unreachable_node(
+    run, swarm, endpoint, probes, local, expected
+):
+    async def add_the_source(handler, request, context):
+        """The leader takes it from the node's connection, but a simulated one has no address."""
+        response = ExplainNetworkResponse.FromString(await handler(request, context))
+        for probe in response.probes:
+            if probe.from_id == probe.to_id == "w1":
+                probe.source_address = local.get("source_address", "")
+        return response.SerializeToString()
+
+    endpoint.wrappers["ExplainNetwork"] = add_the_source
+    with swarm.edit("nodes", "w1") as node:
+        node.status.address = "10.0.0.2"
+    probes[:] = [NodeProbe(from_id="m1", to_id="w1"), NodeProbe(from_id="w1", to_id="w1", **local)]
     shown = run("net", "doctor")
-    assert (shown.exit_code, expected in shown.stdout) == (1, True)
+    assert (shown.exit_code, expected in shown.stdout) == (1, True), shown.stdout
     assert ("open the gossip port" in shown.stdout) == expected.startswith("open")

@@ -5,15 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER
-from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
+from tests.cli.conftest import Run, create_objects
+from tests.client.served import ServedSwarm
 
 
-def test_a_password_comes_from_stdin_and_is_never_printed(run: Run, control: FakeControl) -> None:
+def test_a_password_comes_from_stdin_and_is_never_printed(run: Run, swarm: ServedSwarm) -> None:
     args = ("registry", "login", "r.example", "-u", "me", "--password-stdin")
     done = run(*args, stdin="hush-4711\n")
     assert done.exit_code == 0, done.output
-    assert control.passwords == [b"hush-4711"]
+    assert swarm.only("registry_credentials").password == b"hush-4711"
     shown = [done, run("registry", "ls"), run("registry", "ls", "--format", "json")]
     assert all("hush" not in result.output for result in shown)
     assert run("registry", "ls", "-q").stdout == "r.example\n"
@@ -24,7 +24,7 @@ def test_a_password_comes_from_stdin_and_is_never_printed(run: Run, control: Fak
 
 
 def test_keys_come_from_files_literals_and_env_files(
-    run: Run, control: FakeControl, tmp_path: Path
+    run: Run, swarm: ServedSwarm, tmp_path: Path
 ) -> None:
     (tmp_path / "d").mkdir()
     (tmp_path / "d" / "app.conf").write_text("one")
@@ -35,7 +35,7 @@ def test_keys_come_from_files_literals_and_env_files(
         str(tmp_path / "x.env"),
     )  # fmt: skip
     assert created.exit_code == 0, created.output
-    [row] = control.rows["configs"].values()
+    row = swarm.only("configs")
     assert dict(row.spec.entries) == {
         "app.conf": b"one", "other": b"one", "a": b"b=c", "LEVEL": b"debug"
     }  # fmt: skip
@@ -49,14 +49,15 @@ def test_exactly_one_of_a_file_and_keys_is_required(run: Run) -> None:
         assert run("config", "create", *args, stdin="x").exit_code == 2
 
 
-def test_image_device_and_logging_flags(run: Run, control: FakeControl) -> None:
+def test_image_device_and_logging_flags(run: Run, swarm: ServedSwarm) -> None:
+    create_objects(run, secret="db")
     done = run(
         "service", "create", "app:1", "--name", "web", "--pull", "never", "--no-resolve-image",
         "--device", "/dev/fuse", "--gpus", "2", "--log-driver", "local", "--log-opt",
         "max-size=1m", "--env-from", "secret:db,prefix=DB_", "--detach",
     )  # fmt: skip
     assert done.exit_code == 0, done.output
-    [service] = control.rows["services"].values()
+    service = swarm.only("services")
     container = service.spec.task.containers[0]
     assert service.spec.no_resolve_image
     assert container.pull_policy == PULL_POLICY_NEVER
@@ -67,7 +68,7 @@ def test_image_device_and_logging_flags(run: Run, control: FakeControl) -> None:
         ["--gpus", "1", "--device", "example.com/gpu=0"],
     ):
         assert run("service", "update", "web", "--detach", *flags).exit_code == 0
-    [service] = control.rows["services"].values()
+    service = swarm.only("services")
     requests = service.spec.task.containers[0].device_requests
     assert [(one.count, list(one.device_ids)) for one in requests] == [
         (0, ["example.com/gpu=0"]),

@@ -1,20 +1,21 @@
-"""Plans and their exit codes, against a fake swarm."""
+"""Plans and their exit codes."""
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 
-from swarmpy.pb import control_pb2 as api
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
 
-FIELD = api.FieldChange(field="image", before="web:1", after="web:2")
-UPDATED = api.StackChange(kind="service", name="shop_web", action="updated", fields=[FIELD])
-FORECAST = api.TaskForecast(
-    service="shop_web", replaced=2, started=1, nodes={"a": 1, "b": 1}, reason="no room"
-)
+# Each node has 4 CPUs, and so room for one task.
+LARGE = """
+services:
+  web:
+    image: %s
+    deploy: {replicas: %d, resources: {reservations: {cpus: '3'}}}
+"""
 
 
 @pytest.fixture
@@ -25,18 +26,20 @@ def manifest(tmp_path: Path) -> str:
 
 
 @pytest.mark.parametrize("args", [("plan",), ("deploy", "--dry-run")], ids=["plan", "dry run"])
-def test_plan_exits_with_2_when_something_would_change(
-    run: Run, control: FakeControl, manifest: str, args: tuple[str, ...]
-) -> None:
-    control.planned = api.DeployStackResponse(changes=[UPDATED], index=7, forecasts=[FORECAST])
-    result = run("stack", *args, "-c", manifest, "shop")
+def test_plan_exits_with_2_when_something_would_change(run: Run, args: tuple[str, ...]) -> None:
+    run("stack", "deploy", "-d", "-c", "-", "shop", stdin=LARGE % ("web:1", 2))
+    result = run("stack", *args, "-c", "-", "shop", stdin=LARGE % ("web:2", 3))
     assert result.exit_code == 2
-    assert "~ service shop_web\n    image: web:1 -> web:2" in result.output
-    assert "2 replaced, 1 started (a 1, b 1); 1 pending: no room" in result.output
-    assert "--check-index 7" in result.output
+    assert "~ service shop_web\n" in result.output
+    assert "    task.containers[web].image: web:1 -> web:2" in result.output
+    assert "2 replaced, 1 started (m1 1, w1 1); 1 pending: " in result.output
+    [index] = re.findall(r"--check-index (\d+)", result.output)
+    deploy = ("stack", "deploy", "-d", "-c", "-", "shop", "--check-index", index)
+    assert run(*deploy, stdin=LARGE % ("web:2", 3)).exit_code == 0
 
 
 def test_diff_exits_with_0_when_nothing_would_change(run: Run, manifest: str) -> None:
+    run("stack", "deploy", "-d", "-c", manifest, "shop")
     assert run("stack", "diff", "-c", manifest, "shop").exit_code == 0
 
 
@@ -52,7 +55,7 @@ def test_a_manifest_can_be_read_from_stdin(run: Run) -> None:
 
 
 def test_history_is_listed(run: Run, manifest: str) -> None:
-    run("stack", "deploy", "-d", "-c", manifest, "shop")
+    run("stack", "deploy", "-d", "-c", manifest, "shop", "--reason", "first")
     assert "first" in run("stack", "history", "shop").output
     assert run("stack", "rollback", "shop").exit_code == 1
     assert "web:\n    image: web:2" in run("stack", "export", "shop").output

@@ -10,8 +10,7 @@ import typer.main
 
 from swarmpy.cli.main import app
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.specs_pb2 import ServiceSpec
-from tests.cli.conftest import only_spec
+from tests.cli.conftest import create_objects, only_spec
 
 # A question mark follows each boolean flag.
 DOCKER_FLAGS = {
@@ -95,8 +94,8 @@ DOCKER_FLAGS = {
     "config ls": "-f,--filter --format -q,--quiet?",
 }
 ARGUMENTS = {
-    "swarm join": "--token x 192.0.2.1", "swarm join-token": "worker", "node inspect": "beta",
-    "node ps": "beta", "node rm": "beta", "node update": "beta", "service create": "demo:1",
+    "swarm join": "--token x 192.0.2.1", "swarm join-token": "worker", "node inspect": "w1",
+    "node ps": "w1", "node rm": "w1", "node update": "w1", "service create": "demo:1",
     "service scale": "demo=2", "secret create": "key -", "config create": "motd -",
     "secret inspect": "key", "config inspect": "motd",
     **{f"service {verb}": "demo" for verb in ("inspect", "logs", "ps", "rollback", "update")},
@@ -111,7 +110,9 @@ VALUES = {
     "restart-condition": "none", "ulimit": "nofile=9", "update-order": "start-first",
     "rollback-order": "start-first", "update-failure-action": "continue",
     "rollback-failure-action": "continue", "update-max-failure-ratio": ".5",
-    "rollback-max-failure-ratio": ".5", "update-delay": "1.5h", "restart-delay": "2160h0m0s",
+    "rollback-max-failure-ratio": ".5", "update-delay": "1.5h", "restart-delay": "168h0m0s",
+    "cap": "NET_ADMIN", "cap-drop": "NET_RAW", "dns": "10.0.0.2", "dns-search": "example.com",
+    "limit-memory": "64m", "stop-signal": "SIGQUIT", "workdir": "/data",
 }  # fmt: skip
 REMOVED = {
     "env": "A",
@@ -177,17 +178,18 @@ def test_every_flag_in_every_form(command, capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("run")
 @pytest.mark.parametrize("verb", ["create", "update"])
-def test_every_service_flag_changes_the_spec(control, verb, tmp_path, monkeypatch):
+def test_every_service_flag_changes_the_spec(run, swarm, verb, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("app.env").write_text("A=1")
+    create_objects(run, network="2", config="2", secret="2")
+    swarm.freeze()
 
     def spec_after(*words):
-        if words[0] == "create":
-            control.rows["services"].clear()
+        if words[0] == "create" and swarm.rows("services"):
+            swarm.delete("services", swarm.only("services").id)
         load(f"service {words[0]}").main([*words[1:], "-d"], standalone_mode=False)
-        return ServiceSpec.FromString(only_spec(control).SerializeToString())
+        return only_spec(swarm)
 
     values = {flag: value for flag, _, value in flags_of(f"service {verb}")}
     for flag, value in values.items():

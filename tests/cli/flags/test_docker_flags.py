@@ -6,11 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.validation.stack import validate_service
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST
-from tests.cli.conftest import Run, only_spec
-from tests.client.fake_control import FakeControl
+from tests.cli.conftest import Run, create_objects, only_spec
+from tests.client.served import ServedSwarm
 
 CREATE = """
     --name redis --replicas 5 --update-delay 10s --update-parallelism 1
@@ -41,20 +40,20 @@ UPDATE = """
 
 @pytest.fixture
 def created(
-    run: Run, control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    run: Run, swarm: ServedSwarm, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> ServiceSpec:
     (tmp_path / "env").write_text("# comment\nMODE=file\nMYVAR=other\n")
     monkeypatch.setenv("HOME_TOWN", "Ulm")
+    create_objects(run, network="back front", config="redis-conf", secret="ssh-key new-key")
     args = CREATE.replace("FILE", str(tmp_path / "env")).split()
     result = run("service", "create", *args)
     assert result.exit_code == 0, result.output
-    spec = only_spec(control)
-    assert result.stdout.split() == list(control.rows["services"])
+    spec = only_spec(swarm)
+    assert result.stdout.split() == [swarm.only("services").id]
     return spec
 
 
 def test_create_applies_docker_flags(created: ServiceSpec) -> None:
-    validate_service(created)
     container = created.task.containers[0]
     assert dict(container.environment) == {"MYVAR": "myvalue", "HOME_TOWN": "Ulm", "MODE": "file"}
     assert (created.update.max_failure_ratio, created.rollback.parallelism) == (0.2, 2)
@@ -74,11 +73,11 @@ def test_create_applies_docker_flags(created: ServiceSpec) -> None:
 
 
 def test_update_adds_and_removes_entries(
-    run: Run, control: FakeControl, created: ServiceSpec
+    run: Run, swarm: ServedSwarm, created: ServiceSpec
 ) -> None:
     result = run("service", "update", *UPDATE.split())
     assert result.exit_code == 0, result.output
-    spec = only_spec(control)
+    spec = only_spec(swarm)
     container = spec.task.containers[0]
     assert dict(container.environment) == {"A": "2", "HOME_TOWN": "Ulm", "MODE": "file"}
     assert [port.target for port in spec.endpoint.ports] == [81]
@@ -96,26 +95,26 @@ def test_update_adds_and_removes_entries(
     assert not container.read_only
 
 
-def test_omitted_flags_change_nothing(run: Run, control: FakeControl) -> None:
+def test_omitted_flags_change_nothing(run: Run, swarm: ServedSwarm) -> None:
     assert run("service", "create", "demo:1", "--name", "web", "-d").exit_code == 0
-    before = only_spec(control).SerializeToString(deterministic=True)
+    before = only_spec(swarm).SerializeToString(deterministic=True)
     result = run("service", "update", "web", "--env-rm", "NONE", "--ulimit-rm", "core")
     assert "nothing to change" in result.stderr
     assert run("service", "update", "web", "--image", "demo:2", "-d").exit_code == 0
     assert run("service", "update", "web", "--image", "demo:1", "-d").exit_code == 0
-    assert only_spec(control).SerializeToString(deterministic=True) == before
+    assert only_spec(swarm).SerializeToString(deterministic=True) == before
 
 
 def test_swap_is_added_to_the_memory_limit_when_either_changes(
-    run: Run, control: FakeControl
+    run: Run, swarm: ServedSwarm
 ) -> None:
     def changed(*args: str) -> int:
         assert run("service", *args, "-d").exit_code == 0
-        return only_spec(control).task.containers[0].host.swap_bytes >> 20
+        return only_spec(swarm).task.containers[0].host.swap_bytes >> 20
 
     limits = ("--limit-memory", "100m", "--memory-swap", "50m", "--memory-swappiness", "0")
     assert changed("create", "demo:1", *limits) == 150
-    assert only_spec(control).task.containers[0].host.HasField("swappiness")
+    assert only_spec(swarm).task.containers[0].host.HasField("swappiness")
     assert changed("update", "demo", "--limit-memory", "200m") == 250
     assert changed("update", "demo", "--memory-swap", "-1") == -1
     assert changed("update", "demo", "--limit-memory", "100m") == -1
@@ -123,12 +122,12 @@ def test_swap_is_added_to_the_memory_limit_when_either_changes(
     assert "requires --limit-memory" in run("service", "create", "x", "--memory-swap", "1g").stderr
 
 
-def test_update_with_rollback_restores_the_previous_spec(run: Run, control: FakeControl) -> None:
+def test_update_with_rollback_restores_the_previous_spec(run: Run, swarm: ServedSwarm) -> None:
     run("service", "create", "demo:1", "--name", "web", "-d")
     run("service", "update", "web", "--image", "demo:2", "-d")
     assert run("service", "update", "--rollback", "web", "--env", "A=1").exit_code == 2
     assert run("service", "update", "--rollback", "web", "-d").exit_code == 0
-    assert only_spec(control).task.containers[0].image == "demo:1"
+    assert only_spec(swarm).task.containers[0].image == "demo:1"
 
 
 @pytest.mark.parametrize(

@@ -13,23 +13,22 @@ from swarmpy.cli.flags.parse import env_file, variables
 from swarmpy.cli.local import locate
 from swarmpy.cli.output import render, time
 from swarmpy.errors import InvalidInput
-from swarmpy.pb import control_pb2 as api
-from tests.cli.conftest import only_spec
+from tests.cli.conftest import create_objects, only_spec
 
 
 @pytest.fixture
-def container(run, control):
+def container(run, swarm):
     """Run a service command, and return the resulting container spec."""
 
     def after(verb, *words):
         result = run("service", verb, "-d", *words)
         assert result.exit_code == 0, result.output
-        return only_spec(control).task.containers[0]
+        return only_spec(swarm).task.containers[0]
 
     return after
 
 
-def test_an_update_sets_and_clears_empty_values(container):
+def test_an_update_sets_and_clears_empty_values(run, container):
     def markers(spec):
         return [
             spec.no_entrypoint,
@@ -38,6 +37,7 @@ def test_an_update_sets_and_clears_empty_values(container):
             spec.secrets[0].no_permissions,
         ]
 
+    create_objects(run, secret="k")
     empty = ["--entrypoint", "", "--stop-grace-period=0", "--secret", "target=k,source=k,mode=0"]
     values = ["--entrypoint=sh", "--args=-x", "--stop-grace-period=1s", "--secret=k,mode=0400"]
     assert markers(container("create", *empty, "demo")) == [True, False, True, True]
@@ -51,21 +51,35 @@ def test_an_update_sets_and_clears_empty_values(container):
 
 
 @pytest.mark.parametrize(
-    "flag", ["--user", "--workdir", "--hostname", "--stop-signal", "--log-driver", "--health-cmd"]
+    ("flag", "value"),
+    [
+        ("--user", "xyz"),
+        ("--workdir", "/xyz"),
+        ("--hostname", "xyz"),
+        ("--stop-signal", "SIGQUIT"),
+        ("--log-driver", "xyz"),
+        ("--health-cmd", "xyz"),
+    ],
 )
-def test_an_empty_value_restores_the_default(container, flag):
-    assert "xyz" in str(container("create", flag, "xyz", "demo"))
-    assert "xyz" not in str(container("update", flag, "", "demo"))
+def test_an_empty_value_restores_the_default(container, flag, value):
+    assert value in str(container("create", flag, value, "demo"))
+    assert value not in str(container("update", flag, "", "demo"))
 
 
 def test_health_checks_can_be_enabled_again(container):
     assert container("create", "--no-healthcheck", "demo").health_check.test == ["NONE"]
-    assert container("update", "--no-healthcheck=false", "demo").health_check.test == []
+    assert not container("update", "--no-healthcheck=false", "demo").HasField("health_check")
 
 
-def test_bare_labels_and_two_ports_for_one_target(container, control):
+def test_removing_the_health_command_keeps_the_timings(container):
+    container("create", "--health-cmd", "true", "--health-interval", "2s", "demo")
+    check = container("update", "--health-cmd", "", "demo").health_check
+    assert (check.test, check.interval_s) == ([], 2)
+
+
+def test_bare_labels_and_two_ports_for_one_target(container, swarm):
     container("create", "-l", "front", "-p", "80:80", "-p8080:80", "demo")
-    spec = only_spec(control)
+    spec = only_spec(swarm)
     assert dict(spec.labels) == {"front": ""}
     assert [port.published for port in spec.endpoint.ports] == [80, 8080]
 
@@ -99,20 +113,20 @@ def test_words_after_the_image(container, line, args):
         ("swarm update --task-history-limit 0", 2, "use 1 to 1000"),
         ("swarm update --cert-expiry 0s", 2, "cannot be zero"),
         ("swarm ca --cert-expiry 48h", 2, "require --rotate"),
-        ("node inspect --pretty -f=json beta", 0, "--pretty has no effect"),
+        ("node inspect --pretty -f=json w1", 0, "--pretty has no effect"),
     ],
 )
-def test_warnings_and_refusals(run, control, line, code, message):
+def test_warnings_and_refusals(run, swarm, line, code, message):
     result = run(*line.split())
     assert (result.exit_code, message in result.stderr) == (code, True), result.output
-    assert not (code and control.rows["services"])
+    assert not (code and swarm.rows("services"))
 
 
-def test_swarm_settings(run, control):
+def test_swarm_settings(run, swarm):
     assert run("swarm", "ca", "--rotate", "-d", "--cert-expiry=48h").exit_code == 0
-    assert control.cluster.spec.node_certificate_ttl_s == 48 * 3600
+    assert swarm.cluster.spec.node_certificate_ttl_s == 48 * 3600
     assert run("swarm", "update", "--default-addr-pool=10.1.0.0/16,10.2.0.0/16").exit_code == 0
-    assert control.cluster.spec.address_pools == ["10.1.0.0/16", "10.2.0.0/16"]
+    assert swarm.cluster.spec.address_pools == ["10.1.0.0/16", "10.2.0.0/16"]
 
 
 def test_node_addresses_take_a_port_or_an_interface():
@@ -126,26 +140,25 @@ def test_since_takes_a_unix_time():
     assert time.past_ms("1700000000.5") == 1_700_000_000_500
 
 
-def test_prune_false_refuses_to_remove_a_service(run, control, tmp_path):
+def test_prune_false_refuses_to_remove_a_service(run, swarm, tmp_path):
     for name in "ab":
         (tmp_path / name).write_text(f"services: {{{name}: {{image: demo}}}}")
     deploy = ["stack", "deploy", "-d", f"-c={tmp_path}/a,{tmp_path}/b", "--prune=false", "shop"]
-    removed = api.StackChange(action="removed", kind="service", name="shop_old")
-    control.planned = api.DeployStackResponse(changes=[removed])
+    run("stack", "deploy", "-d", "-c", "-", "shop", stdin="services: {old: {image: demo}}")
     refused = run(*deploy)
     assert (refused.exit_code, "would remove shop_old" in refused.stderr) == (2, True)
-    assert not control.rows["services"]
-    control.planned = api.DeployStackResponse()
+    assert only_spec(swarm).name == "shop_old"
+    run("service", "rm", "shop_old")
     assert run(*deploy).exit_code == 0
-    assert len(control.rows["services"]) == 2
+    assert len(swarm.rows("services")) == 2
 
 
-def test_self_is_the_local_node(run, control, monkeypatch):
+def test_self_is_the_local_node(run, swarm, monkeypatch):
     run("service", "create", "-d", "demo")
-    [task] = control.rows["tasks"].values()
+    task = swarm.only("tasks")
     monkeypatch.setattr(locate, "local_node_id", lambda: task.node_id)
     assert run("node", "inspect", "self", "-f", "{{.ID}}").stdout.split() == [task.node_id]
-    assert len(json.loads(run("node", "inspect", "self", "alpha", "-f=json").stdout)) == 2
+    assert len(json.loads(run("node", "inspect", "self", "m1", "-f=json").stdout)) == 2
     for line in ("node ps", "node ps self self", "service ps demo -f node=self"):
         assert run(*line.split(), "-q").stdout.split() == [task.id]
     unresolved = run("node", "ps", "--no-resolve", "--format={{.Name}} {{.Node}}").stdout
@@ -171,13 +184,13 @@ def test_env_file_values_are_literal(env_path):
 
 
 @pytest.mark.skipif("SWARMPY_TEST_KUBECTL" not in os.environ, reason="kubectl is not installed")
-def test_from_env_file_agrees_with_kubectl(run, control, env_path):
+def test_from_env_file_agrees_with_kubectl(run, swarm, env_path):
     kubectl = [os.environ["SWARMPY_TEST_KUBECTL"], "create", "configmap", "app", "-o=json"]
     kubectl += ["--dry-run=client", f"--from-env-file={env_path}"]
     expected = json.loads(subprocess.check_output(kubectl))["data"]
     assert expected == {**LITERAL, "UNSET": ""}
     result = run("config", "create", "app", "--from-env-file", env_path)
-    [row] = control.rows["configs"].values()
+    row = swarm.only("configs")
     assert {key: value.decode() for key, value in row.spec.entries.items()} == expected
     assert "the quotes in the value of A are part of the value" in result.stderr
 
@@ -194,9 +207,9 @@ CONTROLS, ESCAPED = "a\x1b]0;x\x07\r\x9b\u202eb", "a\\x1b]0;x\\x07\\r\\x9b\\u202
 
 
 @pytest.mark.parametrize("line", ["service ls", "kubectl get deployments"])
-def test_errors_escape_control_characters(run, control, line):
+def test_errors_escape_control_characters(run, endpoint, line):
     for method in ("ListServices", "Watch", "ListStacks", "ListNodes"):
-        control.failures[method] = [InvalidInput(CONTROLS, remedy=CONTROLS)]
+        endpoint.failures[method] = [InvalidInput(CONTROLS, remedy=CONTROLS)]
     names = "U+009B (control character), remove it; U+202E (right-to-left override), remove it"
     assert run(*line.split()).stderr == f"error: {ESCAPED}; it contains {names}\nhint: {ESCAPED}\n"
 

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 from swarmpy.client.cache import ObjectCache
 from swarmpy.client.streams import Changes
+from swarmpy.interfaces import Usage
 from swarmpy.pb.access_pb2 import AccountSpec, RoleBindingSpec, RoleSpec
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import (
@@ -27,6 +32,8 @@ from swarmpy.pb.objects_pb2 import (
     Secret,
     Service,
     Stack,
+    Task,
+    TaskStatus,
     VirtualAddress,
     Volume,
 )
@@ -50,6 +57,7 @@ from swarmpy.pb.types_pb2 import (
     CONTAINER_STATE_RUNNING,
     NODE_ROLE_MANAGER,
     NODE_ROLE_WORKER,
+    TASK_STATE_ASSIGNED,
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
     TASK_STATE_PENDING,
@@ -62,34 +70,90 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 from swarmpy.testing import builders
-from tests.client.fake_control import FakeControl
+from swarmpy.testing.simulation import Swarm
+from tests.client.served import ServedSwarm, served
+from tests.manager.one_manager import put
 
 NOON_MS = 1_797_595_200_000
 """2026-12-18 12:00 UTC."""
 MINUTE_MS = 60_000
+NODE_AGE_MINUTES = 20_000
+NODES_CREATED_MS = NOON_MS - NODE_AGE_MINUTES * MINUTE_MS
 
 
 def sample_cache() -> ObjectCache:
     """Return a snapshot of the sample swarm, as a watch would deliver it."""
-    control = FakeControl()
-    populate(control)
     cache = ObjectCache()
-    rows = tuple(row for table in control.rows.values() for row in table.values())
+    rows = tuple(row for table in _sample().rows.values() for row in table)
     cache.take(Changes(1, True, rows, ()))
     return cache
 
 
-class Sample:
-    """Stores objects with a given age in minutes."""
+@contextmanager
+def sample_swarm() -> Iterator[ServedSwarm]:
+    """Run a frozen swarm that has the sample objects. Each running task has printed "hello"."""
+    rows = _sample().rows
+    with served(lambda simulation: _set_clocks(simulation, NODES_CREATED_MS)) as swarm:
+        swarm.freeze()
+        for node in rows.pop("nodes"):
+            with swarm.edit("nodes", node.id) as stored:
+                stored.MergeFrom(Node(spec=node.spec, description=node.description))
+                stored.status.address = node.status.address
+                stored.status.since_ms = NODES_CREATED_MS
+        for event in swarm.rows("events"):
+            swarm.delete("events", event.id)
+        for secret in rows["secrets"]:
+            secret.spec.entries.update({key: bytes(size) for key, size in secret.sizes.items()})
+        for table, objects in rows.items():
+            for row in objects:
+                if isinstance(row, Task) and row.status.state == TASK_STATE_RUNNING:
+                    _start(swarm, row)
+                else:
+                    swarm.call(_put, swarm, table, row)
+        swarm.call(_set_clocks, swarm.simulation, NOON_MS)
+        swarm.simulation.hosts["w1"].runtime.usage = partial(_usage, swarm.simulation)
+        yield swarm
 
-    def __init__(self, control: FakeControl) -> None:
-        self._control = control
-        for table in control.rows.values():
-            table.clear()
+
+def _set_clocks(simulation: Swarm, now_ms: int) -> None:
+    for host in simulation.hosts.values():
+        host.clock.skew_s += (now_ms + 0.5) / 1000 - host.clock.now()
+
+
+async def _put(swarm: ServedSwarm, table: str, row: Any) -> None:
+    """Store a row with its creation time, which the store takes from the leader's clock."""
+    _set_clocks(swarm.simulation, row.created_at_ms)
+    await put(swarm.store, **{table: [row]})
+
+
+async def _usage(simulation: Swarm, _task_id: str) -> Usage:
+    """Report 250.4 millicores: far enough from a whole number that the rounding never varies."""
+    elapsed_ms = int(simulation.hosts["w1"].clock.now() * 1000) - NOON_MS
+    return Usage(cpu_seconds=0.2504 * elapsed_ms / 1000, memory_bytes=64 << 20, pids=1)
+
+
+def _start(swarm: ServedSwarm, task: Task) -> None:
+    """Have the agent start a task's container, and then store the task as it is given."""
+    assigned = Task.FromString(task.SerializeToString())
+    assigned.status.CopyFrom(TaskStatus(state=TASK_STATE_ASSIGNED))
+    assigned.spec.containers[0].labels["fake.log"] = "hello"
+    swarm.call(_put, swarm, "tasks", assigned)
+    swarm.run_for(0.1)
+    with swarm.edit("tasks", task.id) as stored:
+        stored.CopyFrom(task)
+
+
+class Sample:
+    """Collects objects with a given age in minutes."""
+
+    def __init__(self) -> None:
+        self.rows: dict[str, list[Any]] = defaultdict(list)
 
     def put(self, table: str, row: Any, minutes: float) -> Any:
         row.created_at_ms = NOON_MS - round(minutes * MINUTE_MS)
-        return self._control.put(table, row)
+        row.id = row.id or f"{table[0]}{sum(map(len, self.rows.values())):015d}"
+        self.rows[table].append(row)
+        return row
 
     def service(self, spec: ServiceSpec, minutes: float, **fields: Any) -> Service:
         row = Service(spec=spec, spec_version=1, revision=1, ports=spec.endpoint.ports, **fields)
@@ -102,10 +166,10 @@ class Sample:
     def task(
         self, service: Service, id_suffix: str, state: Any, minutes: float, **fields: Any
     ) -> Any:
-        slot = len(self._control.tasks_of(service)) + 1
+        slot = sum(task.service_id == service.id for task in self.rows["tasks"]) + 1
         task = builders.task(f"task{id_suffix}", of=service, slot=slot, state=state)
         task.status.since_ms = task.status.started_at_ms = NOON_MS - round(minutes * MINUTE_MS)
-        task.node_id = "n2" if state > TASK_STATE_PENDING else ""
+        task.node_id = "w1" if state > TASK_STATE_PENDING else ""
         for name, value in fields.items():
             if hasattr(task.status, name):
                 setattr(task.status, name, value)
@@ -114,9 +178,8 @@ class Sample:
         return self.put("tasks", task, minutes)
 
 
-def populate(control: FakeControl) -> None:
-    """Add the sample objects."""
-    sample = Sample(control)
+def _sample() -> Sample:
+    sample = Sample()
     _nodes(sample)
     shop = sample.put("stacks", Stack(name="shop"), 3000)
     _deployments(sample, shop.id)
@@ -125,12 +188,13 @@ def populate(control: FakeControl) -> None:
     _rules(sample, shop.id)
     _files(sample)
     _access(sample, shop.id)
+    return sample
 
 
 def _nodes(sample: Sample) -> None:
-    manager = builders.node("n1", role=NODE_ROLE_MANAGER)
+    manager = builders.node("m1", role=NODE_ROLE_MANAGER)
     manager.manager.api_address = "10.0.0.1:2378"
-    worker = builders.node("n2", role=NODE_ROLE_WORKER, labels={"disk": "ssd"})
+    worker = builders.node("w1", role=NODE_ROLE_WORKER, labels={"disk": "ssd"})
     worker.spec.availability = AVAILABILITY_DRAIN
     names: list[tuple[Node, str]] = [(manager, "alpha"), (worker, "beta")]
     for number, (node, name) in enumerate(names, start=1):
@@ -138,7 +202,7 @@ def _nodes(sample: Sample) -> None:
         node.description.engine = "docker 28.1.0"
         node.description.swarmpy_version = "0.1.0"
         node.status.address = f"10.0.0.{number}"
-        sample.put("nodes", node, 20_000)
+        sample.put("nodes", node, NODE_AGE_MINUTES)
 
 
 def _deployments(sample: Sample, shop_id: str) -> None:
@@ -222,8 +286,9 @@ def _rules(sample: Sample, shop_id: str) -> None:
     policy.ingress.add().peers.add(subnet="10.0.0.0/8")
     sample.put("network_policies", NetworkPolicy(spec=policy, stack_id=shop_id), 50)
     data = VolumeSpec(name="shop_data", scope=VOLUME_SCOPE_PINNED)
-    sample.put("volumes", Volume(spec=data, stack_id=shop_id, node_ids=["n2"]), 50)
+    sample.put("volumes", Volume(spec=data, stack_id=shop_id, node_ids=["w1"]), 50)
     api = builders.service_spec("shop_api", replicas=2)
+    api.task.reservations.CopyFrom(builders.resources(cpus=0.5))
     api.autoscale.CopyFrom(AutoscaleConfig(min_replicas=1, max_replicas=5, cpu_ratio=0.7))
     api.disruption.max_unavailable.count = 1
     sample.service(api, 50, stack_id=shop_id)
@@ -237,7 +302,7 @@ def _files(sample: Sample) -> None:
     secret = Secret(spec=SecretSpec(name="apikey"), sizes={"id": 3, "key": 7})
     sample.put("secrets", secret, 30)
     for minutes, kind, object_id, name, reason, message in (
-        (20_000, "node", "n1", "alpha", "NodeReady", "it is back"),
+        (20_000, "node", "m1", "alpha", "NodeReady", "it is back"),
         (5, "service", "shopwebid", "shop_web", "RolloutPaused", "its tasks fail"),
         (0.1, "task", "taskaaaaa", "webserver-blue.1", "TaskFailed", "exit code 1"),
     ):

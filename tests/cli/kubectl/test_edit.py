@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
+from tests.client.served import ServedSwarm
 from tests.client.specs import web
 
 
@@ -21,24 +21,24 @@ from tests.client.specs import web
 )
 def test_an_object_is_edited(
     run: Run,
-    control: FakeControl,
+    swarm: ServedSwarm,
     monkeypatch: pytest.MonkeyPatch,
     editor: str,
     output: str,
     replicas: int,
 ) -> None:
-    service = control.store_service(web("web", replicas=2))
+    service = swarm.create_service(web("web", replicas=2))
     monkeypatch.setenv("KUBE_EDITOR", editor)
     assert run("kubectl", "edit", "deploy", "web").stdout == output
-    stored = control.rows["services"][service.id]
+    stored = swarm.only("services")
     assert stored.spec.replicated.replicas == replicas
     assert stored.spec.task.containers == service.spec.task.containers
 
 
 def test_an_invalid_edit_is_saved_to_a_file(
-    run: Run, control: FakeControl, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    run: Run, swarm: ServedSwarm, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    control.store_service(web("web"))
+    swarm.create_service(web("web"))
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("KUBE_EDITOR", "sed -i s/containers:/contaners:/")
     result = run("kubectl", "edit", "deploy", "web")

@@ -17,21 +17,19 @@ from typer.testing import CliRunner
 
 from swarmpy.cli.main import app
 from swarmpy.cli.output import time
-from tests.cli.kubectl.sample import NOON_MS, populate
-from tests.client.fake_control import FakeControl
-from tests.client.served import served
+from tests.cli.kubectl.sample import NOON_MS, sample_swarm
 
 SESSIONS = sorted((Path(__file__).parent / "sessions").glob("*.txt"))
 COMMAND = re.compile(r"^\$ kubectl (.*)\n", re.MULTILINE)
+RESOURCE_VERSION = re.compile(r"(resourceVersion\W+)\d+")
+"""It counts the manager's own writes too."""
 
 
 def replay(text: str, directory: Path, patch: pytest.MonkeyPatch) -> str:
     """Run a transcript's commands in order against one swarm, and return the new transcript."""
-    control = FakeControl()
-    populate(control)
     patch.setattr(time, "now_ms", lambda: NOON_MS)
-    with served(control, directory / "s.sock") as address:
-        patch.setenv("SWARMPY_HOST", address)
+    with sample_swarm() as swarm, swarm.listening(directory / "s.sock") as endpoint:
+        patch.setenv("SWARMPY_HOST", endpoint.address)
         patch.delenv("SWARMPY_DEBUG", raising=False)
         return "\n".join(_run_command(command) for command in COMMAND.findall(text))
 
@@ -39,7 +37,8 @@ def replay(text: str, directory: Path, patch: pytest.MonkeyPatch) -> str:
 def _run_command(command: str) -> str:
     result: Any = CliRunner().invoke(app, ["kubectl", *shlex.split(command)])
     code = f"(exit code {result.exit_code})\n" if result.exit_code else ""
-    return f"$ kubectl {command}\n{result.output}{code}"
+    output = RESOURCE_VERSION.sub(r"\1N", result.output)
+    return f"$ kubectl {command}\n{output}{code}"
 
 
 @pytest.mark.parametrize("path", SESSIONS, ids=[path.stem for path in SESSIONS])

@@ -10,16 +10,15 @@ from typer.core import TyperGroup
 from swarmpy.cli.kubectl import VERB_GROUPS, VERBS, KubectlGroup
 from swarmpy.cli.lazy import load_command
 from swarmpy.errors import PermissionDenied
-from swarmpy.pb.objects_pb2 import TaskStatus
-from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
+from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
+from tests.client.served import Endpoint, ServedSwarm
 from tests.client.specs import web
 
 
 @pytest.fixture
-def run_with_web(run: Run, control: FakeControl) -> Run:
-    control.store_service(web("web", replicas=2))
+def run_with_web(run: Run, swarm: ServedSwarm) -> Run:
+    swarm.create_service(web("web", replicas=2, log="hello"))
     return run
 
 
@@ -49,8 +48,8 @@ def test_a_long_dash_is_treated_as_two_hyphens_with_a_warning(run_with_web: Run)
 
 
 def test_arguments_after_the_double_dash_are_unchanged(run_with_web: Run) -> None:
-    result = run_with_web("kubectl", "exec", "deploy/web", "--", "x", "-o=a", "—b", "--c=true")
-    assert result.stdout == "x -o=a —b --c=true\n"
+    result = run_with_web("kubectl", "exec", "deploy/web", "--", "echo", "-o=a", "—b", "--c=true")
+    assert result.stdout == "-o=a —b --c=true\n"
 
 
 @pytest.mark.parametrize(
@@ -90,23 +89,39 @@ def test_a_namespace_before_a_subcommand_applies(run_with_web: Run, words: str) 
 
 
 def test_the_name_of_a_service_works_or_gets_a_hint(run_with_web: Run) -> None:
-    assert run_with_web("exec", "web", "--", "x", "y").stdout == "x y\n"
+    assert run_with_web("exec", "web", "--", "echo", "x", "y").stdout == "x y\n"
     logs = run_with_web("logs", "web")
     assert (logs.exit_code, logs.output) == (0, run_with_web("service", "logs", "web").output)
     assert "use: -n default deployment/web" in run_with_web("attach", "web").stderr
     assert 'pods "other" not found' in run_with_web("logs", "other").stderr
 
 
+def test_delete_waits_until_the_object_is_gone(run: Run, swarm: ServedSwarm) -> None:
+    run("kubectl", "run", "shell", "--image=demo", "--env=fake.stop_s=5")
+    assert swarm.rows("tasks")
+    assert run("kubectl", "delete", "pod", "shell").stdout == 'pod "shell" deleted\n'
+    assert not swarm.rows("services")
+
+
 def test_followed_logs_that_are_denied_end_with_a_message(
-    run_with_web: Run, control: FakeControl
+    run_with_web: Run, endpoint: Endpoint
 ) -> None:
-    control.failures["Logs"] = [PermissionDenied("dev may not get pods/log")]
+    endpoint.failures["Logs"] = [PermissionDenied("dev may not get pods/log")]
     result = run_with_web("logs", "-f", "deploy/web")
     assert result.exit_code == PermissionDenied.exit_code
     assert result.stderr.endswith("error: dev may not get pods/log\n")
 
 
-def test_attaching_to_a_container_that_has_just_exited_prints_its_logs(run_with_web, control):
-    control.exit_before_attach = TaskStatus(state=TASK_STATE_FAILED, exit_code=3)
-    result = run_with_web("attach", "deploy/web")
-    assert (result.exit_code, result.stdout.strip()) == (3, "hello 1"), result.output
+def test_attaching_to_a_container_that_has_just_exited_prints_its_logs(run, swarm, endpoint):
+    spec = web(replicas=1, log="hello")
+    spec.task.restart.condition = RESTART_CONDITION_NONE
+    swarm.create_service(spec)
+    task = swarm.only("tasks")
+
+    async def exit_first(handler, requests, context):
+        swarm.simulation.hosts[task.node_id].runtime.kill(task.id, code=3)
+        return await handler(requests, context)
+
+    endpoint.wrappers["Exec"] = exit_first
+    result = run("attach", "deploy/web")
+    assert (result.exit_code, result.stdout.strip()) == (3, "hello"), result.output

@@ -10,21 +10,25 @@ from swarmpy.errors import Locked, OutcomeUnknown
 from swarmpy.security.backup_file import EncryptedBackup
 from swarmpy.security.operator_keys import UNLOCK_KEY
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
+from tests.client.served import Endpoint, ServedSwarm
 
 
-def test_the_gossip_profile_can_be_changed(run: Run, control: FakeControl) -> None:
+def stored_key(swarm: ServedSwarm) -> str:
+    return UNLOCK_KEY.format(swarm.cluster.unlock_key)
+
+
+def test_the_gossip_profile_can_be_changed(run: Run, swarm: ServedSwarm) -> None:
     result = run("cluster", "update", "--gossip-profile", "wan")
     assert result.exit_code == 0, result.output
     assert 'gossip_profile: "wan"' in result.stdout
-    assert control.cluster.spec.gossip_profile == "wan"
+    assert swarm.cluster.spec.gossip_profile == "wan"
 
 
-def test_autolock_is_turned_on_with_its_key_and_off_again(run: Run, control: FakeControl) -> None:
+def test_autolock_is_turned_on_with_its_key_and_off_again(run: Run, swarm: ServedSwarm) -> None:
     on = run("cluster", "update", "--autolock")
     assert on.exit_code == 0, on.output
     assert "autolock is on" in on.stdout
-    key = control.key
+    key = stored_key(swarm)
     assert UNLOCK_KEY.parse(key)
     assert key in on.stdout
     again = run("cluster", "update", "--autolock").stdout
@@ -35,19 +39,19 @@ def test_autolock_is_turned_on_with_its_key_and_off_again(run: Run, control: Fak
     assert run("cluster", "update", "--strategy", "pile").exit_code == 2
     assert 'strategy: "binpack"' in run("cluster", "update", "--strategy", "binpack").stdout
     assert "strategy: binpack" in run("cluster", "inspect").stdout
-    assert "id: c00000000000001" in run("cluster", "inspect").stdout
+    assert f"id: {swarm.cluster.id}" in run("cluster", "inspect").stdout
 
 
-def test_the_unlock_key_is_shown_and_rotated(run: Run, control: FakeControl) -> None:
+def test_the_unlock_key_is_shown_and_rotated(run: Run, swarm: ServedSwarm) -> None:
     off = run("unlock-key")
     assert off.exit_code == 1
     assert "swarmpy cluster update --autolock" in off.stderr
     run("cluster", "update", "--autolock")
-    old = control.key
+    old = stored_key(swarm)
     assert run("unlock-key", "-q").stdout == f"{old}\n"
-    assert run("unlock-key", "-q", "--rotate").stdout == f"{control.key}\n"
-    assert control.key != old
-    assert control.key in run("unlock-key").stdout
+    assert run("unlock-key", "-q", "--rotate").stdout == f"{stored_key(swarm)}\n"
+    assert stored_key(swarm) != old
+    assert stored_key(swarm) in run("unlock-key").stdout
 
 
 @pytest.mark.parametrize(
@@ -59,21 +63,25 @@ def test_the_unlock_key_is_shown_and_rotated(run: Run, control: FakeControl) -> 
     ids=["rotated", "turned on"],
 )
 def test_the_new_key_is_shown_when_the_outcome_is_unknown(
-    run: Run, control: FakeControl, method: str, args: tuple[str, ...]
+    run: Run, endpoint: Endpoint, method: str, args: tuple[str, ...]
 ) -> None:
-    control.failures[method] = [OutcomeUnknown("the leader went away")]
+    endpoint.failures[method] = [OutcomeUnknown("the leader went away")]
     result = run(*args)
     assert result.exit_code == 1
     assert "the leader went away" in result.stderr
     assert UNLOCK_KEY.parse(result.stderr.split()[-1])
 
 
-def test_a_backup_is_encrypted_under_a_key_that_is_shown_once(run: Run, tmp_path: Path) -> None:
+def test_a_backup_is_encrypted_under_a_key_that_is_shown_once(
+    run: Run, swarm: ServedSwarm, tmp_path: Path
+) -> None:
     file = tmp_path / "b"
     result = run("backup", str(file))
     assert result.exit_code == 0, result.output
     key = result.stdout.split()[-1]
-    assert EncryptedBackup("b", file.read_bytes()).open(key).index == 7
+    assert EncryptedBackup("b", file.read_bytes()).open(key).index in range(
+        1, swarm.store.index + 1
+    )
     again = run("backup", str(file))
     assert again.exit_code == 6
     assert "already exists" in again.stderr
@@ -82,12 +90,16 @@ def test_a_backup_is_encrypted_under_a_key_that_is_shown_once(run: Run, tmp_path
     assert (tmp_path / "c.new").read_text() == "unrelated"
 
 
-def test_a_backup_takes_a_passphrase_from_stdin(run: Run, tmp_path: Path) -> None:
+def test_a_backup_takes_a_passphrase_from_stdin(
+    run: Run, swarm: ServedSwarm, tmp_path: Path
+) -> None:
     file = tmp_path / "b"
     result = run("backup", str(file), "--passphrase", stdin="open sesame\n")
     assert result.exit_code == 0, result.output
     assert "SWMBAK" not in result.stdout
-    assert EncryptedBackup("b", file.read_bytes()).open("open sesame").term == 2
+    assert EncryptedBackup("b", file.read_bytes()).open("open sesame").index in range(
+        1, swarm.store.index + 1
+    )
 
 
 @pytest.mark.parametrize(
@@ -112,8 +124,8 @@ def test_invalid_backup_and_restore_input_is_reported_and_leaves_no_files(
     assert sorted(tmp_path.iterdir()) == before
 
 
-def test_a_locked_manager_error_suggests_unlock(run: Run, control: FakeControl) -> None:
-    control.failures["ListNodes"] = [Locked.node("manager")]
+def test_a_locked_manager_error_suggests_unlock(run: Run, endpoint: Endpoint) -> None:
+    endpoint.failures["ListNodes"] = [Locked.node("manager")]
     result = run("node", "ls")
     assert result.exit_code == 1
     assert result.stderr.splitlines() == [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +18,7 @@ from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.errors import TokenRefused
 from swarmpy.pb.local_pb2 import GetStatusResponse
-from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, ClusterSpec, VolumeSpec
+from swarmpy.pb.specs_pb2 import ClusterSpec, NodeSpec
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,
     NODE_ROLE_MANAGER,
@@ -28,9 +28,11 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.certificates import Authority, new_key_and_csr
 from swarmpy.security.node_identity import NodeIdentity
+from swarmpy.testing.builders import stateful_spec
+from swarmpy.testing.simulated_daemon import RAFT_PORT
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
-from tests.client.served import served
+from tests.client.served import ServedSwarm
+from tests.client.specs import web
 
 DaemonCalls = list[tuple[Any, ...]]
 
@@ -58,10 +60,10 @@ def invoke(*args: str) -> Any:
 
 
 def test_init_starts_the_daemon_and_shows_how_to_join(
-    daemon_calls: DaemonCalls, control: FakeControl, tmp_path: Path
+    daemon_calls: DaemonCalls, swarm: ServedSwarm, tmp_path: Path
 ) -> None:
     socket = tmp_path / "s.sock"
-    with served(control, socket):
+    with swarm.listening(socket):
         result = invoke("init", "--advertise-addr", "192.0.2.7", "--state-dir", str(tmp_path / "a"),
                       "--socket", str(socket), "--runtime", "process",
                       "--generic-resource", "gpu=2", "--default-addr-pool", "10.20.0.0/16",
@@ -77,7 +79,7 @@ def test_init_starts_the_daemon_and_shows_how_to_join(
     assert (settings.advertise_address, settings.runtime) == ("192.0.2.7", "process")
     assert settings.socket_path == socket
     assert settings.generic_resources == {"gpu": 2}
-    assert "swarmpy join 10.0.0.1:2377 --token SWMPY-1-digest-secret" in result.stdout
+    assert f"swarmpy join m1:{RAFT_PORT} --token SWMPY-1-" in result.stdout
 
 
 def test_init_in_the_foreground_runs_the_daemon_in_process(
@@ -186,90 +188,94 @@ def test_dev_passes_its_flags(daemon_calls: DaemonCalls) -> None:
     assert (wanted.managers, wanted.workers, wanted.once) == (1, 4, True)
 
 
-def test_a_token_is_shown_with_the_command_that_uses_it(run: Run, control: FakeControl) -> None:
+def test_a_token_is_shown_with_the_command_that_uses_it(run: Run, swarm: ServedSwarm) -> None:
     result = run("token", "create", "--role", "manager", "--ttl", "30m", "--uses", "2")
-    assert "swarmpy join 10.0.0.1:2377 --token SWMPY-1-digest-secret" in result.stdout
-    [token] = control.tokens.values()
+    assert f"swarmpy join m1:{RAFT_PORT} --token SWMPY-1-" in result.stdout
+    token = swarm.only("join_tokens")
     assert (token.role, token.uses_left) == (NODE_ROLE_MANAGER, 2)
-    assert run("token", "create", "-q").stdout == "SWMPY-1-digest-secret\n"
+    assert re.fullmatch(r"SWMPY-1-\S+\n", run("token", "create", "-q").stdout)
     assert run("token", "revoke", token.id).exit_code == 0
     assert run("token", "create", "--role", "king").exit_code == 2
 
 
-def test_nodes_are_drained_labelled_promoted_and_removed(run: Run, control: FakeControl) -> None:
-    assert run("node", "drain", "beta").exit_code == 0
-    beta = control.find("nodes", "beta")
-    assert beta.spec.availability == AVAILABILITY_DRAIN
-    assert (
-        run("node", "update", "beta", "--availability", "active", "-l", "disk=ssd").exit_code == 0
-    )
-    assert dict(beta.spec.labels) == {"disk": "ssd"}
-    assert run("node", "update", "beta", "--label-rm", "disk").exit_code == 0
-    assert not beta.spec.labels
-    tainted = run("node", "update", "beta", "--taint-add", "dedicated=db:no-execute")
+def test_nodes_are_drained_labelled_promoted_and_removed(run: Run, swarm: ServedSwarm) -> None:
+    def spec() -> NodeSpec:
+        return swarm.find("nodes", "w1").spec
+
+    swarm.call(swarm.simulation.stop, "w1")  # a simulated node cannot change its role
+    assert run("node", "drain", "w1").exit_code == 0
+    assert spec().availability == AVAILABILITY_DRAIN
+    assert run("node", "update", "w1", "--availability", "active", "-l", "disk=ssd").exit_code == 0
+    assert dict(spec().labels) == {"disk": "ssd"}
+    assert run("node", "update", "w1", "--label-rm", "disk").exit_code == 0
+    assert not spec().labels
+    tainted = run("node", "update", "w1", "--taint-add", "dedicated=db:no-execute")
     assert tainted.exit_code == 0
-    assert [format_taint(taint) for taint in beta.spec.taints] == ["dedicated=db:no-execute"]
-    assert "effect: no-execute" in run("node", "inspect", "beta").stdout
-    assert run("node", "update", "beta", "--taint-rm", "dedicated").exit_code == 0
-    assert not beta.spec.taints
-    assert run("node", "update", "beta", "--taint-add", "dedicated:never").exit_code == 2
-    assert run("node", "update", "beta", "--taint-add", ":no-execute").exit_code == 2
+    assert [format_taint(taint) for taint in spec().taints] == ["dedicated=db:no-execute"]
+    assert "effect: no-execute" in run("node", "inspect", "w1").stdout
+    assert run("node", "update", "w1", "--taint-rm", "dedicated").exit_code == 0
+    assert not spec().taints
+    assert run("node", "update", "w1", "--taint-add", "dedicated:never").exit_code == 2
+    assert run("node", "update", "w1", "--taint-add", ":no-execute").exit_code == 2
     times = ("--from", "2026-12-01T22:00Z", "--for", "2h")
-    assert run("node", "maintenance", "beta", *times).exit_code == 0
-    window = beta.spec.maintenance
+    assert run("node", "maintenance", "w1", *times).exit_code == 0
+    window = spec().maintenance
     assert (window.starts_at_ms, window.ends_at_ms) == (1796162400_000, 1796169600_000)
-    assert run("node", "maintenance", "beta", "--clear").exit_code == 0
-    assert not beta.spec.HasField("maintenance")
-    assert run("node", "maintenance", "beta").exit_code == 2
-    assert run("node", "maintenance", "beta", "--for", "2h", "--clear").exit_code == 2
-    assert run("node", "maintenance", "beta", "--from", "tonight", "--for", "2h").exit_code == 2
-    assert run("node", "promote", "beta").exit_code == 0
-    assert beta.spec.role == NODE_ROLE_MANAGER
-    assert run("node", "demote", "beta").exit_code == 0
-    assert beta.spec.role == NODE_ROLE_WORKER
-    assert run("node", "update", "beta").exit_code == 2
-    assert run("node", "update", "beta", "--availability", "sleepy").exit_code == 2
-    assert run("node", "rm", "beta").exit_code == 0
-    assert len(control.rows["nodes"]) == 1
+    assert run("node", "maintenance", "w1", "--clear").exit_code == 0
+    assert not spec().HasField("maintenance")
+    assert run("node", "maintenance", "w1").exit_code == 2
+    assert run("node", "maintenance", "w1", "--for", "2h", "--clear").exit_code == 2
+    assert run("node", "maintenance", "w1", "--from", "tonight", "--for", "2h").exit_code == 2
+    assert run("node", "promote", "w1").exit_code == 0
+    assert spec().role == NODE_ROLE_MANAGER
+    assert run("node", "demote", "w1").exit_code == 0
+    assert spec().role == NODE_ROLE_WORKER
+    assert run("node", "update", "w1").exit_code == 2
+    assert run("node", "update", "w1", "--availability", "sleepy").exit_code == 2
+    swarm.run_for(60)  # only a node that is down can be removed
+    assert run("node", "rm", "w1").exit_code == 0
+    assert len(swarm.rows("nodes")) == 1
 
 
-def test_rebalance_moves_tasks(run: Run, control: FakeControl) -> None:
+def test_rebalance_moves_tasks(run: Run, swarm: ServedSwarm) -> None:
     assert "no move would improve the balance" in run("rebalance", "--dry-run").stdout
+    run("node", "drain", "w1")
+    swarm.create_service(web(replicas=4))
+    run("node", "update", "w1", "--availability", "active")
     moved = run("rebalance", "--most", "5").stdout
     assert "TO" in moved
     assert "as fast as their disruption budgets allow" in moved
     assert run("cluster", "update", "--rebalance", "--rebalance-moves", "3").exit_code == 0
-    assert control.cluster.spec.rebalance.automatic
-    assert control.cluster.spec.rebalance.moves_at_once == 3
+    assert swarm.cluster.spec.rebalance.automatic
+    assert swarm.cluster.spec.rebalance.moves_at_once == 3
     assert run("cluster", "update", "--no-rebalance").exit_code == 0
-    assert not control.cluster.spec.rebalance.automatic
+    assert not swarm.cluster.spec.rebalance.automatic
 
 
 def test_draining_a_node_with_bound_volumes_requires_confirmation(
-    run: Run, control: FakeControl
+    run: Run, swarm: ServedSwarm
 ) -> None:
-    beta = next(node for node in control.rows["nodes"].values() if _has_hostname(node, "beta"))
-    spec = VolumeSpec(name="data-db-0", scope=VOLUME_SCOPE_SLOT)
-    control.put("volumes", Volume(spec=spec, node_ids=[beta.id]))
-    for args in (["node", "drain", "beta"], ["node", "update", "--availability", "drain", "beta"]):
+    spec = stateful_spec("db", replicas=1)
+    spec.task.placement.constraints.append("node.id==w1")
+    spec.task.containers[0].mounts.add(source="data", target="/data")
+    run("volume", "create", "data", "--scope", "slot")
+    swarm.create_service(spec)
+    for args in (["node", "drain", "w1"], ["node", "update", "--availability", "drain", "w1"]):
         result = run(*args)
         assert result.exit_code == 1
-        assert "volume data-db-0 exists only on beta: db-0 will be down" in result.stderr
-        assert "swarmpy node drain --force beta" in result.stderr
-    assert beta.spec.availability != AVAILABILITY_DRAIN
-    assert run("node", "drain", "--force", "beta").exit_code == 0
-    assert beta.spec.availability == AVAILABILITY_DRAIN
+        assert "volume data-db-0 exists only on w1: db-0 will be down" in result.stderr
+        assert "swarmpy node drain --force w1" in result.stderr
+    assert swarm.find("nodes", "w1").spec.availability != AVAILABILITY_DRAIN
+    assert run("node", "drain", "--force", "w1").exit_code == 0
+    assert swarm.find("nodes", "w1").spec.availability == AVAILABILITY_DRAIN
 
 
-def test_drain_warns_about_node_local_volumes(run: Run, control: FakeControl) -> None:
+def test_drain_warns_about_node_local_volumes(run: Run, swarm: ServedSwarm) -> None:
+    run("volume", "create", "data", "--scope", "node")
     run("service", "create", "demo", "--name", "db", "--mount", "source=data,target=/d", "--detach")
-    task = next(iter(control.rows["tasks"].values()))
+    task = swarm.only("tasks")
     result = run("node", "drain", task.node_id)
     assert (
         f"volume data stays on {task.node_id}: on another node, db will start with" in result.stderr
     )
     assert result.exit_code == 0
-
-
-def _has_hostname(node: Node, hostname: str) -> bool:
-    return node.description.hostname == hostname

@@ -12,6 +12,7 @@ from swarmpy.client.local import LocalClient
 from swarmpy.daemon import bootstrap
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.settings import Settings, save
+from swarmpy.pb.control_pb2 import CreateTokenRequest
 from swarmpy.pb.dispatcher_pb2 import NodeProbe
 from swarmpy.pb.local_pb2 import GetStatusResponse
 from swarmpy.pb.objects_pb2 import Node, NodeDescription
@@ -49,11 +50,17 @@ def test_exit_codes(conditions, default_code, code_with_timeout, monkeypatch, tm
         assert all(item.message in result.output for item in conditions[-1:])
 
 
-def test_a_node_token_from_an_older_manager_is_revoked(run, control):
-    result = run("token", "create", "--node", "n1")  # the fake ignores the field
+def test_a_node_token_from_an_older_manager_is_revoked(run, swarm, endpoint):
+    async def ignore_the_node(handler, data, context):
+        request = CreateTokenRequest.FromString(data)
+        request.ClearField("node")
+        return await handler(request.SerializeToString(), context)
+
+    endpoint.wrappers["CreateToken"] = ignore_the_node
+    result = run("token", "create", "--node", "w1")
     assert result.exit_code == 1
     assert "older version" in result.stderr
-    assert not control.tokens
+    assert not swarm.rows("join_tokens")
 
 
 def test_a_lost_address_is_not_reported_as_a_closed_port():

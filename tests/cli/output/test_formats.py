@@ -7,11 +7,11 @@ import json
 import pytest
 
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
+from tests.client.served import ServedSwarm
 
 
 @pytest.fixture
-def shop(run: Run, control: FakeControl) -> Run:
+def shop(run: Run) -> Run:
     """Run against two services."""
     for name, tier in (("shop_web", "front"), ("shop_db", "back")):
         args = ("--name", name, "--label", f"tier={tier}", "--replicas", "2", "--detach")
@@ -91,14 +91,15 @@ def test_an_invalid_format_or_filter_is_a_usage_error(
     assert hint in result.stderr
 
 
-def test_docker_swarm_subcommands_are_accepted(run: Run, control: FakeControl) -> None:
+def test_docker_swarm_subcommands_are_accepted(run: Run, swarm: ServedSwarm) -> None:
     first = run("swarm", "join-token", "-q", "worker").stdout
     assert first.startswith("SWMPY-1-")
     assert "swarmpy join" in run("swarm", "join-token", "--rotate", "worker").stdout
-    assert len(control.tokens) == 1
+    assert len(swarm.rows("join_tokens")) == 1
     assert run("swarm", "update", "--task-history-limit", "3").exit_code == 0
-    assert control.cluster.spec.task_history == 3
+    assert swarm.cluster.spec.task_history == 3
     assert run("swarm", "join-token", "boss").exit_code == 2
+    swarm.call(swarm.simulation.stop, "w1")  # a simulated node cannot change its role
     assert (
-        run("node", "update", "--label-add", "disk=ssd", "--role", "manager", "beta").exit_code == 0
+        run("node", "update", "--label-add", "disk=ssd", "--role", "manager", "w1").exit_code == 0
     )

@@ -8,18 +8,16 @@ from typing import Any
 import pytest
 import yaml
 
-from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
 from tests.cli.conftest import Run
-from tests.client.fake_control import FakeControl
-from tests.client.specs import web
+from tests.client.served import ServedSwarm
 
 LISTS = [
     ["node", "ls"],
-    ["node", "ps", "beta"],
+    ["node", "ps", "w1"],
     ["token", "ls"],
     ["service", "ls"],
-    ["service", "ps", "web"],
+    ["service", "ps", "shop_web"],
     ["stack", "ls"],
     ["stack", "ps", "shop"],
     ["stack", "services", "shop"],
@@ -34,7 +32,7 @@ LISTS = [
 
 
 @pytest.fixture
-def populated(run: Run, control: FakeControl) -> Run:
+def populated(run: Run) -> Run:
     """Run against a swarm that has one of everything."""
     run("token", "create")
     run("config", "create", "motd", "-", stdin="hello")
@@ -43,8 +41,8 @@ def populated(run: Run, control: FakeControl) -> Run:
     run("volume", "create", "data", "--scope", "pinned")
     run("cronjob", "create", "@hourly", "backup:2")
     run("cronjob", "run", "backup", "--detach")
-    stack = control.put("stacks", Stack(name="shop"))
-    control.store_service(web("web", replicas=1), stack.id)
+    manifest = "services: {web: {image: demo, deploy: {placement: {constraints: [node.id==w1]}}}}"
+    run("stack", "deploy", "--detach", "-c", "-", "shop", stdin=manifest)
     return run
 
 
@@ -67,17 +65,18 @@ def test_node_ls_marks_the_leader(populated: Run) -> None:
         "ID", "HOSTNAME", "STATE", "GOSSIP", "AVAILABILITY", "ROLE", "ADDRESS", "ENGINE", "AGE",
         "VERSION",
     ]  # fmt: skip
-    assert "alpha" in lines[1]
+    assert "m1" in lines[1]
     assert "manager (leader)" in lines[1]
-    assert "beta" in lines[2]
+    assert "w1" in lines[2]
 
 
 def test_json_keeps_numbers_and_uses_enum_names(populated: Run) -> None:
     services = json.loads(populated("service", "ls", "--format", "json").stdout)
-    service = next(item for item in services if item["spec"]["name"] == "web")
+    service = next(item for item in services if item["spec"]["name"] == "shop_web")
     assert service["spec"]["replicated"]["replicas"] == 1
     assert (service["running"], service["wanted"]) == (1, 1)
-    [task] = json.loads(populated("task", "ls", "--format", "json").stdout)
+    tasks = json.loads(populated("task", "ls", "--format", "json").stdout)
+    [task] = [task for task in tasks if task["service_name"] == "shop_web"]
     assert task["status"]["state"] == "running"
 
 
@@ -85,37 +84,37 @@ def test_a_secret_is_listed_without_its_content(populated: Run) -> None:
     assert "hush" not in populated("secret", "ls", "--format", "json").stdout
 
 
-def test_service_ps_groups_replaced_tasks_under_their_successor(
-    populated: Run, control: FakeControl
-) -> None:
-    populated("service", "update", "web", "--image", "newer", "--detach")
-    lines = populated("service", "ps", "web").stdout.splitlines()
-    assert lines[1].startswith("web.1 ")
+def test_service_ps_groups_replaced_tasks_under_their_successor(populated: Run) -> None:
+    populated("service", "update", "shop_web", "--image", "newer", "--detach")
+    lines = populated("service", "ps", "shop_web").stdout.splitlines()
+    assert lines[1].startswith("shop_web.1 ")
     assert "newer" in lines[1]
-    assert lines[2].startswith("  \\_ web.1 ")
+    assert lines[2].startswith("  \\_ shop_web.1 ")
     assert "shutdown" in lines[2]
     assert populated("stack", "ps", "shop").stdout.splitlines() == lines
 
 
 def test_service_ps_shows_why_a_task_is_pending(populated: Run) -> None:
-    populated("service", "create", "demo", "--name", "big", "-l",
-            "fake=pending: needs 64.0 cpus", "--detach")  # fmt: skip
+    populated("service", "create", "demo", "--name", "big", "--reserve-cpu", "64", "--detach")
     assert "needs 64.0 cpus" in populated("service", "ps", "big").stdout
 
 
-def test_service_ps_marks_tasks_on_a_down_node(populated: Run, control: FakeControl) -> None:
-    for node in control.rows["nodes"].values():
+def test_service_ps_marks_tasks_on_a_down_node(populated: Run, swarm: ServedSwarm) -> None:
+    swarm.freeze()
+    with swarm.edit("nodes", "w1") as node:
         node.status.state = NODE_STATE_DOWN
-    assert "is down; showing the last reported state" in populated("service", "ps", "web").stdout
+    assert (
+        "is down; showing the last reported state" in populated("service", "ps", "shop_web").stdout
+    )
 
 
-def test_lists_show_a_paused_update(populated: Run, control: FakeControl) -> None:
-    assert populated("service", "pause", "web").exit_code == 0
+def test_lists_show_a_paused_update(populated: Run) -> None:
+    assert populated("service", "pause", "shop_web").exit_code == 0
     assert "1/1 (updates paused)" in populated("service", "ls").stdout
-    assert "outdated" not in populated("service", "ps", "web").stdout
-    control.find("services", "web").spec_version += 1
+    assert "outdated" not in populated("service", "ps", "shop_web").stdout
+    populated("service", "update", "shop_web", "--image", "newer", "--detach")
     why = "outdated: paused by a user"
-    assert why in populated("service", "ps", "web").stdout
+    assert why in populated("service", "ps", "shop_web").stdout
 
 
 def test_no_colour_without_a_terminal(populated: Run) -> None:
@@ -124,7 +123,11 @@ def test_no_colour_without_a_terminal(populated: Run) -> None:
 
 @pytest.mark.parametrize(
     "args",
-    [["node", "inspect", "alpha"], ["service", "inspect", "web"], ["task", "inspect", "web.1"]],
+    [
+        ["node", "inspect", "m1"],
+        ["service", "inspect", "shop_web"],
+        ["task", "inspect", "shop_web.1"],
+    ],
     ids=" ".join,
 )
 def test_inspect_prints_yaml_or_json(populated: Run, args: list[str]) -> None:
@@ -133,26 +136,24 @@ def test_inspect_prints_yaml_or_json(populated: Run, args: list[str]) -> None:
     assert as_yaml["id"]
 
 
-def test_network_inspect_shows_attached_tasks(populated: Run, control: FakeControl) -> None:
-    network = next(row for row in control.rows["networks"].values() if row.spec.name == "back")
-    node = next(iter(control.rows["nodes"].values()))
-    node.description.encryption = "WireGuard in the kernel"
-    task = next(iter(control.rows["tasks"].values()))
-    task.node_id = node.id
-    task.addresses.add(network_id=network.id, address="10.128.0.7/24")
-    network.subnet = "10.128.0.0/24"
-    node.description.subnets.add(subnet="10.128.0.0/20", interface="eth0")
+def test_network_inspect_shows_attached_tasks(populated: Run, swarm: ServedSwarm) -> None:
+    populated("service", "create", "demo", "--name", "api", "--network", "back", "--detach")
+    [task] = [task for task in swarm.rows("tasks") if task.service_name == "api"]
+    subnet = swarm.find("networks", "back").subnet
+    with swarm.edit("nodes", task.node_id) as node:
+        node.description.encryption = "WireGuard in the kernel"
+        node.description.subnets.add(subnet=subnet, interface="eth0")
     shown = yaml.safe_load(populated("network", "inspect", "back").stdout)
     [attached] = shown["attached"]
     assert attached == {
         "task": task.id,
         "service": task.service_name,
-        "address": "10.128.0.7",
+        "address": task.addresses[0].address.partition("/")[0],
         "node": node.description.hostname,
         "encryption": "WireGuard in the kernel",
     }
     assert shown["clashes"] == [
-        f"network back has 10.128.0.0/24, but node {attached['node']} has 10.128.0.0/20 on eth0"
+        f"network back has {subnet}, but node {attached['node']} has {subnet} on eth0"
     ]
 
 

@@ -1,4 +1,4 @@
-"""HTTP requests to the API server, backed by a fake control API."""
+"""HTTP requests to the API server, backed by a manager that stores the sample swarm."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import json
 import socket
 import urllib.error
 import urllib.request
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +17,7 @@ import uvicorn
 from swarmpy.client.client import Client
 from swarmpy.kubernetes.apiserver.server import ApiServer
 from swarmpy.task_group import TaskGroup
-from tests.cli.kubectl.sample import NOON_MS, populate
-from tests.client.fake_control import FakeControl, serving
+from tests.cli.kubectl.sample import NOON_MS, sample_swarm
 
 pytestmark = pytest.mark.slow
 
@@ -59,11 +58,14 @@ class HttpClient:
 
 
 @pytest.fixture
-async def call(tmp_path: Path) -> AsyncIterator[HttpClient]:
-    control = FakeControl()
-    populate(control)
+def address(tmp_path: Path) -> Iterator[str]:
+    with sample_swarm() as swarm, swarm.listening(tmp_path / "s.sock") as endpoint:
+        yield endpoint.address
+
+
+@pytest.fixture
+async def call(address: str) -> AsyncIterator[HttpClient]:
     async with (
-        serving(control, tmp_path / "s.sock") as address,
         await Client.connect(address) as client,
         TaskGroup() as group,
     ):
