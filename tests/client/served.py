@@ -54,10 +54,11 @@ class _SkippingSelector(selectors.DefaultSelector):
         super().__init__()
         self.now = 0.0
         self.horizons: list[float] = []
-        self.thread_jobs = 0
+        self.real_waits = 0
+        """The number of operations in progress that take real time. Nothing is skipped then."""
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        if timeout and not self.thread_jobs and self.now < max(self.horizons, default=0):
+        if timeout and not self.real_waits and self.now < max(self.horizons, default=0):
             if not (ready := super().select(0)):
                 self.now += timeout
             return ready
@@ -90,22 +91,38 @@ class _SkippingLoop(asyncio.SelectorEventLoop):
         with self.skipping(seconds):
             await asyncio.sleep(seconds)
 
+    def in_real_time(self, future: asyncio.Future[Any]) -> asyncio.Future[Any]:
+        """Skip nothing until `future` is done, or a timeout around it would expire at once."""
+
+        def finished(_future: object) -> None:
+            self._skipping.real_waits -= 1
+
+        self._skipping.real_waits += 1
+        future.add_done_callback(finished)
+        return future
+
     def run_in_executor(self, *args: Any) -> Any:
-        """Skip nothing while a thread works, or the timeout around it would expire."""
-
-        def finished(_job: object) -> None:
-            self._skipping.thread_jobs -= 1
-
-        job = super().run_in_executor(*args)
-        self._skipping.thread_jobs += 1
-        job.add_done_callback(finished)
-        return job
+        return self.in_real_time(super().run_in_executor(*args))
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         # All loops of a process poll gRPC's one queue. This one may find it empty, or get an event
         # for the closed loop of a client.
         if "PollerCompletionQueue" not in context["message"]:
             super().call_exception_handler(context)
+
+
+class _CallContext:
+    """Wraps gRPC's context of a call, whose writes take real time."""
+
+    def __init__(self, context: Any, loop: _SkippingLoop) -> None:
+        self._context = context
+        self._loop = loop
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._context, name)
+
+    async def write(self, message: bytes) -> None:
+        await self._loop.in_real_time(asyncio.ensure_future(self._context.write(message)))
 
 
 class Endpoint:
@@ -146,7 +163,7 @@ class Endpoint:
                 # A manager that waits for a client's next message has to wait in real time.
                 with self._loop.skipping(0 if handler.request_streaming else STREAM_S):
                     async with self._scopes.enter():
-                        response = await serve(request, context)
+                        response = await serve(request, _CallContext(context, self._loop))
             finally:
                 self.active[name] -= 1
             if not name.startswith(("Get", "List")):
@@ -213,15 +230,15 @@ class ServedSwarm:
                 return await serve_local(at, register)
             return await GrpcTransport(lambda: at).serve("127.0.0.1:0", register)
 
-        server = self._in_real_time(start())
+        server = self._await(start())
         self._servers.append(server)
         endpoint.address = f"unix://{at}" if isinstance(at, Path) else server.address
         try:
             yield endpoint
         finally:
-            self._in_real_time(server.stop(0))
+            self._await(server.stop(0))
 
-    def _in_real_time(self, coroutine: Any) -> Any:
+    def _await(self, coroutine: Any) -> Any:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(TIMEOUT_S)
 
     # --- reading the store
