@@ -29,6 +29,7 @@ KNOWN_FAILURES: dict[str, str] = {
     # 2. Deployments
     "rename-fails-requests": "failed-requests renamed",
     "port-change-fails-requests": "failed-requests port-changed",
+    "conversion-fails-requests": "failed-requests shared-volume-converted refused|503",
     "no-health-check": "failed-requests no-health-check refused|502",
     "held-connection-times-out": "failed-requests slow-start timeout",
     "early-crash": "false-success|previous-version-down early-crash",

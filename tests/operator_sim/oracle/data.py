@@ -159,7 +159,7 @@ def _missing_data(history: History, earlier: Use, reader: Use, message: str) -> 
     periods = history.between(earlier.task.started_s, at_s)
     faults = [one.kind for one in history.faults(at_s, at_s) if one.node == earlier.task.node]
     actions = {one.step.action for one in periods if one.step.name == reader.mount.source}
-    if actions & {"restore", "failover"} or (row and "standby" in row["spec"] and reader.found):
+    if actions & {"restore", "failover"} or (row and row.get("standby", {}).get("node_id")):
         facts = circumstances(*faults, *(actions & {"restore", "failover"}))
         return Violation(3, "recovery-loses-more", at_s, message, facts)
     facts = _circumstances(history, earlier, at_s) | circumstances(

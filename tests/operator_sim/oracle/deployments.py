@@ -173,8 +173,12 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
     running = filter(None, map(history.service_of, history.running(period.started_s)))
     earlier = [*running, *(period.before.file or File(())).active]
     pairs = [(old, new) for old in earlier for new in services if old.key == new.key]
+    volumes = (period.before.file or period.file).declared
+    converted = {one.name for one in volumes if one.standby != period.file.volume(one.name).standby}
+    users = [one for one in period.file.active if any(m.source in converted for m in one.mounts)]
     return circumstances(
         period.step.client,
+        shared_volume_converted=len(users) > 1 and any(one in users for one in services),
         no_health_check=any(not one.has_health_check for one in services),
         slow_start=any(one.start_s > 30 for one in services),
         writable_data=any(not mount.read_only for one in services for mount in one.mounts),

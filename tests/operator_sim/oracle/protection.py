@@ -79,7 +79,9 @@ def _snapshots(history: History) -> Iterator[Violation]:
 
 def _users_on_node(history: History, period: Period, volume: Volume) -> list:
     """Return the services whose tasks wrote to a volume on the step's node when it began."""
-    tasks = (one for one in history.running(period.started_s - 0.1) if one.node == period.result.node)
+    tasks = (
+        one for one in history.running(period.started_s - 0.1) if one.node == period.result.node
+    )
     services = (history.service_of(task) for task in tasks if task.stack == STACK)
     return [
         service
@@ -137,7 +139,9 @@ def _unannounced_loss(history: History, period: Period) -> Iterator[Violation]:
     file = period.before.file or File(())
     for data, uses in uses_by_data(history).items():
         writers = [
-            one for one in uses if one.writes_s and one.task in history.running(period.started_s - 0.1)
+            one
+            for one in uses
+            if one.writes_s and one.task in history.running(period.started_s - 0.1)
         ]
         if not writers or any(one.file in period.result.stored for one in uses):
             continue

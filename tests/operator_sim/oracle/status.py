@@ -130,5 +130,6 @@ def _needs_a_person(history: History, state: State, problem: dict) -> bool:
         users = [one for one in services if any(mount.source == volume for mount in one.mounts)]
         was_replicated = any(one.replicas != 1 for file in history.files for one in file.services)
         is_tied = any(one.node or len(one.mounts) > 1 for one in users)
-        return is_tied or was_replicated or bool(state.drained)
+        has_other_copy = any(one.step.action == "leftover" for one in history.periods)
+        return is_tied or was_replicated or has_other_copy or bool(state.drained)
     return False
