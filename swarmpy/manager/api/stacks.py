@@ -35,7 +35,6 @@ from swarmpy.manager.api.service_changes import (
 from swarmpy.manager.api.volumes import (
     reclaim_volume,
     redeclare_volume,
-    remove_declared_volumes,
     remove_stack_volumes,
 )
 from swarmpy.manager.auth.pod_security import enforced_level
@@ -162,7 +161,7 @@ class StackChanges:
             edited.removing = True
         _mark_removing(self.tx, planned)
         if volumes:
-            remove_stack_volumes(self.tx, stack.id)
+            remove_stack_volumes(self.tx, stack.id, keep_standalone=False)
 
     def empty(self, stack: Stack, *, volumes: bool) -> None:
         """Remove what a Compose file can declare, and the stack's history. The namespace stays.
@@ -183,7 +182,7 @@ class StackChanges:
         with tx.stacks.edit(stack.id) as edited:
             edited.source = ""
         if volumes:
-            remove_declared_volumes(tx, stack.id)
+            remove_stack_volumes(tx, stack.id, keep_standalone=True)
 
     def remove_namespace(self, stack: Stack) -> None:
         """Remove a stack and the volumes that are not retained, like a Kubernetes namespace."""

@@ -248,27 +248,21 @@ def remove_service_volumes(tx: Transaction, service_id: str) -> None:
             mark_volume_removing(tx, row)
 
 
-def remove_stack_volumes(tx: Transaction, stack_id: str) -> None:
-    """Mark all volumes of a stack for removal."""
-    for row in tx.view.volumes.by("stack_id", stack_id):
-        if stack_id and not row.removing:
-            mark_volume_removing(tx, row)
-
-
-def remove_declared_volumes(tx: Transaction, stack_id: str) -> None:
-    """Like `remove_stack_volumes`, but keep the standalone ones.
+def remove_stack_volumes(tx: Transaction, stack_id: str, *, keep_standalone: bool) -> None:
+    """Mark a stack's volumes for removal. `keep_standalone` applies to its workloads too.
 
     Raises:
-        InUse: a standalone service or cron job mounts one of the others.
+        InUse: a service or cron job that stays, such as one of another stack, mounts one of them.
     """
     view = tx.view
-    workloads: list[Service | CronJob] = [
-        *view.services.by("stack_id", stack_id),
-        *view.cron_jobs.by("stack_id", stack_id),
-    ]
-    remaining = {row.spec.name for row in workloads if row.standalone and not row.removing}
+    workloads: list[Service | CronJob] = [*view.services, *view.cron_jobs]
+    remaining = {
+        row.spec.name
+        for row in workloads
+        if not row.removing and (row.stack_id != stack_id or (keep_standalone and row.standalone))
+    }
     for row in view.volumes.by("stack_id", stack_id):
-        if row.standalone or row.removing:
+        if row.removing or (keep_standalone and row.standalone):
             continue
         if users := users_of(view, row) & remaining:
             raise InUse(
