@@ -10,6 +10,7 @@ from tests.operator_sim.scenario import (
     CRASH_AFTER_S,
     READY_PATH,
     SEEDED_PATH,
+    SHARED_VOLUME,
     File,
     Mount,
     Service,
@@ -61,7 +62,7 @@ def _service(service: Service, migrations: list[str]) -> dict:
     if service.flaw == "dependency":
         mounts.append(f"{READY_PATH}:/ready:ro")
     awaited = {"condition": "service_completed_successfully"}
-    route = {"host": service.host, "port": service.port}
+    route = {"host": service.host, "port": service.target_port}
     return {
         "restart": "always" if is_server else None,
         "environment": _environment(service),
@@ -102,8 +103,8 @@ def _mount(mount: Mount) -> str | dict:
 
 def _port(service: Service) -> str | dict:
     if service.is_host_port:
-        return {"published": service.published, "target": service.port, "mode": "host"}
-    return f"{service.published}:{service.port}"
+        return {"published": service.published, "target": service.target_port, "mode": "host"}
+    return f"{service.published}:{service.target_port}"
 
 
 def _health_check(service: Service) -> dict:
@@ -120,6 +121,8 @@ def _deploy(service: Service) -> dict:
 
 
 def _volume(volume: Volume) -> dict:
+    if volume.name == SHARED_VOLUME:
+        return {"external": True}
     command = ["echo", "rows"] if volume.is_dumped else None
     standby = {"every": f"{STANDBY_EVERY_S}s"}
     if volume.standby == "auto":

@@ -12,6 +12,7 @@ from dataclasses import replace
 from tests.operator_sim.scenario import (
     OTHER_STACK,
     SEEDED_PATH,
+    SHARED_VOLUME,
     File,
     Mount,
     Scenario,
@@ -32,7 +33,7 @@ MOUNTS = {
     Mount("/mnt/db", "/srv/db"): 2,
     Mount("/mnt/disk", "disk"): 1,
     Mount("/mnt/site", "./site", read_only=True): 1,
-    Mount("/mnt/conf", SEEDED_PATH): 0.1,
+    Mount("/mnt/conf", SEEDED_PATH): 0.3,
 }
 FLAWS = {
     "crash": 5,
@@ -42,8 +43,9 @@ FLAWS = {
     "too-big": 2,
     "missing-bind": 2,
     "dependency": 2,
+    "wrong-port": 1,
 }
-OBSERVED_S = {"late-crash": 130, "rare-crash": 330}
+OBSERVED_S = {"late-crash": 130, "rare-crash": 330, "wrong-port": 90}
 """How long the operator looks on after it has deployed a flaw; 45 s for the others."""
 OUTAGES = {"power-cut": 4, "stop": 3, "unplug": 2, "engine": 2, "restart": 1, "firewall": 1}
 NAMES = ("web", "db", "worker", "api", "proxy")
@@ -195,8 +197,6 @@ class _Operator:
         service = self._some_service()
         self._serial += 1
         self._change(service, name=f"{service.key}{self._serial}", renamed_from=service.key)
-        if self._chance(0.2):
-            self._change(service, flaw="crash")
 
     def _rename_volume(self) -> None:
         """Rename a volume or a directory, or give an anonymous volume a name."""
@@ -217,11 +217,12 @@ class _Operator:
 
     def _change_port(self) -> None:
         service = self._some_service()
-        if service.published and self._chance(0.3):
+        if service.host and self._chance(0.3):
+            self._change(service, host=f"new.{service.host}")
+        elif service.published and self._chance(0.3):
             self._change(service, published=service.published + 100)
         else:
-            flaw = "crash" if self._chance(0.3) else ""
-            self._change(service, port=service.port + 1, flaw=flaw)
+            self._change(service, port=service.port + 1)
 
     def _drop_service(self) -> None:
         if len(self._file.active) > 1 and sum(not one.profile for one in self._file.services) > 1:
@@ -295,6 +296,8 @@ class _Operator:
             self._add_mount: 2,
         }
         _draw(self._rng, edits)()
+        if self._chance(0.25):  # the same release has a bug, which need not be in what was edited
+            self._change(self._some_service(), flaw="crash")
         yield self._deploy()
 
     def _deploy_again(self):
@@ -426,12 +429,15 @@ class _Operator:
             yield Step("apply", stack=self._rng.choice(("shop", "default")), wait_s=3)
 
     def _add_other_stack(self):
-        """It may be a staging copy that was given the same host by mistake."""
+        """It may share a volume, or be a staging copy that got the same host by mistake."""
         hosts = [service.host for service in self._file.active if service.host]
         host = hosts[0] if hosts and self._chance(0.4) else "blog.example"
-        mounts = (Mount("/mnt/data", "data"),)
+        is_sharing = Volume("data") in self._file.declared and self._chance(0.4)
+        mounts = (Mount("/mnt/data", SHARED_VOLUME if is_sharing else "data"),)
         service = Service("web", has_health_check=True, published=9090, host=host, mounts=mounts)
         yield Step("deploy", OTHER_STACK, File((service,)), wait_s=5)
+        if is_sharing and self._chance(0.5):
+            yield from self._recreate()
 
     # --- choices
 

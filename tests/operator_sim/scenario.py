@@ -15,13 +15,13 @@ HOST_PATHS = ("/srv/db", "/srv/media", "/srv/disk")
 """These directories exist on every node, on separate disks."""
 READY_PATH = "/srv/ready"
 """Exists on every node. The step `provide` creates the file that the flaw "dependency" needs."""
+SHARED_VOLUME = f"{STACK}_data"
+"""The other stack may mount this volume of the main stack, as an external one."""
 SEEDED_PATH = "./conf"
 """A directory of the project that has a file. Other relative paths do not exist in it."""
 
 CRASH_AFTER_S = {"crash": 0, "early-crash": 4, "late-crash": 20, "rare-crash": 75}
-"""Flaw -> how long a task with it runs. "dependency" exits at once until that is provided."""
-NEVER_STARTS = ("too-big", "missing-bind")
-"""With these flaws, no container is ever started."""
+"""Flaw -> how long a task with it runs."""
 
 
 @dataclass(frozen=True)
@@ -58,6 +58,8 @@ class Service:
     version: int = 0
     """Identifies everything that its tasks run with. `with_versions` assigns it."""
     flaw: str = ""
+    """One of `CRASH_AFTER_S`; "dependency", which exits at once until that is provided; "too-big"
+    or "missing-bind", which start no container; or "wrong-port": healthy, but unreachable."""
     start_s: int = 0
     """How long a server takes to listen, or a job to complete."""
     stop_s: int = 0
@@ -77,6 +79,11 @@ class Service:
     def key(self) -> str:
         """Stays the same when the service is renamed."""
         return self.renamed_from or self.name
+
+    @property
+    def target_port(self) -> int:
+        """Where the file sends its traffic."""
+        return self.port + 1000 * (self.flaw == "wrong-port")
 
     @property
     def entries(self) -> tuple[str, ...]:

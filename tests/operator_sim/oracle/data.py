@@ -234,6 +234,8 @@ def _two_writers(history: History, uses: list[Use]) -> Iterator[Violation]:
 def _may_share(history: History, one: Use, other: Use) -> bool:
     """Return whether a file says that these tasks write at once."""
     names = {one.service.name, other.service.name}
+    if one.task.stack != other.task.stack:
+        return True
     if len(names) == 1 and (one.task.slot != other.task.slot or one.service.role == "cron"):
         return True
     for file in history.files:

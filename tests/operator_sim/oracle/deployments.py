@@ -54,6 +54,7 @@ def _refused(history: History, period: Period) -> Iterator[Violation]:
         period.step.client,
         writable_project_directory=SEEDED_PATH in sources,
         pod_security=roles and "PodSecurity" in period.command.stderr,
+        bind_directory=any(source.startswith("./files") for source in sources),
         only_viewers=roles == {"view"},
     )
     message = f"a file that works under Compose was refused: {_error(period)}"
@@ -71,7 +72,7 @@ def _good(history: History, period: Period) -> Iterator[Violation]:
     elif period.ended_s > command.ended_s + 10 and _outcome(period.last.history) != "succeeded":
         message = f"the history calls a good deployment {_outcome(period.last.history)}"
         yield Violation(2, "false-history", command.ended_s, message, facts)
-    for entry, service in _kept_entries(history, period):
+    for entry, service in _working_entries(history, period, period.file):
         requests = history.requests(entry, period.started_s, period.ended_s)
         if failed := [one for one in requests if one.error and one.ended_s < period.ended_s]:
             yield Violation(
@@ -100,15 +101,20 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
     if (outcome := _outcome(period.last.history)) != "failed":
         message = f"the history calls a deployment with the flaw {flaw} {outcome}"
         yield Violation(2, "false-history", period.ended_s, message, facts | {outcome})
-    for entry, service in _kept_entries(history, period):
-        if not _is_serving(history, entry, period.ended_s - 1):
+    removed = dict(_working_entries(history, period, period.before.file))
+    for entry, service in (removed | dict(_working_entries(history, period, period.file))).items():
+        successor = period.file.serving(entry)
+        if (not successor or successor.replicas) and not _is_serving(
+            history, entry, period.ended_s - 1
+        ):
             requests = history.requests(entry, period.started_s, period.ended_s)
             yield Violation(
                 2,
                 "previous-version-down",
                 min((one.sent_s for one in requests if one.error), default=period.ended_s),
                 f"after a bad deployment, no working version serves {entry}",
-                _circumstances(history, period, service) | {flaw, flawed.role},
+                _circumstances(history, period, service)
+                | circumstances(flaw, flawed.role, entry_removed=successor is None),
                 Excuse((f"{STACK}_{service.name}", service.name), "stays down|failure_action"),
             )
 
@@ -151,9 +157,11 @@ def _service_rollback(history: History, period: Period) -> Iterator[Violation]:
             return
 
 
-def _kept_entries(history: History, period: Period) -> Iterator[tuple[str, Service]]:
-    """Yield the ports and routes that worked before the deployment and that it does not remove."""
-    for service in period.file.active:
+def _working_entries(
+    history: History, period: Period, file: File | None
+) -> Iterator[tuple[str, Service]]:
+    """Yield the ports and routes of a file that worked before the deployment."""
+    for service in file.active if file else ():
         for entry in service.entries if service.replicas else ():
             if _is_serving(history, entry, period.started_s):
                 yield entry, service
@@ -180,6 +188,7 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
         period.step.client,
         shared_volume_converted=len(users) > 1 and any(one in users for one in services),
         no_health_check=any(not one.has_health_check for one in services),
+        project_mount=any(m.source.startswith("./") for one in services for m in one.mounts),
         slow_start=any(one.start_s > 30 for one in services),
         writable_data=any(not mount.read_only for one in services for mount in one.mounts),
         start_first=any(one.order for one in services),

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from tests.operator_sim.commands import reason_of
 from tests.operator_sim.observations import Command, Fault, Request, Run, StepResult, Task
-from tests.operator_sim.scenario import STACK, File, Mount, Service, Step, is_volume
+from tests.operator_sim.scenario import SHARED_VOLUME, STACK, File, Mount, Service, Step, is_volume
 
 RECOVERY_S = 20
 """How long a swarm may take to recover from a fault."""
@@ -33,7 +33,8 @@ class State:
 
     def flaw(self, service: Service) -> str:
         is_repaired = service.flaw == "dependency" and self.is_provided
-        return "" if is_repaired or not self.replicas(service) else service.flaw
+        is_harmless = service.flaw == "wrong-port" and not service.entries
+        return "" if is_repaired or is_harmless or not self.replicas(service) else service.flaw
 
     def replicas(self, service: Service) -> int:
         return self.scaled.get(service.name, service.replicas)
@@ -106,6 +107,8 @@ class History:
     def data_of(self, stack: str, service: Service, mount: Mount, slot: int = 1) -> Data:
         if not mount.source:
             return Data("anonymous", stack, f"{stack}_{service.name}", slot, mount.target)
+        if mount.source == SHARED_VOLUME:
+            return Data("volume", STACK, SHARED_VOLUME)
         if is_volume(mount.source):
             kind = "device" if mount.source in self._devices else "volume"
             return Data(kind, stack, f"{stack}_{mount.source}")

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from tests.operator_sim.observations import Task
 from tests.operator_sim.oracle.history import CHANGE, History, Period, last_result, was_applied
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances, mentions
-from tests.operator_sim.scenario import OTHER_STACK, STACK
+from tests.operator_sim.scenario import OTHER_STACK, SHARED_VOLUME, STACK
 
 PLANNED = re.compile(r"^([-+~]) (.+)$", re.MULTILINE)
 FORECAST = re.compile(r"^tasks of (\S+): (?:[^(;\n]*\(([^)]*)\))?", re.MULTILINE)
@@ -23,6 +23,7 @@ def violations(history: History) -> Iterator[Violation]:
         if period.command is None or not history.is_undisturbed(period):
             continue
         yield from _bystanders(history, period)
+        yield from _shared_volume_removed(history, period)
         if history.overlaps_another(period):
             continue
         yield from _half_applied(history, period)
@@ -143,12 +144,25 @@ def _bystanders(history: History, period: Period) -> Iterator[Violation]:
             continue
         if is_kubernetes and _is_named_by_removal(period, task):
             continue
+        if _shares_volume(history, task):  # it moves with that volume
+            continue
         if history.service_of(task) is None or task.stack == OTHER_STACK:
             message = f"{step.action} of {step.stack} stopped task {task.id} of {task.service}"
             facts = circumstances(
                 step.action, kubernetes=is_kubernetes, same_namespace=task.stack == step.stack
             )
             yield Violation(5, "bystander-stopped", task.ended_s, message, facts)
+
+
+def _shares_volume(history: History, task: Task) -> bool:
+    return any(mount.source == SHARED_VOLUME for mount, _ in history.mounts_of(task))
+
+
+def _shared_volume_removed(history: History, period: Period) -> Iterator[Violation]:
+    is_shared = any(_shares_volume(history, task) for task in history.running(period.started_s))
+    if period.step.action == "remove-volumes" and is_shared and period.command.exit_code == 0:
+        message = f"stack rm removed {SHARED_VOLUME}, which {OTHER_STACK} still uses"
+        yield Violation(5, "shared-volume-removed", period.started_s, message)
 
 
 def _is_named_by_removal(period: Period, task: Task) -> bool:

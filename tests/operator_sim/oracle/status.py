@@ -55,6 +55,7 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             if not any(_names(one, *causes) for one in recent):
                 facts = circumstances(
                     *(fault.kind for fault in faults),
+                    *(state.flaw(state.file.serving(entry)) for state in states),
                     no_health_check=not service.has_health_check,
                     slow_start=service.start_s > 30,
                 )
