@@ -36,10 +36,7 @@ AUDIT_SOURCE = "watch cache"
 def watch_index(
     client: Client, resource: ResourcePath, verb: str, *, with_rows: bool = False
 ) -> AsyncGenerator[Changes, None]:
-    """Authorize a read, and yield the leader's index. The stream fails when access is revoked.
-
-    A leader of release 0.2 always sends the rows, and no `changed_at`.
-    """
+    """Authorize a read, and yield the leader's index. The stream fails when access is revoked."""
     return client.watch(
         resource.kind.tables,
         reads=[resource.permission(verb)],
@@ -115,8 +112,7 @@ class Feed:
         if history.index < needed:
             plural = self._scope.kind.plural
             raise TimedOut(f"the history of {plural} lags behind the leader", remedy="retry")
-        if leader.changed_at:
-            history.index = max(history.index, leader.index)
+        history.index = max(history.index, leader.index)
         return history
 
     async def run(self) -> None:

@@ -96,16 +96,11 @@ class Reader:
         """Authorize a read. Return the current objects, and whether their history is kept."""
         async with aclosing(watch_index(self._client, resource, verb)) as stream:
             state = await anext(stream)
-        # With an older leader, which cannot replay commits, this lets a watch follow the read.
         feed = self._feeds.open(self._client, resource, verb)
         with suppress(TimedOut, Unavailable):
-            history = await feed.catch_up(state, READ_WAIT_S)
-            if state.changed_at:
-                return history, True
-        if state.changed_at:  # otherwise the leader has already sent the rows
-            stream = watch_index(self._client, resource, verb, with_rows=True)
-            async with aclosing(stream):
-                state = await anext(stream)
+            return await feed.catch_up(state, READ_WAIT_S), True
+        async with aclosing(watch_index(self._client, resource, verb, with_rows=True)) as stream:
+            state = await anext(stream)
         history = History(resource.kind, resource.namespace)
         history.apply(state, 0)
         return history, False
