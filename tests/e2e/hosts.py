@@ -26,6 +26,7 @@ PREFIX = os.environ.get("SWARMPY_HOSTS_PREFIX", "sph")
 NET = os.environ.get("SWARMPY_HOSTS_NET", "10.99.0")
 ROOT = Path(os.environ.get("SWARMPY_HOSTS_ROOT", "/tmp/swarmpy-hosts"))
 FABRIC = f"{PREFIX}-fab"
+FABRIC_FILE = f"/run/netns/{FABRIC}"
 DOCKERD = Path(__file__).parents[2] / "scripts/dockerd"
 IMAGES = ROOT / "images.tar"
 
@@ -120,6 +121,13 @@ class Host:
         run("unshare", f"--mount={self._mounts}", "--propagation", "private", "sh", "-c",
             f"mkdir -p /run/docker && mount --bind {self.root}/run-docker /run/docker"
             " && mount -t tmpfs tmpfs /run/netns")  # fmt: skip
+
+    def mount_own_directory(self, path: str) -> None:
+        """Cover an existing directory with an empty one that only this host sees."""
+        assert self._mounts.exists(), f"{self.name} has no mount namespace"
+        own = self.root / "own" / path.lstrip("/")
+        own.mkdir(parents=True)
+        self.exec("mount", "--bind", str(own), path)
 
     def start_engine(
         self, timeout_s: float = 30, *, live_restore: bool = True, userland_proxy: bool = False

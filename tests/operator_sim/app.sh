@@ -1,15 +1,16 @@
 # Prints the records that it finds below /mnt, adds one every second, and serves its id.
-id=$(cut -c-8 /proc/sys/kernel/random/uuid) stop=
-echo "start $id"
-for d in /mnt/*; do for f in "$d"/*.rec; do [ -f "$f" ] && echo "found $f $(wc -c <"$f")"; done; done
-write() { for d in /mnt/*; do (echo >>"$d/$id.${d##*/}.rec") 2>/dev/null; done; echo wrote; }
-trap 'stop=${stop:-$((n + ${STOP_S:-0}))}; [ "$stop" -gt "$n" ] || exit 0' TERM
-[ -z "$NEEDS" ] || [ -e "$NEEDS" ] || EXIT_AFTER_S=0 EXIT_CODE=1
-mkdir -p /www && echo "$id" >/www/index.html
-for n in $(seq 0 99999); do
-    write
-    [ "$n" != "$EXIT_AFTER_S" ] || exit "${EXIT_CODE:-0}"
-    [ "$n" != "$stop" ] || exit 0
-    [ "$n" != "${START_S:-0}" ] || httpd -p "${PORT:-80}" -h /www
-    sleep 1 & wait
-done
+# Lines start with the uptime, because the engine's timestamps are late after an outage.
+say() { read -r now _ </proc/uptime; echo "$now $*"; }
+write() { for d in /mnt/*; do echo 2>/dev/null >>"$d/$id.${d##*/}.rec"; done; say wrote; }
+trap 'sleep "${STOP_S:-0}"; exit 143' TERM
+id=$(cut -c-8 /proc/sys/kernel/random/uuid)
+say "start $id"
+for f in /mnt/*/*.rec; do [ -f "$f" ] && say "found $f $(wc -c <"$f")"; done
+write
+[ -z "$NEEDS" ] || [ -e "$NEEDS" ] || exit 1
+[ "$EXIT_AFTER_S" != 0 ] || exit "${EXIT_CODE:-0}"
+echo "$id" >/tmp/index.html
+(sleep "${START_S:-0}"; httpd -p "${PORT:-80}" -h /tmp) &
+while sleep 1; do write; done &
+sleep "${EXIT_AFTER_S:-1d}" & wait $!
+exit "${EXIT_CODE:-0}"
