@@ -10,6 +10,7 @@ from typing import Protocol
 from tests.operator_sim import commands
 from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text
 from tests.operator_sim.observations import (
+    LEFTOVER,
     Command,
     Fault,
     Records,
@@ -17,7 +18,6 @@ from tests.operator_sim.observations import (
     Run,
     StepResult,
     Task,
-    record_file,
 )
 from tests.operator_sim.scenario import OTHER_STACK, STACK, Step
 
@@ -36,8 +36,6 @@ FAULTS = {
     "kill": "kill the container of {name}",
     "chaos": "inject random host, network and disk faults for {seconds} s",
 }
-LEFTOVER = record_file("compose", "/mnt/data")
-"""The file in a volume that `docker compose up` has left on a node."""
 
 
 class Swarm(Protocol):
@@ -151,8 +149,7 @@ class Driver:
         if step.has_plan:
             result.plan = await swarm.swarmpy(commands.plan_line(step, directory), user)
         if step.client == "sdk":
-            arguments = (path, step.stack, commands.reason_of(index), step.file.profile)
-            result.command = await swarm.sdk_deploy(list(filter(None, arguments)))
+            result.command = await swarm.sdk_deploy(commands.sdk_line(step, index, directory))
         else:
             argv = commands.command_line(step, index, result.node, directory)
             result.command = await swarm.swarmpy(argv, user)
@@ -185,7 +182,7 @@ class Driver:
 
     def _node_of(self, step: Step) -> str:
         if step.node == "@lost":
-            return next((one.node for one in self._run.faults if one.kind == "lose"), "none")
+            return next((one.node for one in self._run.faults[::-1] if one.kind == "lose"), "none")
         if step.node == "@drained":
             drains = (one.node for one in reversed(self._run.results) if one.step.action == "drain")
             return next(drains, self._scenario.nodes[-1])
@@ -224,7 +221,7 @@ class Driver:
             self._run.statuses.append(await self._swarm.swarmpy(["status", "--format", "json"]))
 
     async def _send_requests(self) -> None:
-        """Take turns among the nodes. Like a load balancer, skip those that are known to be down."""
+        """Take turns among the nodes. Like a load balancer, skip those that are down."""
         async with asyncio.TaskGroup() as requests:
             for turn in itertools.count():
                 down = {one.node for one in self._active_faults() if one.kind != "firewall"}
