@@ -73,21 +73,19 @@ def _start_cluster(scenario: Scenario) -> Cluster:
     CLIENT.mkdir()
     build = (str(REPO_ROOT / "scripts/demo-image"), str(hosts.IMAGES))
     hosts.run("env", f"DOCKER_HOST={first.docker_host}", *build)
-    for index, (name, host) in enumerate(zip(scenario.nodes, cluster.hosts, strict=True)):
+    for host in cluster.hosts:
         host.docker("load", "-q", "-i", str(hosts.IMAGES))
         host.docker("tag", "swarmpy/hello:1", "busybox")
         for path in ("/srv", PROJECTS_DIRECTORY, str(CLIENT)):
             host.mount_own_directory(path)
         host.exec("mkdir", *HOST_PATHS, READY_PATH)
-        if host is first:
-            cluster.init(host, "--hostname", name)
-        else:
-            role = "manager" if index < scenario.managers else "worker"
-            cluster.join(host, role, "--hostname", name)
-    until(lambda: cluster.all_ready(first), WAIT_S, "all nodes are ready")
+    cluster.init(first)
+    for host in cluster.hosts[1:]:
+        cluster.join(host, "worker")
+    _assign_names_and_roles(cluster, scenario)
 
     def create(*argv: str) -> str:
-        return cluster.swarmpy(first, "kubectl", "create", *argv).stdout
+        return cluster.swarmpy(cluster.hosts[0], "kubectl", "create", *argv).stdout
 
     create("serviceaccount", ADMIN)
     role = ("--clusterrole=cluster-admin", f"--serviceaccount=default:{ADMIN}")
@@ -95,6 +93,36 @@ def _start_cluster(scenario: Scenario) -> Cluster:
     _identity(ADMIN).touch(0o600)
     _identity(ADMIN).write_text(create("token", ADMIN, "--duration=24h"))
     return cluster
+
+
+def _assign_names_and_roles(cluster: Cluster, scenario: Scenario) -> None:
+    """Sort the hosts by their random node ids, and make them the scenario's nodes in that order.
+
+    The scheduler breaks ties by node id, and a simulated node's id is its name. So tasks are placed
+    as in the simulation, which the failures of some examples depend on.
+    """
+    first = cluster.members[0]
+    until(lambda: cluster.all_ready(first), WAIT_S, "all nodes are ready")
+    ids = {node["status"]["address"]: node["id"] for node in cluster.json(first, "node", "ls")}
+    cluster.hosts.sort(key=lambda host: ids[host.address])
+    for name, host in zip(scenario.nodes, cluster.hosts, strict=True):
+        (cluster.state_dir(host) / "config.yaml").write_text(f"hostname: {name}\n")
+        cluster.swarmpy(host, "restart", "--state-dir", str(cluster.state_dir(host)))
+    managers = cluster.hosts[: scenario.managers]
+
+    def are_managers(expected: set[Host]) -> bool:
+        listed = cluster.swarmpy(managers[0], "node", "ls", "--format", "json", check=False)
+        nodes = json.loads(listed.stdout) if listed.returncode == 0 else []
+        found = {node["id"] for node in nodes if node.get("role") == "manager"}
+        return found == {ids[host.address] for host in expected}
+
+    if promoted := [ids[host.address] for host in managers if host != first]:
+        cluster.swarmpy(first, "node", "promote", *promoted)
+        until(lambda: are_managers({first, *managers}), WAIT_S, "the nodes are promoted")
+    if first not in managers:
+        cluster.swarmpy(first, "node", "demote", ids[first.address])
+        until(lambda: are_managers(set(managers)), WAIT_S, "the first node is demoted")
+    until(lambda: cluster.all_ready(managers[0]), WAIT_S, "all nodes are ready again")
 
 
 def _identity(user: str) -> Path:
