@@ -29,11 +29,18 @@ KNOWN_FAILURES: dict[str, str] = {
     # 2. Deployments
     "rename-fails-requests": "failed-requests renamed",
     "port-change-fails-requests": "failed-requests port-changed",
+    "conversion-fails-requests": "failed-requests shared-volume-converted refused|503",
     "no-health-check": "failed-requests no-health-check refused|502",
     "held-connection-times-out": "failed-requests slow-start timeout",
-    "early-crash": "false-success|previous-version-down early-crash",
+    "failed-deployment-removes": "previous-version-down entry-removed",
+    "wrong-port": (
+        "false-success|false-history|previous-version-down|rollback-to-bad-version wrong-port"
+    ),
+    "early-crash-succeeds": "false-success early-crash",
+    "early-crash": "previous-version-down early-crash",
     "late-crash": "previous-version-down late-crash",
-    "unplaceable-update": "previous-version-down|false-history too-big",
+    "unplaceable-update": "previous-version-down too-big",
+    "unplaceable-in-progress": "false-history too-big in-progress",
     "failed-rename": "previous-version-down renamed",
     "failed-port-change": "previous-version-down port-changed",
     "missing-bind-stops-service": "previous-version-down missing-bind writable-data",
@@ -48,7 +55,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "rollback-to-crashing-version": "rollback-to-bad-version early-crash|late-crash",
     "writable-project-directory": "refused writable-project-directory",
     "viewer-blocks-deployments": "refused pod-security only-viewers",
-    "member-bind-directory": "refused pod-security",
+    "member-bind-directory": "refused pod-security bind-directory",
     # 3. Protection
     "rollback-reverts-protection": "protection-shrinks rollback",
     "stop-loses-writes": "recovery-loses-more stop",
@@ -58,6 +65,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "restore-undoes-migration": "migration-undone",
     # 4. Status
     "blocked-path-is-silent": "silent-failure firewall",
+    "wrong-port-is-silent": "silent-failure wrong-port",
     "rare-crash-is-silent": "silent-crashes rare-crash",
     "unready-task-is-silent": "silent-failure no-health-check slow-start",
     "rollback-stays-reported": "false-alarm RolledBack",
@@ -65,7 +73,8 @@ KNOWN_FAILURES: dict[str, str] = {
     "plan-names-other-node": "plan-differs node start-first",
     "deployment-removes-workloads": "bystander-stopped kubernetes same-namespace deploy|rollback",
     "removal-hides-workloads": "bystander-stopped kubernetes same-namespace remove|remove-volumes",
-    "sdk-changes-mounts": "repeated-deployment-changes|false-failure sdk",
+    "sdk-changes-mounts": "repeated-deployment-changes sdk",
+    "sdk-stops-service": "false-failure sdk project-mount",
     "shared-host": "shared-host",
     "deployment-undoes-scale": "undone scale",
     "deployment-undoes-suspend": "undone suspend",

@@ -159,7 +159,7 @@ def _missing_data(history: History, earlier: Use, reader: Use, message: str) -> 
     periods = history.between(earlier.task.started_s, at_s)
     faults = [one.kind for one in history.faults(at_s, at_s) if one.node == earlier.task.node]
     actions = {one.step.action for one in periods if one.step.name == reader.mount.source}
-    if actions & {"restore", "failover"} or (row and "standby" in row["spec"] and reader.found):
+    if actions & {"restore", "failover"} or (row and row.get("standby", {}).get("node_id")):
         facts = circumstances(*faults, *(actions & {"restore", "failover"}))
         return Violation(3, "recovery-loses-more", at_s, message, facts)
     facts = _circumstances(history, earlier, at_s) | circumstances(
@@ -234,6 +234,8 @@ def _two_writers(history: History, uses: list[Use]) -> Iterator[Violation]:
 def _may_share(history: History, one: Use, other: Use) -> bool:
     """Return whether a file says that these tasks write at once."""
     names = {one.service.name, other.service.name}
+    if one.task.stack != other.task.stack:
+        return True
     if len(names) == 1 and (one.task.slot != other.task.slot or one.service.role == "cron"):
         return True
     for file in history.files:

@@ -55,6 +55,7 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             if not any(_names(one, *causes) for one in recent):
                 facts = circumstances(
                     *(fault.kind for fault in faults),
+                    *(state.flaw(state.file.serving(entry)) for state in states),
                     no_health_check=not service.has_health_check,
                     slow_start=service.start_s > 30,
                 )
@@ -130,5 +131,6 @@ def _needs_a_person(history: History, state: State, problem: dict) -> bool:
         users = [one for one in services if any(mount.source == volume for mount in one.mounts)]
         was_replicated = any(one.replicas != 1 for file in history.files for one in file.services)
         is_tied = any(one.node or len(one.mounts) > 1 for one in users)
-        return is_tied or was_replicated or bool(state.drained)
+        has_other_copy = any(one.step.action == "leftover" for one in history.periods)
+        return is_tied or was_replicated or has_other_copy or bool(state.drained)
     return False
