@@ -26,7 +26,7 @@ pytestmark = [
     ),
 ]
 
-DEFAULT = "305,368,bind-volume-on-other-node,rename-fails-requests,replicas-split-volume"
+DEFAULT = "305,368,bind-volume-on-other-node,deployment-removes-workloads,replicas-split-volume"
 SELECTED = os.environ.get("SWARMPY_TEST_OPERATOR", DEFAULT).split(",")
 if "examples" in SELECTED:
     SELECTED.remove("examples")
