@@ -20,6 +20,8 @@ from tests.operator_sim.scenario import (
 
 APP = Path(__file__).with_name("app.sh").read_text()
 PROJECT_FILES = {"app.sh": APP, f"{SEEDED_PATH}/app.ini": "a=1\n", "./site/index.html": "ok\n"}
+START_INTERVAL_S = 1
+"""The first health check that can pass comes this long after a server has begun to listen."""
 STANDBY_EVERY_S = 10
 FAILOVER_AFTER_S = 20
 HEADER = """\
@@ -109,7 +111,7 @@ def _port(service: Service) -> str | dict:
 
 def _health_check(service: Service) -> dict:
     test = ["CMD", "wget", "-qO-", f"http://127.0.0.1:{service.port}/"]
-    return {"test": test, "interval": "2s", "start_period": "1m"}
+    return {"test": test, "start_period": "1m", "start_interval": f"{START_INTERVAL_S}s"}
 
 
 def _deploy(service: Service) -> dict:

@@ -52,7 +52,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "superseded-deployment-succeeds": "false-success superseded",
     "repeated-failure-succeeds": "false-success history repeated",
     "migration-interrupted": "interrupted-migration",
-    "rollback-to-crashing-version": "rollback-to-bad-version early-crash|late-crash",
+    "rollback-to-crashing-version": "rollback-to-bad-version early-crash|late-crash|rare-crash",
     "writable-project-directory": "refused writable-project-directory",
     "viewer-blocks-deployments": "refused pod-security only-viewers",
     "member-bind-directory": "refused pod-security bind-directory",
@@ -66,6 +66,7 @@ KNOWN_FAILURES: dict[str, str] = {
     # 4. Status
     "blocked-path-is-silent": "silent-failure firewall",
     "wrong-port-is-silent": "silent-failure wrong-port",
+    "late-crash-is-silent": "silent-failure late-crash",
     "rare-crash-is-silent": "silent-crashes rare-crash",
     "unready-task-is-silent": "silent-failure no-health-check slow-start",
     "rollback-stays-reported": "false-alarm RolledBack",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import MISSING, fields, replace
 
-from tests.operator_sim.scenario import File, Scenario, Service, Volume, with_versions
+from tests.operator_sim.scenario import File, Scenario, Service, Step, Volume, with_versions
 
 SIZES = ((1, 0), (1, 1), (2, 0), (1, 2), (3, 0))
 STEP_SETTINGS = {"has_plan": False, "client": "", "in_background": False}
@@ -59,7 +59,9 @@ def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
 
 def _simpler_steps(scenario: Scenario) -> Iterator[Scenario]:
     for index, step in enumerate(scenario.steps):
-        for name, default in STEP_SETTINGS.items():
+        # A longer pause lets the failure occur on real hosts too, where tasks start more slowly.
+        pause = {} if step.in_background else {"wait_s": max(step.wait_s, Step.wait_s)}
+        for name, default in (STEP_SETTINGS | pause).items():
             simpler = replace(step, **{name: default})
             steps = (*scenario.steps[:index], simpler, *scenario.steps[index + 1 :])
             yield replace(scenario, steps=steps)

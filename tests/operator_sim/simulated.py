@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import itertools
 import math
 import tempfile
 import traceback
@@ -23,6 +22,7 @@ from swarmpy.testing.simulated_daemon import API_PORT, CLUSTER_ID
 from swarmpy.testing.story import Broken
 from swarmpy.testing.workload_specs import TAINT
 from tests.operator_sim import sdk_deploy
+from tests.operator_sim.compose import START_INTERVAL_S
 from tests.operator_sim.driver import Driver
 from tests.operator_sim.observations import Command, Records, Run, Task, record_file
 from tests.operator_sim.scenario import HOST_PATHS, READY_PATH, Scenario
@@ -30,6 +30,8 @@ from tests.operator_sim.virtual_cli import cli, run_program, virtual_clients
 
 POLL_S = 0.25
 RESTART_S = 2.0
+CONNECT_S, CONNECT_ATTEMPTS = 5.0, 2
+"""The ingress gives up on an unreachable task after about 10 s."""
 LIMIT_S = 3600
 """No scenario takes this long, unless a command never returns."""
 
@@ -78,7 +80,7 @@ class SimulatedSwarm:
         self._behind_firewall: set[str] = set()
         self._unplugged: set[str] = set()
         self._is_provided = False
-        self._turns = itertools.count()
+        self._rng = self.cluster.world.rng("requests")
         for host in self._hosts.values():
             host.ingress = FakeIngress()
             runtime = host.runtime
@@ -120,7 +122,7 @@ class SimulatedSwarm:
         """Return what app.sh does with a container's variables."""
         given = spec.environment
         settings = {
-            "healthy_after_s": str(float(given.get("START_S", "0")) + _App.STARTUP_S),
+            "healthy_after_s": str(int(given.get("START_S", "0")) + START_INTERVAL_S),
             "stop_s": given.get("STOP_S", "0"),
             "exit_code": given.get("EXIT_CODE", "0"),
         }
@@ -159,42 +161,44 @@ class SimulatedSwarm:
     async def request(self, node: str, entry: str) -> tuple[str, str]:
         """Follow the tables that the node's agent has installed, as the kernel and ingress do."""
         if entry.isdecimal():
-            backends = await self._port_backends(node, Listener("tcp", int(entry)))
+            backend = await self._port_backend(node, Listener("tcp", int(entry)))
+            error = "refused"
         else:
-            backends = await self._route_backends(node, entry)
-        if not backends:
-            return "", "refused" if entry.isdecimal() else "503"
-        backend = backends[next(self._turns) % len(backends)]
-        for delay_s in _retransmissions():
-            if self._reaches(node, backend.host):
-                break
-            await asyncio.sleep(delay_s)
-        app = self._running.get(backend.task_id)
-        if app is None or not app.answers(backend.port, self.now()):
-            return "", "refused" if entry.isdecimal() else "502"
-        return app.seen.id, ""
+            backend, error = await self._route_backend(node, entry)
+        app = self._running.get(backend.task_id) if backend else None
+        return (app.seen.id, "") if app and app.answers(backend.port, self.now()) else ("", error)
 
-    async def _port_backends(self, node: str, listener: Listener):
-        data_plane = self._hosts[node].data_plane
-        for delay_s in _retransmissions():
+    async def _port_backend(self, node: str, listener: Listener):
+        """The client repeats an unanswered SYN at growing intervals, and each is routed anew."""
+        data_plane, delay_s = self._hosts[node].data_plane, 1
+        while True:
             is_held = data_plane.tables and listener in data_plane.tables[-1].held
-            if (endpoints := data_plane.reachable(listener.port)) or not is_held:
-                return endpoints
-            await asyncio.sleep(delay_s)  # the kernel drops the SYN
-        raise AssertionError
+            endpoint = self._next_of(data_plane.reachable(listener.port))
+            if self._reaches(node, endpoint.host) if endpoint else not is_held:
+                return endpoint
+            await asyncio.sleep(delay_s)
+            delay_s *= 2
 
-    async def _route_backends(self, node: str, host: str):
-        ingress = self._hosts[node].ingress
-        while ingress.running and ingress.tables:
+    async def _route_backend(self, node: str, host: str):
+        """Return an upstream, and the status with which the ingress answers if that fails."""
+        ingress, timeouts = self._hosts[node].ingress, 0
+        while ingress.running and ingress.tables and timeouts < CONNECT_ATTEMPTS:
             rule = ingress._matcher.find(host.encode(), b"/", b"GET", b"", "192.0.2.9")
             table = ingress.tables[-1]
-            shares = table.routes[rule.route].shares if rule else ()
-            pools = [table.pools[share.pool_id] for share in shares]
-            upstreams = [upstream for pool in pools for upstream in pool.upstreams]
-            if upstreams or not any(pool.hold for pool in pools):
-                return upstreams
-            await asyncio.sleep(POLL_S)
-        return []
+            pools = (
+                [table.pools[x.pool_id] for x in table.routes[rule.route].shares] if rule else []
+            )
+            upstream = self._next_of([upstream for pool in pools for upstream in pool.upstreams])
+            if upstream is None and not any(pool.hold for pool in pools):
+                return None, "503" if rule else "404"
+            if upstream is not None and self._reaches(node, upstream.host):
+                return upstream, "502"
+            timeouts += upstream is not None
+            await asyncio.sleep(POLL_S if upstream is None else CONNECT_S)
+        return None, "502"
+
+    def _next_of(self, backends):
+        return self._rng.choice(backends) if backends else None
 
     def _reaches(self, node: str, other: str) -> bool:
         network = self.cluster.network
@@ -314,8 +318,3 @@ def names_of(service_name: str) -> tuple[str, str]:
 
 def _records(files: dict[str, bytes]) -> Records:
     return {name: len(data) for name, data in files.items() if name.endswith(".rec")}
-
-
-def _retransmissions():
-    """Yield the delays after which Linux repeats an unanswered SYN."""
-    return (2**attempt for attempt in itertools.count())

@@ -78,7 +78,7 @@ def violations(history: History) -> Iterator[Violation]:
         yield from itertools.islice(_missing(history, uses, losses), 1)
         yield from itertools.islice(_deleted(history, uses, losses), 1)
         yield from itertools.islice(_two_writers(history, uses), 1)
-        yield from _leftover_ignored(history, data, uses[0])
+        yield from itertools.islice(_leftover_ignored(history, data, uses), 1)
     every_use = sorted(itertools.chain(*by_data.values()), key=lambda use: use.task.started_s)
     yield from _other_data(history, every_use)
 
@@ -271,15 +271,17 @@ def _other_data(history: History, uses: list[Use]) -> Iterator[Violation]:
             )
 
 
-def _leftover_ignored(history: History, data: Data, first: Use) -> Iterator[Violation]:
-    for period in history.periods:
+def _leftover_ignored(history: History, data: Data, uses: list[Use]) -> Iterator[Violation]:
+    """Check the tasks of the first deployment. Later ones have predecessors."""
+    first = [use for use in uses if use.task.started_s < uses[0].task.started_s + 5]
+    for period, use in itertools.product(history.periods, first):
         is_left = period.step.action == "leftover" and data.name == f"{STACK}_{period.step.name}"
-        if is_left and period.started_s < first.task.started_s and LEFTOVER not in first.found:
+        if is_left and period.started_s < use.task.started_s and LEFTOVER not in use.found:
             yield Violation(
                 1,
                 "missing-data",
-                first.task.started_s,
-                f"{first} lacks what docker compose left in {data.name} on {period.result.node}",
-                circumstances("leftover", other_node=first.task.node != period.result.node),
-                Excuse(first.names, OTHER_DATA),
+                use.task.started_s,
+                f"{use} lacks what docker compose left in {data.name} on {period.result.node}",
+                circumstances("leftover", other_node=use.task.node != period.result.node),
+                Excuse(use.names, OTHER_DATA),
             )
