@@ -5,12 +5,14 @@ import pytest
 from swarmpy.core.leases import decision
 from swarmpy.core.orchestrator import replacement
 from swarmpy.core.stack import services
+from swarmpy.core.stack.volume_notes import VolumeNote
 from swarmpy.core.status import service as service_status
 from swarmpy.core.volumes import binding
 from swarmpy.manager.api import stacks
 from swarmpy.manager.backups import retention
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.health import summary
+from swarmpy.manager.volumes import plain
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
 from tests.operator_sim.generate import generate
 from tests.operator_sim.known_failures import name_of
@@ -22,9 +24,12 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 SEEDS = range(200)
 remove_stack = stacks.StackChanges.remove
 
-# Name -> the promise, where the safeguard is, and what replaces it.
+# Name -> the promise; and for each part of the safeguard its module, name and replacement.
 GUARDS = {
-    "volumes are bound": (1, binding, "choose", lambda *_: binding.Choice(VOLUME_BINDING_PER_NODE)),
+    "a volume is bound, or a warning says that it is not": (
+        1, binding, "choose", lambda *_: binding.Choice(VOLUME_BINDING_PER_NODE),
+        plain, "volume_note", lambda volume, *_, **__: VolumeNote(volume),
+    ),
     "stack rm keeps volumes": (
         1, stacks.StackChanges, "remove", lambda *args, **_: remove_stack(*args, volumes=True),
     ),
@@ -47,14 +52,15 @@ IN_DEFAULT_TIER = list(GUARDS)[::2]
     [pytest.param(one, marks=() if one in IN_DEFAULT_TIER else pytest.mark.long) for one in GUARDS],
 )
 def test_a_seed_fails_without_the_safeguard(guard, monkeypatch):
-    promise, *patch = GUARDS[guard]
+    promise, *patches = GUARDS[guard]
 
     def breaks_promise(seed):
         found = check(simulate(generate(seed)))
         return any(one.promise == promise and not name_of(one) for one in found)
 
     with monkeypatch.context() as patched:
-        patched.setattr(*patch)
+        for index in range(0, len(patches), 3):
+            patched.setattr(*patches[index : index + 3])
         seed = next(filter(breaks_promise, SEEDS), None)
     assert seed is not None
     assert not breaks_promise(seed)
