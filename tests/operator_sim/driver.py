@@ -32,7 +32,7 @@ FAULTS = {
     "unplug": "disconnect {node} from the network for {seconds} s",
     "engine": "kill the dockerd of {node}, and start it after {seconds} s",
     "firewall": "drop the packets between {node} and other nodes' tasks for {seconds} s",
-    "lose": "switch {node} off for good",
+    "lose": "switch {node} off permanently",
     "kill": "kill the container of {name}",
     "chaos": "inject random host, network and disk faults for {seconds} s",
 }

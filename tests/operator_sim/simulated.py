@@ -169,7 +169,7 @@ class SimulatedSwarm:
         return (app.seen.id, "") if app and app.answers(backend.port, self.now()) else ("", error)
 
     async def _port_backend(self, node: str, listener: Listener):
-        """The client repeats an unanswered SYN at growing intervals, and each is routed anew."""
+        """The client repeats an unanswered SYN at growing intervals, and each is routed again."""
         data_plane, delay_s = self._hosts[node].data_plane, 1
         while True:
             is_held = data_plane.tables and listener in data_plane.tables[-1].held
