@@ -158,7 +158,8 @@ def _missing_data(history: History, earlier: Use, reader: Use, message: str) -> 
     row = volume_row(last_result(history.run, at_s), reader.data.name)
     periods = history.between(earlier.task.started_s, at_s)
     faults = [one.kind for one in history.faults(at_s, at_s) if one.node == earlier.task.node]
-    actions = {one.step.action for one in periods if one.step.name == reader.mount.source}
+    done = (one for one in periods if one.command and one.command.exit_code == 0)
+    actions = {one.step.action for one in done if one.step.name == reader.mount.source}
     if actions & {"restore", "failover"} or (row and row.get("standby", {}).get("node_id")):
         facts = circumstances(*faults, *(actions & {"restore", "failover"}))
         return Violation(3, "recovery-loses-more", at_s, message, facts)

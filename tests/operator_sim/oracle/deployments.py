@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from tests.operator_sim.oracle.history import History, Period, was_applied
+from tests.operator_sim.oracle.history import History, Period, last_result, volume_row, was_applied
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
 from tests.operator_sim.scenario import SEEDED_PATH, STACK, File, Service
 
@@ -187,6 +187,7 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
     return circumstances(
         period.step.client,
         shared_volume_converted=len(users) > 1 and any(one in users for one in services),
+        volume_moved=any(_has_moved(history, period, one) for one in services),
         no_health_check=any(not one.has_health_check for one in services),
         project_mount=any(m.source.startswith("./") for one in services for m in one.mounts),
         slow_start=any(one.start_s > 30 for one in services),
@@ -201,6 +202,17 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
         rollback=period.step.action == "rollback",
         concurrent=history.overlaps_another(period),
     )
+
+
+def _has_moved(history: History, period: Period, service: Service) -> bool:
+    """Return whether `volume ls` shows one of a service's volumes on another node afterwards."""
+    results = (last_result(history.run, period.started_s), period.last)
+    for mount in service.mounts:
+        before, after = (volume_row(one, f"{STACK}_{mount.source}") for one in results)
+        is_bound = before and after and before["binding"] == after["binding"] == "bound"
+        if is_bound and before["node_ids"] != after["node_ids"]:
+            return True
+    return False
 
 
 def _outcome(history: list[dict] | None) -> str:

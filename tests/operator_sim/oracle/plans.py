@@ -73,7 +73,9 @@ def _planned_tasks(history: History, period: Period) -> Iterator[Violation]:
         is_planned = name in forecasts or any(mentions(x, one) for x in notes for one in names)
         if is_server and task.ended_s < period.ended_s and not is_planned:
             message = f"task {task.id} of {name} was stopped, which the plan did not say"
-            yield Violation(5, "plan-differs", task.ended_s, message, circumstances("stopped"))
+            has_host_port = any(one.is_host_port and one.mounts for one in period.file.active)
+            facts = circumstances("stopped", host_port_and_volume=has_host_port)
+            yield Violation(5, "plan-differs", task.ended_s, message, facts)
             return
     yield from _planned_node(history, period, forecasts)
 
@@ -88,10 +90,14 @@ def _planned_node(history: History, period: Period, forecasts: dict) -> Iterator
         return
     name, node = planned[0][0], planned[0][1].split()[0]
     actual = [task.node for task in started if f"{task.stack}_{task.service}" == name]
-    if actual != [node]:
+    if set(actual) != {node}:
         message = f"the plan put the task of {name} on {node}, but tasks started on {actual}"
-        is_start_first = any(one.order for one in period.file.active if name.endswith(one.name))
-        facts = circumstances("node", start_first=is_start_first)
+        services = [one for one in period.file.active if name == f"{STACK}_{one.name}"]
+        facts = circumstances(
+            "node",
+            start_first=any(one.order for one in services),
+            host_port=any(one.is_host_port for one in services),
+        )
         yield Violation(5, "plan-differs", period.ended_s, message, facts)
 
 

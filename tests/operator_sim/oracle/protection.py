@@ -91,11 +91,12 @@ def _users_on_node(history: History, period: Period, volume: Volume) -> list:
     ]
 
 
-def _obstacles(file: File, volume: Volume) -> frozenset[str]:
+def _obstacles(history: History, file: File, volume: Volume) -> frozenset[str]:
     users = [one for one in file.active if any(m.source == volume.name for m in one.mounts)]
     others = {m.source for one in users for m in one.mounts if m.source != "./site"}
     return circumstances(
         second_mount=any(source and not file.volume(source).standby for source in others),
+        leftover=any(one.step.action == "leftover" for one in history.periods),
         constraint=any(one.node for one in users),
     )
 
@@ -114,7 +115,7 @@ def _automatic_failover(history: History, period: Period) -> Iterator[Violation]
         elsewhere = (one for one in history.running(due_s) if one.node != period.result.node)
         if all((task.stack, task.service) != (STACK, users[0].name) for task in elsewhere):
             message = f"{name} did not fail over when {period.result.node} failed"
-            facts = _obstacles(state.file, volume)
+            facts = _obstacles(history, state.file, volume)
             excuse = Excuse((name,), "standby|fail over|failover")
             yield Violation(3, "standby-unusable", period.started_s, message, facts, excuse)
 
@@ -128,7 +129,7 @@ def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
     row = volume_row(last_result(history.run, lost[0].started_s), name)
     if volume.standby and not state.drained and row and row["node_ids"]:
         has_lost_quorum = history.run.scenario.managers < 3 and lost[0].node.startswith("m")
-        facts = _obstacles(state.file, volume) | circumstances(no_quorum=has_lost_quorum)
+        facts = _obstacles(history, state.file, volume) | circumstances(no_quorum=has_lost_quorum)
         message = f"the failover of {name} failed: {period.command.stderr.splitlines()[0]}"
         excuse = Excuse((name,), "standby|fail over|failover")
         yield Violation(3, "standby-unusable", lost[0].started_s, message, facts, excuse)
