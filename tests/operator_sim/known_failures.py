@@ -18,6 +18,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "bind-volume-on-other-node": "missing-data device other-node",
     "replicas-split-volume": "missing-data volume other-node several-replicas",
     "compose-volume-ignored": "missing-data leftover other-node",
+    "pinned-ignores-compose-volume": "missing-data leftover pinned",
     "anonymous-of-cron-job": "missing-data|deleted-data anonymous cron",
     "anonymous-on-other-node": "missing-data anonymous other-node",
     "anonymous-start-first": "missing-data|deleted-data anonymous start-first",
@@ -31,13 +32,16 @@ KNOWN_FAILURES: dict[str, str] = {
     "port-change-fails-requests": "failed-requests port-changed",
     "conversion-fails-requests": "failed-requests shared-volume-converted refused|503",
     "move-fails-requests": "failed-requests volume-moved refused|503",
+    "host-port-fails-requests": "failed-requests shares-volume-with-host-port refused|503",
     "no-health-check": "failed-requests no-health-check refused|502",
     "held-connection-times-out": "failed-requests slow-start timeout",
     "failed-deployment-removes": "previous-version-down entry-removed",
     "wrong-port": (
         "false-success|false-history|previous-version-down|rollback-to-bad-version wrong-port"
     ),
-    "host-port-start-first": "false-failure|false-history exit-3|in-progress host-port start-first",
+    "host-port-start-first": (
+        "false-failure|false-history exit-3|exit-4|exit-5|in-progress host-port start-first"
+    ),
     "early-crash-succeeds": "false-success early-crash",
     "early-crash": "previous-version-down early-crash",
     "early-crash-in-progress": "false-history early-crash in-progress",
@@ -63,6 +67,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "stop-loses-writes": "recovery-loses-more stop",
     "standby-with-second-mount": "standby-unusable second-mount",
     "standby-blocked-by-leftover": "standby-unusable leftover",
+    "standby-with-pending-update": "standby-unusable unplaceable-update",
     "standby-without-quorum": "standby-unusable no-quorum",
     "data-without-copy": "unannounced-loss",
     "restore-undoes-migration": "migration-undone",

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.cli.output.push_progress import ProgressBar
-from swarmpy.core.cluster.capabilities import RELEASE_0_1
-from swarmpy.errors import InUse
+from swarmpy.errors import InUse, WrongState
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from tests.client.served import served, with_docker
 from tests.images import SampleImage, install_docker
@@ -100,9 +99,10 @@ def test_no_build_deploys_without_a_local_image(deploy, swarm, tmp_path, monkeyp
     assert deployed_images(swarm) == ["app:1"]
 
 
-def test_a_swarm_with_old_nodes_gets_the_local_image_and_a_warning(deploy, swarm, docker_calls):
-    with swarm.edit("nodes", "w1") as node:
-        node.description.capabilities[:] = RELEASE_0_1
+def test_a_swarm_that_refuses_pushes_gets_the_local_image_and_a_warning(
+    deploy, swarm, endpoint, docker_calls
+):
+    endpoint.failures["PushImage"] = [WrongState("a manager runs an older version")]
     result = deploy("{build: .}")
     assert result.exit_code == 0
     assert "shop-web exists only on this host's engine: " in result.stderr

@@ -283,6 +283,10 @@ def _leftover_ignored(history: History, data: Data, uses: list[Use]) -> Iterator
                 "missing-data",
                 use.task.started_s,
                 f"{use} lacks what docker compose left in {data.name} on {period.result.node}",
-                circumstances("leftover", other_node=use.task.node != period.result.node),
+                circumstances(
+                    "leftover",
+                    other_node=use.task.node != period.result.node,
+                    pinned=any(file.volume(use.mount.source).is_pinned for file in history.files),
+                ),
                 Excuse(use.names, OTHER_DATA),
             )

@@ -184,8 +184,11 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
     volumes = (period.before.file or period.file).declared
     converted = {one.name for one in volumes if one.standby != period.file.volume(one.name).standby}
     users = [one for one in period.file.active if any(m.source in converted for m in one.mounts)]
+    with_host_port = {m.source for x in period.file.active if x.is_host_port for m in x.mounts}
+    sources = {mount.source for one in services for mount in one.mounts if mount.source}
     return circumstances(
         period.step.client,
+        shares_volume_with_host_port=sources & with_host_port,
         shared_volume_converted=len(users) > 1 and any(one in users for one in services),
         volume_moved=any(_has_moved(history, period, one) for one in services),
         no_health_check=any(not one.has_health_check for one in services),

@@ -97,6 +97,9 @@ def _obstacles(history: History, file: File, volume: Volume) -> frozenset[str]:
     return circumstances(
         second_mount=any(source and not file.volume(source).standby for source in others),
         leftover=any(one.step.action == "leftover" for one in history.periods),
+        unplaceable_update=any(
+            one.flaw == "too-big" or (one.is_host_port and one.order) for one in users
+        ),
         constraint=any(one.node for one in users),
     )
 

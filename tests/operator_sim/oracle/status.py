@@ -50,7 +50,7 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             if not is_wanted or not all(any(one.error for one in sent) for sent in slices):
                 continue
             causes = [f"{STACK}_{state.file.serving(entry).name}" for state in states]
-            causes += [fault.node for fault in faults if fault.node]
+            causes += [node for node in history.nodes for x in faults if x.node in {node, ""}]
             recent = (one for one in history.run.statuses if from_s <= one.started_s <= at_s)
             if not any(_names(one, *causes) for one in recent):
                 facts = circumstances(
