@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.cli.output.push_progress import ProgressBar
-from swarmpy.errors import InUse, WrongState
+from swarmpy.errors import InUse
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from tests.client.served import served, with_docker
 from tests.images import SampleImage, install_docker
@@ -99,14 +99,13 @@ def test_no_build_deploys_without_a_local_image(deploy, swarm, tmp_path, monkeyp
     assert deployed_images(swarm) == ["app:1"]
 
 
-def test_a_swarm_that_refuses_pushes_gets_the_local_image_and_a_warning(
-    deploy, swarm, endpoint, docker_calls
-):
-    endpoint.failures["PushImage"] = [WrongState("a manager runs an older version")]
+def test_a_swarm_without_engines_gets_the_local_image_and_a_warning(deploy, swarm, docker_calls):
+    for name in ("m1", "w1"):
+        with swarm.edit("nodes", name) as node:
+            node.description.engine = "process"
     result = deploy("{build: .}")
-    assert result.exit_code == 0
+    assert result.exit_code == 0, result.stderr
     assert "shop-web exists only on this host's engine: " in result.stderr
-    assert "older version" in result.stderr
     assert deployed_images(swarm) == ["shop-web:0123456789ab"]
 
 
