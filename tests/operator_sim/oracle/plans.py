@@ -55,6 +55,8 @@ def _is_settled(history: History, period: Period) -> bool:
     """Return whether nothing that an earlier step began can still replace tasks."""
     state, earlier = period.before, history.between(period.started_s - 10, period.started_s)
     is_busy = any(one.command and one.command.ended_s > period.started_s - 10 for one in earlier)
+    revisions = getattr(last_result(history.run, period.started_s), "history", None) or ()
+    is_busy = is_busy or any(row["outcome"] == "in-progress" for row in revisions)
     files = filter(None, (state.file, period.file))
     has_flaws = any(one.flaw for file in files for one in file.active)
     return state.is_certain and not (is_busy or has_flaws or state.drained)

@@ -132,5 +132,6 @@ def _needs_a_person(history: History, state: State, problem: dict) -> bool:
         was_replicated = any(one.replicas != 1 for file in history.files for one in file.services)
         is_tied = any(one.node or len(one.mounts) > 1 for one in users)
         has_other_copy = any(one.step.action == "leftover" for one in history.periods)
-        return is_tied or was_replicated or has_other_copy or bool(state.drained)
+        is_per_node = was_replicated or all(m.read_only for one in users for m in one.mounts)
+        return is_tied or is_per_node or has_other_copy or bool(state.drained)
     return False
