@@ -14,11 +14,9 @@ from pathlib import Path
 import grpc
 import structlog
 
-from swarmpy.agent.backups.handlers import NodeBackups
 from swarmpy.agent.description import NodeDescriber
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.images.lazy import PushedImages
-from swarmpy.agent.leases.lazy import Leases
 from swarmpy.agent.network.diagnostics import ConnectivityChecker
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.gossip_sync import GossipSync
@@ -32,7 +30,12 @@ from swarmpy.agent.pressure_watch import MemoryReader, PressureWatch
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.restart import announce_restart
 from swarmpy.agent.session import Session, SessionComponents, SessionState
-from swarmpy.agent.standby.lazy import serve_standbys
+from swarmpy.agent.storage.backups.handlers import NodeBackups
+from swarmpy.agent.storage.leases.lazy import Leases
+from swarmpy.agent.storage.standby.lazy import serve_standbys
+from swarmpy.agent.storage.volumes.archives import VolumeArchives
+from swarmpy.agent.storage.volumes.inventory import VolumeSync
+from swarmpy.agent.storage.volumes.moves import VolumeMoveHandlers
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.address_change import fail_tasks_on_old_address
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
@@ -42,9 +45,6 @@ from swarmpy.agent.tasks.pull_reports import PullReports
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
-from swarmpy.agent.volumes.archives import VolumeArchives
-from swarmpy.agent.volumes.inventory import VolumeSync
-from swarmpy.agent.volumes.moves import VolumeMoveHandlers
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.network.gossip_endpoints import node_announcement
 from swarmpy.errors import NotLeader, PermissionDenied, SwarmPyError

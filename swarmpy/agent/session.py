@@ -19,14 +19,14 @@ from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.routes import RouteReport, RouteSync
 from swarmpy.agent.pressure_watch import PressureWatch
 from swarmpy.agent.reporter import Reporter
-from swarmpy.agent.storage import serve_storage_request
+from swarmpy.agent.storage.requests import serve_storage_request
+from swarmpy.agent.storage.slot_cleanup import clean_up_slots
+from swarmpy.agent.storage.volumes.inventory import VolumeSync
 from swarmpy.agent.stream import Stream
 from swarmpy.agent.swarm_time import SwarmTime
-from swarmpy.agent.tasks.slot_cleanup import clean_up_slots
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
 from swarmpy.agent.usage import measure_usage
-from swarmpy.agent.volumes.inventory import VolumeSync
 from swarmpy.core.cluster.protocol_versions import (
     SUPPORTED,
     from_wire,

@@ -65,7 +65,7 @@ class VolumeArchiveCalls(Calls):
             WrongState: the volume has no data, is not a local directory, or its node is down.
             StorageFull: the file's disk is full.
         """
-        from swarmpy.core.container.volume_archive import ArchiveVerifier  # noqa: PLC0415
+        from swarmpy.core.storage.volumes.archive import ArchiveVerifier  # noqa: PLC0415
 
         request = BackupVolumeRequest(volume=ref, node=node, live=live)
         report, verifier, size = on_progress or _ignore, ArchiveVerifier(), 0

@@ -19,9 +19,9 @@ from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.core.cluster.capabilities import require_known
 from swarmpy.core.model.task import is_running, should_run
 from swarmpy.core.model.volumes import ANY_IDENTITY, is_bound
-from swarmpy.core.recovery.lost_hosts import forget_requested_restore
-from swarmpy.core.volumes import copy_check
-from swarmpy.core.volumes.hold import writers
+from swarmpy.core.storage.recovery.lost_hosts import forget_requested_restore
+from swarmpy.core.storage.volumes import copy_check
+from swarmpy.core.storage.volumes.hold import writers
 from swarmpy.daemon.addresses import with_local_addresses
 from swarmpy.daemon.bootstrap import PreparedNode
 from swarmpy.daemon.clock import SystemClock

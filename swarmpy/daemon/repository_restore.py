@@ -1,7 +1,7 @@
 """`swarmpy restore --repository`: rebuilds a swarm whose hosts are all lost.
 
 The state and the pushed images are restored before the daemon starts. The volumes are marked in the
-state, and the leader then has them restored (manager/recovery/restores.py).
+state, and the leader then has them restored (manager/storage/recovery/restores.py).
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from pathlib import Path
 
 from swarmpy.agent.images.exchange import disk_errors
 from swarmpy.agent.images.layers import LayerDirectory
-from swarmpy.core.backups.repositories import shown_location
-from swarmpy.core.backups.snapshots import SHORT_ID_LENGTH, Snapshot
 from swarmpy.core.container.pushed_images import subject_of
 from swarmpy.core.model.binds import bind_locations
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.volumes import has_separate_copies
-from swarmpy.core.recovery.lost_hosts import recover
-from swarmpy.core.recovery.state_snapshots import (
+from swarmpy.core.storage.backups.repositories import shown_location
+from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot
+from swarmpy.core.storage.recovery.lost_hosts import recover
+from swarmpy.core.storage.recovery.state_snapshots import (
     IMAGE_FILE,
     IMAGE_SELECTOR,
     STATE_FILE,
@@ -44,7 +44,7 @@ from swarmpy.pb.backups_pb2 import Repository, RepositoryAccess, VolumeRestore
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.runtime.restic.engine import Restic
+from swarmpy.runtime.storage.restic.engine import Restic
 from swarmpy.security.backup_file import EncryptedBackup
 from swarmpy.security.operator_keys import RECOVERY_KEY
 from swarmpy.store.transaction import Transaction

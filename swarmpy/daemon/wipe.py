@@ -12,7 +12,7 @@ from pathlib import Path
 
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.tasks.stopping import by_task, stop_task
-from swarmpy.core.backups.transfers import COPY_ID
+from swarmpy.core.storage.backups.transfers import COPY_ID
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.roles.backends import create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import remove_rules

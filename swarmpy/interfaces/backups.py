@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, TypeAlias
 
-from swarmpy.core.backups.snapshots import Snapshot
+from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.errors import WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 

@@ -8,10 +8,10 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from swarmpy.core.container.mount_conflicts import MountConflict
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.file_versions import is_live, newest_id
 from swarmpy.core.model.slots import SlotId
+from swarmpy.core.storage.writers import MountConflict
 from swarmpy.interfaces.overlay import Bridge
 from swarmpy.interfaces.volume_data import VolumeData
 from swarmpy.interfaces.volume_snapshots import VolumeSnapshots
@@ -282,7 +282,7 @@ class Runtime(Protocol):
         """Remove a volume and its data, and any exited containers that still use it.
 
         With `identity`, only a volume that has it is removed. Otherwise `is_removed_with` decides
-        (core/volumes/identity.py). Does nothing if the volume does not exist on this node.
+        (core/storage/volumes/identity.py). Does nothing if the volume does not exist on this node.
 
         Raises:
             WrongState: a running container uses the volume.

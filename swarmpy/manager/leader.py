@@ -9,7 +9,6 @@ from contextlib import AbstractAsyncContextManager
 from functools import partial
 
 from swarmpy.manager.auth.join import TokenExpiryController
-from swarmpy.manager.backups.scheduler import LeaderBackups
 from swarmpy.manager.brokers.connectivity import ConnectivityBroker
 from swarmpy.manager.brokers.exec import ExecBroker
 from swarmpy.manager.brokers.ingress import IngressBroker
@@ -41,11 +40,12 @@ from swarmpy.manager.images.puller import ImagePuller
 from swarmpy.manager.keyed_jobs import Job
 from swarmpy.manager.kubernetes.controller import KubernetesController
 from swarmpy.manager.kubernetes.events import expire_events
-from swarmpy.manager.leases.lazy import LeaderLeases
 from swarmpy.manager.notifications.lazy import send_notifications
-from swarmpy.manager.recovery.jobs import run_restores, run_state_backups
-from swarmpy.manager.standby.lazy import keep_standbys
-from swarmpy.manager.volumes.copier import VolumeCopier
+from swarmpy.manager.storage.backups.scheduler import LeaderBackups
+from swarmpy.manager.storage.leases.lazy import LeaderLeases
+from swarmpy.manager.storage.recovery.jobs import run_restores, run_state_backups
+from swarmpy.manager.storage.standby.lazy import keep_standbys
+from swarmpy.manager.storage.volumes.copier import VolumeCopier
 from swarmpy.task_group import TaskGroup
 
 CONTROLLERS: tuple[type[Controller], ...] = (

@@ -36,7 +36,6 @@ from swarmpy.manager.forwarding import ControlForwarder
 from swarmpy.manager.health.exporter import ManagerExporter
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.leader import CONTROLLERS, LeaderState
-from swarmpy.manager.leases.lazy import LeaseHandler
 from swarmpy.manager.notifications.lazy import report_quorum_loss
 from swarmpy.manager.notifications.sender import ProcessSender
 from swarmpy.manager.server import (
@@ -50,6 +49,7 @@ from swarmpy.manager.server import (
     invoke,
 )
 from swarmpy.manager.settings import ManagerSettings
+from swarmpy.manager.storage.leases.lazy import LeaseHandler
 from swarmpy.observe.audit_log import AuditLog
 from swarmpy.pb import audit_pb2, control_pb2, dispatcher_pb2, monitoring_pb2
 from swarmpy.pb.audit_pb2 import AuditEntry

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarmpy.core.binds.sources import workloads_of
 from swarmpy.core.container.images import ImageBuild, used_builds
 from swarmpy.core.model.binds import bind_mounts
+from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.validation.stack import SOURCE_MAX_BYTES
 from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.manifest.characters import name_characters

@@ -33,8 +33,8 @@ from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.binds_pb2 import FileTree
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.runtime.host_paths import write_tree
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping
+from swarmpy.runtime.storage.host_paths import write_tree
 
 DATA = "..data"
 PROJECT = "..project"

@@ -11,9 +11,9 @@ from collections.abc import Callable, Collection, Iterator, MutableMapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
-from swarmpy.core.binds.sources import PROJECTS_DIRECTORY
-from swarmpy.core.binds.tree import PLACEHOLDERS, check_tree
 from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
+from swarmpy.core.storage.binds.tree import PLACEHOLDERS, check_tree
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Clock
 from swarmpy.pb.binds_pb2 import (
@@ -25,7 +25,11 @@ from swarmpy.pb.binds_pb2 import (
     PathState,
 )
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME, Mount
-from swarmpy.runtime.anonymous_volumes import AnonymousVolumes, ContainerVolumes, VolumeRecord
+from swarmpy.runtime.storage.anonymous_volumes import (
+    AnonymousVolumes,
+    ContainerVolumes,
+    VolumeRecord,
+)
 from swarmpy.testing.fake_container import FakeContainer
 from swarmpy.testing.fake_volume_data import Files
 

@@ -21,12 +21,12 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
-from swarmpy.core.container.mount_conflicts import MountConflict, is_same_slot, shared_source
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import all_containers, is_pod
 from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.core.model.volumes import engine_name
-from swarmpy.core.volumes.identity import is_removed_with
+from swarmpy.core.storage.volumes.identity import is_removed_with
+from swarmpy.core.storage.writers import MountConflict, is_same_slot, shared_source
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
 from swarmpy.pb.binds_pb2 import NewPath, PathState

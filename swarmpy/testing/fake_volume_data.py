@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from swarmpy.core.container.volume_archive import MARKER, VERSION, ArchiveVerifier, trailer
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import (
     EXTERNAL_IDENTITY,
@@ -21,6 +20,7 @@ from swarmpy.core.model.volumes import (
     mounted_volumes,
     nonlocal_data_reason,
 )
+from swarmpy.core.storage.volumes.archive import MARKER, VERSION, ArchiveVerifier, trailer
 from swarmpy.errors import (
     AlreadyExists,
     InUse,

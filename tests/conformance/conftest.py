@@ -10,8 +10,8 @@ from uuid import uuid4
 import pytest
 
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.runtime.btrfs.support import snapshots_error
 from swarmpy.runtime.docker.runtime import DockerRuntime
+from swarmpy.runtime.storage.btrfs.support import snapshots_error
 from tests.netns_host import host_namespace
 from tests.runtime.btrfs.pools import EnginePools
 

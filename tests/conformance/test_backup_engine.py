@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.backups.snapshots import EMPTY_TAG
+from swarmpy.core.storage.backups.snapshots import EMPTY_TAG
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import NotFound, PermissionDenied, TaskRefused, WrongState
 from swarmpy.interfaces.backups import BackupEngine
 from swarmpy.pb.backups_pb2 import RepositoryAccess
-from swarmpy.runtime.restic.engine import Restic
+from swarmpy.runtime.storage.restic.engine import Restic
 from swarmpy.testing.volume_sim.fake_backups import FakeBackupEngine
 
 AT_MS = 1_700_000_000_123

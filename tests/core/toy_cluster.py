@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
 from swarmpy.core.model.actions import AllocateTask, AssignTask
 from swarmpy.core.model.service import is_pulling
 from swarmpy.core.model.task import is_live, is_terminated, occupies_slot, should_run
 from swarmpy.core.orchestrator.eviction import is_eligible_node
+from swarmpy.core.storage.affinity import VolumeAffinityResolver
 from swarmpy.ids import IdSource
 from swarmpy.manager.api.service_changes import set_spec
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder

@@ -22,9 +22,9 @@ from swarmpy.manager.dispatcher.attachments import Attachments
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.dispatcher.streams import AgentStreams
 from swarmpy.manager.leader import LeaderState
-from swarmpy.manager.leases.lazy import LeaseHandler
 from swarmpy.manager.manager import RETRY_FIRST_S, Manager
 from swarmpy.manager.server import bind_methods, snake_case
+from swarmpy.manager.storage.leases.lazy import LeaseHandler
 from swarmpy.pb import control_pb2, dispatcher_pb2
 from swarmpy.pb.objects_pb2 import JoinToken
 from swarmpy.store.view import View

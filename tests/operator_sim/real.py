@@ -19,7 +19,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import BinaryIO
 
-from swarmpy.core.binds.sources import PROJECTS_DIRECTORY
+from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
 from swarmpy.linux import libc
 from swarmpy.runtime.docker.config import SERVICE_ID_LABEL, SERVICE_LABEL, SLOT_LABEL
 from tests.e2e import command_line, hosts

@@ -2,17 +2,17 @@
 
 import pytest
 
-from swarmpy.core.leases import decision
 from swarmpy.core.orchestrator import replacement
 from swarmpy.core.stack import services
-from swarmpy.core.stack.volume_notes import VolumeNote
 from swarmpy.core.status import service as service_status
-from swarmpy.core.volumes import binding
+from swarmpy.core.storage.leases import decision
+from swarmpy.core.storage.notes import VolumeNote
+from swarmpy.core.storage.volumes import binding
 from swarmpy.manager.api import stacks
-from swarmpy.manager.backups import retention
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.health import summary
-from swarmpy.manager.volumes import plain
+from swarmpy.manager.storage.backups import retention
+from swarmpy.manager.storage.volumes import plain
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
 from tests.operator_sim.generate import generate
 from tests.operator_sim.known_failures import name_of

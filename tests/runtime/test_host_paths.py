@@ -18,7 +18,7 @@ from swarmpy.pb.binds_pb2 import FileTree, FileTreeEntry, NewPath, PathState
 from swarmpy.pb.objects_pb2 import Secret
 from swarmpy.pb.specs_pb2 import ContainerSpec, SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
-from swarmpy.runtime.host_paths import create_path, path_state
+from swarmpy.runtime.storage.host_paths import create_path, path_state
 from swarmpy.runtime.task_files import SHARED_MEMORY, write_files
 from tests.runtime.make_golden import GOLDEN
 

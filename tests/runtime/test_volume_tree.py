@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.runtime.volume_tree import descriptor_path, open_sub_path, set_group
+from swarmpy.runtime.storage.volume_tree import descriptor_path, open_sub_path, set_group
 
 GROUP = 4242 if os.geteuid() == 0 else os.getegid()
 

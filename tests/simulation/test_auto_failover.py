@@ -11,9 +11,9 @@ import random
 
 import pytest
 
-from swarmpy.agent.leases.witness import Witness
-from swarmpy.core.leases import terms
+from swarmpy.agent.storage.leases.witness import Witness
 from swarmpy.core.model.standby import is_fenced
+from swarmpy.core.storage.leases import terms
 from swarmpy.errors import WrongState
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, FAILOVER_MODE_MANUAL, StandbyPolicy

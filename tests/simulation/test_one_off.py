@@ -21,7 +21,7 @@ from swarmpy.errors import (
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manager.queries.selectors import selected_tasks
 from swarmpy.manager.queries.service_status import service_statuses
-from swarmpy.manager.volumes.holds import hold_volume
+from swarmpy.manager.storage.volumes.holds import hold_volume
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import LoadBalancer

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.agent.tasks.start_gate import StartGate
+from swarmpy.agent.storage.start_gate import StartGate
 from swarmpy.pb.control_pb2 import CreateServiceRequest, RemoveServiceRequest, UpdateServiceRequest
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
 from swarmpy.testing.story import Broken

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from swarmpy.core.model.task import is_serving
-from swarmpy.core.volumes.relocation import RETRY_MS
+from swarmpy.core.storage.volumes.relocation import RETRY_MS
 from swarmpy.errors import StateConflict
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.health.summary import health_of

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.standby.choice import REBUILD_AFTER_MS, UNFIT_GRACE_MS
-from swarmpy.core.standby.transfers import SEND, send_subject
+from swarmpy.core.storage.standby.choice import REBUILD_AFTER_MS, UNFIT_GRACE_MS
+from swarmpy.core.storage.standby.transfers import SEND, send_subject
 from swarmpy.errors import WrongState
 from swarmpy.manager.auth.transfers import NODE_RULES
 from swarmpy.pb import control_pb2 as api

@@ -11,7 +11,7 @@ import pytest
 
 from swarmpy.core.model.volumes import is_moving
 from swarmpy.errors import SwarmPyError
-from swarmpy.manager.standby import rounds
+from swarmpy.manager.storage.standby import rounds
 from swarmpy.pb import volume_move_pb2 as pb
 from swarmpy.pb.standby_pb2 import PruneDivergedCopiesRequest, StandbyPolicy
 from swarmpy.task_group import TaskGroup

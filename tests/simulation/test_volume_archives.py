@@ -7,8 +7,8 @@ from contextlib import suppress
 
 import pytest
 
-from swarmpy.core.container.volume_archive import ArchiveVerifier
 from swarmpy.core.model.task import has_failed
+from swarmpy.core.storage.volumes.archive import ArchiveVerifier
 from swarmpy.errors import (
     Ambiguous,
     InUse,
@@ -18,7 +18,7 @@ from swarmpy.errors import (
     TimedOut,
     WrongState,
 )
-from swarmpy.manager.volumes.archives import CLIENT_STALL_S
+from swarmpy.manager.storage.volumes.archives import CLIENT_STALL_S
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_NODE,

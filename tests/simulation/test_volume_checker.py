@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.volumes import binding
+from swarmpy.core.storage.volumes import binding
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
 from swarmpy.testing.seed import MOVES_EVERY, PLAIN_REMAINDER, run_seed
 from swarmpy.testing.simulation import Swarm

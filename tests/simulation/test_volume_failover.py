@@ -8,7 +8,7 @@ import pytest
 
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name, is_moving
-from swarmpy.core.volumes.relocation import RETRY_MS
+from swarmpy.core.storage.volumes.relocation import RETRY_MS
 from swarmpy.errors import CannotBePlaced, Conflict, InUse, StateConflict, WrongState
 from swarmpy.manager.api.volumes import redeclare_volume
 from swarmpy.pb import control_pb2 as api

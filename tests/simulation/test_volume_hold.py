@@ -8,7 +8,7 @@ import pytest
 
 from swarmpy.core.model.task import has_failed
 from swarmpy.errors import InUse, Unavailable, WrongState
-from swarmpy.manager.volumes.holds import LEASE_S, Hold, hold_volume
+from swarmpy.manager.storage.volumes.holds import LEASE_S, Hold, hold_volume
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_NODE,

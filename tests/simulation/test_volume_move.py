@@ -7,12 +7,12 @@ import random
 
 import pytest
 
-from swarmpy.agent.volumes.moves import VolumeMoveHandlers
-from swarmpy.core.volumes.move import COPY_STALL_MS
-from swarmpy.core.volumes.transfers import source_subject
+from swarmpy.agent.storage.volumes.moves import VolumeMoveHandlers
+from swarmpy.core.storage.volumes.move import COPY_STALL_MS
+from swarmpy.core.storage.volumes.transfers import source_subject
 from swarmpy.errors import AlreadyExists, CannotBePlaced, InUse, WrongState
 from swarmpy.manager.auth.transfers import NODE_RULES
-from swarmpy.manager.volumes.holds import Hold
+from swarmpy.manager.storage.volumes.holds import Hold
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import volume_move_pb2 as pb
 from swarmpy.pb.objects_pb2 import Volume

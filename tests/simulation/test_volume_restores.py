@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.backups.snapshots import Snapshot
-from swarmpy.core.recovery.lost_hosts import recover
-from swarmpy.core.recovery.state_snapshots import choose_state, expired_state_ids, image_id, key_id
 from swarmpy.core.status.backup import state_backup_problems
+from swarmpy.core.storage.backups.snapshots import Snapshot
+from swarmpy.core.storage.recovery.lost_hosts import recover
+from swarmpy.core.storage.recovery.state_snapshots import (
+    choose_state,
+    expired_state_ids,
+    image_id,
+    key_id,
+)
 from swarmpy.errors import Ambiguous, PermissionDenied, Unavailable
 from swarmpy.pb import backups_pb2 as pb
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from swarmpy.agent.network.overlays import OverlaySync
-from swarmpy.agent.tasks.start_gate import StartGate
+from swarmpy.agent.storage.start_gate import StartGate
 from swarmpy.core.container.images import images_of, registry_of
 from swarmpy.core.container.projected_files import expand_task, expand_volume, uses_templates
 from swarmpy.core.container.template import values_of

@@ -9,9 +9,11 @@ from dataclasses import dataclass, field
 import structlog
 
 from swarmpy.agent.images.lazy import PushedImages
-from swarmpy.agent.leases.lazy import Leases
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.reporter import Reporter
+from swarmpy.agent.storage.leases.lazy import Leases
+from swarmpy.agent.storage.start_gate import StartGate
+from swarmpy.agent.storage.volume_guard import GUARDED_STEPS, VolumeGuard
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.tasks.dependencies import DependencyCache, prepare
@@ -19,9 +21,7 @@ from swarmpy.agent.tasks.drain import RequestCheck
 from swarmpy.agent.tasks.observer import TaskObserver, watch_container
 from swarmpy.agent.tasks.pod_executor import PodExecutor
 from swarmpy.agent.tasks.prober import Target, attempt
-from swarmpy.agent.tasks.start_gate import StartGate
 from swarmpy.agent.tasks.task_step import next_step
-from swarmpy.agent.tasks.volume_guard import GUARDED_STEPS, VolumeGuard
 from swarmpy.core.container.state import Container
 from swarmpy.core.container.step import (
     AwaitExit,

@@ -13,9 +13,9 @@ from typing import Any
 import structlog
 
 from swarmpy.agent.network.routes import RouteSync
+from swarmpy.agent.storage.volumes.inventory import VolumeSync
 from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.agent.tasks.task_runner import RunnerContext, TaskRunner
-from swarmpy.agent.volumes.inventory import VolumeSync
 from swarmpy.core.container.state import Container
 from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.errors import SwarmPyError, Unavailable

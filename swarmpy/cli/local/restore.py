@@ -28,8 +28,8 @@ from swarmpy.cli.flags.parse import variables
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.prompts import prompt_secret
-from swarmpy.core.backups.repositories import validate_repository
 from swarmpy.core.model.volumes import missing_reason
+from swarmpy.core.storage.backups.repositories import validate_repository
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.objects_pb2 import Volume

@@ -17,7 +17,6 @@ from swarmpy.core.allocator.ports import allocate_ports
 from swarmpy.core.allocator.subnets import allocate_subnets
 from swarmpy.core.allocator.tasks import AddressPools, NetworkIndex, allocate_tasks
 from swarmpy.core.allocator.virtual_addresses import allocate_virtual_addresses
-from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
 from swarmpy.core.allocator.vxlan_ids import VXLAN_IDS, allocate_vxlan_ids
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, AllocateSubnet, AllocateVxlanId
@@ -26,6 +25,7 @@ from swarmpy.core.network.host_subnets import reserved_subnets
 from swarmpy.core.network.kubernetes_service import pod_network
 from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.core.network.reserved_ports import ALWAYS_RESERVED, ReservedPorts
+from swarmpy.core.storage.affinity import VolumeAffinityResolver
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task
 
 

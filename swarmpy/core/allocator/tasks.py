@@ -11,13 +11,13 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from swarmpy.core.allocator.addresses import AddressPool, HeldAddresses
 from swarmpy.core.allocator.holdings import Holdings
 from swarmpy.core.allocator.subnets import no_subnet_message
-from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
 from swarmpy.core.allocator.vxlan_ids import needs_vxlan_id, no_vxlan_id_message
 from swarmpy.core.model.actions import Action, AllocateTask, SetPendingReason
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.kubernetes_service import service_address
 from swarmpy.core.network.overlay import needs_subnet
+from swarmpy.core.storage.affinity import VolumeAffinityResolver
 from swarmpy.pb.objects_pb2 import (
     EVENT_LEVEL_WARNING,
     Event,

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.core.auth.pod_security import volume_violations
-from swarmpy.core.binds.tree import parse_directory
 from swarmpy.core.container.template import (
     check_template,
     expand_environment,
@@ -22,6 +21,7 @@ from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.pod_identity import hostname_of
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import is_sub_path
+from swarmpy.core.storage.binds.tree import parse_directory
 from swarmpy.errors import InvalidInput, TaskRefused
 from swarmpy.pb.binds_pb2 import FileTree
 from swarmpy.pb.objects_pb2 import Task, Volume

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from swarmpy.core.container.mount_conflicts import persistent_sources
 from swarmpy.core.container.pod_container import PodObservation
 from swarmpy.core.container.probe import ProbeKind
 from swarmpy.core.container.requests import DRAIN_TIMEOUT_S
 from swarmpy.core.container.state import Container
+from swarmpy.core.storage.writers import persistent_sources
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec, EndpointSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING

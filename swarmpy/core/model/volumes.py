@@ -147,12 +147,12 @@ def has_external_storage(volume: Volume) -> bool:
 
 
 def is_held(volume: Volume) -> bool:
-    """Return whether a hold keeps the volume's tasks from running (core/volumes/hold.py)."""
+    """Return whether a hold keeps the volume's tasks from running (storage/volumes/hold.py)."""
     return volume.HasField("hold") and not volume.hold.live
 
 
 def is_moving(volume: Volume) -> bool:
-    """Return whether the volume has a move that has not finished (core/volumes/move.py)."""
+    """Return whether the volume has a move that has not finished (core/storage/volumes/move.py)."""
     return is_before_switch(volume.move) or volume.move.phase == MOVE_PHASE_STARTING
 
 

@@ -12,7 +12,6 @@ from typing import Final
 
 from swarmpy.core.auth.pod_security import runs_host_processes
 from swarmpy.core.container.images import digests_for
-from swarmpy.core.container.mount_conflicts import persistent_sources
 from swarmpy.core.container.template import escape_references
 from swarmpy.core.model.events import node_display_name, node_name
 from swarmpy.core.model.labels import labels_of
@@ -22,6 +21,7 @@ from swarmpy.core.model.service import desired_slots, is_one_off, is_stateful, s
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import has_node, is_terminated, is_up, occupies_slot
 from swarmpy.core.model.volumes import VolumeLookup, VolumeUse, has_separate_copies, volume_uses
+from swarmpy.core.storage.writers import persistent_sources
 from swarmpy.errors import NotFound, SwarmPyError, TaskRefused, Unavailable, WrongState
 from swarmpy.pb.control_pb2 import RunTaskRequest
 from swarmpy.pb.objects_pb2 import ImagePins, Node, OneOff, Service, Task

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import count, islice
 
-from swarmpy.core.allocator.volume_affinity import VolumeAffinityResolver
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import desired_replicas, desired_slots, is_skipped, mode_of
@@ -25,6 +24,7 @@ from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
 from swarmpy.core.stack.port_forecast import PortState, loopback_notes, with_ports
+from swarmpy.core.storage.affinity import VolumeAffinityResolver
 from swarmpy.pb.control_pb2 import TaskForecast
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from swarmpy.core.container.mount_conflicts import writable_mounts
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.storage.writers import writable_mounts
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from swarmpy.core.container.mount_conflicts import writable_mounts
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.service import GLOBAL, REPLICATED
+from swarmpy.core.storage.writers import writable_mounts
 from swarmpy.core.update.canary import has_route
 from swarmpy.core.update.strategies import has_budgets
 from swarmpy.core.validation.errors import DURATION_MAX_S, REPLICAS_MAX, ErrorList

@@ -59,7 +59,7 @@ def backup_engine_factory(settings: Settings, clock: Clock) -> BackupEngineFacto
 
     @cache
     def engine() -> BackupEngine:
-        from swarmpy.runtime.restic.engine import Restic  # noqa: PLC0415
+        from swarmpy.runtime.storage.restic.engine import Restic  # noqa: PLC0415
 
         return Restic(settings.state_dir / "restic-cache", clock)
 

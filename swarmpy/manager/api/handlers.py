@@ -29,15 +29,15 @@ from swarmpy.manager.api.tasks import Explain, Tasks, Usage
 from swarmpy.manager.api.volume_moves import VolumeMoves
 from swarmpy.manager.api.volumes import Volumes
 from swarmpy.manager.api.watch import Events, Watch
-from swarmpy.manager.backups.api import Repositories, VolumeSnapshots
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.images.api import PushedImages
 from swarmpy.manager.kubernetes.handler import KubernetesObjects
 from swarmpy.manager.kubernetes.pod_metadata import TaskMetadata
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.notifications.api import Receivers
-from swarmpy.manager.recovery.api import VolumeRestores
-from swarmpy.manager.volumes.archives import VolumeArchives
+from swarmpy.manager.storage.backups.api import Repositories, VolumeSnapshots
+from swarmpy.manager.storage.recovery.api import VolumeRestores
+from swarmpy.manager.storage.volumes.archives import VolumeArchives
 
 
 def control_handlers(

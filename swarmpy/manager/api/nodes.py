@@ -11,8 +11,8 @@ from swarmpy.core.network.policy import restricted_services
 from swarmpy.core.network.ports import probe_targets
 from swarmpy.core.orchestrator.rebalance import REBALANCE_REASON, first_moves, plan_rebalance
 from swarmpy.core.scheduler.taint import updated_taints
+from swarmpy.core.storage.volumes.failover import check_not_last_copy
 from swarmpy.core.validation.stack import validate_node_update
-from swarmpy.core.volumes.failover import check_not_last_copy
 from swarmpy.errors import WrongState
 from swarmpy.manager.api.lookup import find_node, reject_stale
 from swarmpy.manager.context import ManagerContext

@@ -8,8 +8,6 @@ from functools import partial
 from typing import Any
 
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.binds.plan import BindPlan, without_node_ids
-from swarmpy.core.binds.sources import sources_of
 from swarmpy.core.container.images import NO_DIGESTS, validate_digests
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
@@ -18,8 +16,10 @@ from swarmpy.core.stack.migrations import with_migrations
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.port_forecast import PortState
-from swarmpy.core.stack.volume_notes import VolumeNote
 from swarmpy.core.status.service import ServiceLookup
+from swarmpy.core.storage.binds.plan import BindPlan, without_node_ids
+from swarmpy.core.storage.binds.sources import sources_of
+from swarmpy.core.storage.notes import VolumeNote
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InUse, NotFound, StateConflict
 from swarmpy.manager.api import cron_jobs
@@ -53,13 +53,13 @@ from swarmpy.manager.queries.stack_state import (
     current_state,
     deployment_pruning,
 )
-from swarmpy.manager.volumes.binds import (
+from swarmpy.manager.storage.binds import (
     create_paths,
     inspect_and_plan,
     record_directories,
     removal_notes,
 )
-from swarmpy.manager.volumes.plain import planned_volumes
+from swarmpy.manager.storage.volumes.plain import planned_volumes
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,

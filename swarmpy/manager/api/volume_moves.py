@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from swarmpy.core.allocator.volume_reattach import owner_id
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.standby import needs_conversion
 from swarmpy.core.model.volumes import is_before_switch, is_moving
-from swarmpy.core.volumes.conversion import begin_conversion
-from swarmpy.core.volumes.failover import begin_failover
-from swarmpy.core.volumes.move import begin, cancel
-from swarmpy.core.volumes.move_plan import check_movable, plan_move
+from swarmpy.core.storage.volumes.conversion import begin_conversion
+from swarmpy.core.storage.volumes.failover import begin_failover
+from swarmpy.core.storage.volumes.move import begin, cancel
+from swarmpy.core.storage.volumes.move_plan import check_movable, plan_move
+from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import WrongState
 from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.volumes.controllers import cluster_state, volumes_of
+from swarmpy.manager.storage.volumes.controllers import cluster_state, volumes_of
 from swarmpy.pb.volume_move_pb2 import (
     MOVE_KIND_CONVERSION,
     MOVE_KIND_FAILOVER,

@@ -4,12 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.allocator.volume_reattach import (
-    can_be_reattached,
-    check_reattach,
-    owner_id,
-    reattach,
-)
 from swarmpy.core.model.claims import outlives_claim, release
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.references import task_spec
@@ -23,11 +17,17 @@ from swarmpy.core.model.volumes import (
     with_template_changes,
 )
 from swarmpy.core.stack.volumes import reject_immutable_change
-from swarmpy.core.standby.leftovers import prune_diverged
+from swarmpy.core.storage.standby.leftovers import prune_diverged
+from swarmpy.core.storage.volumes.binding import redeclared
+from swarmpy.core.storage.volumes.hold import check_available
+from swarmpy.core.storage.volumes.identity import accept_found, replacement_for
+from swarmpy.core.storage.volumes.reattach import (
+    can_be_reattached,
+    check_reattach,
+    owner_id,
+    reattach,
+)
 from swarmpy.core.validation.volumes import validate_volume
-from swarmpy.core.volumes.binding import redeclared
-from swarmpy.core.volumes.hold import check_available
-from swarmpy.core.volumes.identity import accept_found, replacement_for
 from swarmpy.errors import AlreadyExists, InUse, WrongState
 from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.context import ManagerContext

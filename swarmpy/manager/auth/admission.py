@@ -28,7 +28,7 @@ from swarmpy.manager.auth.rules import requirements
 from swarmpy.manager.auth.scope import Cluster, Requirement, Scope
 from swarmpy.manager.auth.users import member_permissions
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
-from swarmpy.manager.leases.admission import require_fence
+from swarmpy.manager.storage.leases.admission import require_fence
 from swarmpy.pb.control_pb2 import (
     ApplyObjectsRequest,
     CreateCronJobRequest,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeAlias
 
-from swarmpy.core.standby import transfers as standbys
-from swarmpy.core.volumes import transfers as volume_moves
+from swarmpy.core.storage.standby import transfers as standbys
+from swarmpy.core.storage.volumes import transfers as volume_moves
 from swarmpy.errors import PermissionDenied
 from swarmpy.manager.images.queries import may_fetch
 from swarmpy.pb.transfer_pb2 import TransferRequest

@@ -77,7 +77,7 @@ class TransferBroker:
         request: Volume | AssignmentSet,
         on_progress: Callable[[SyncProgress], Awaitable[None]] | None = None,
     ) -> SyncProgress:
-        """Have a node do one step of core/volumes/transfers.py. Raises the node's error."""
+        """Have a node do one step of core/storage/volumes/transfers.py. Raises the node's error."""
         async with self.open(node_id, kind, subject) as stream:
             await stream.send(request.SerializeToString())
             while (frame := await stream.receive()) is not None:

@@ -28,7 +28,7 @@ from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import reserved_ports
-from swarmpy.manager.volumes.plain import binding_actions
+from swarmpy.manager.storage.volumes.plain import binding_actions
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, NodeSubnet, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
 from swarmpy.store.store import Store

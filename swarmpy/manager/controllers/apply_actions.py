@@ -79,7 +79,7 @@ from swarmpy.core.model.volumes import (
 )
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
-from swarmpy.core.volumes.hold import replacement_of
+from swarmpy.core.storage.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
 from swarmpy.manager.queries.service_revisions import revert_to_revision
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume

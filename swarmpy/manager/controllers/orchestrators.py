@@ -9,7 +9,6 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import ClassVar
 
-from swarmpy.core.allocator.volume_reattach import owner_id
 from swarmpy.core.model.actions import NO_ACTION, Decision
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import (
@@ -41,10 +40,11 @@ from swarmpy.core.orchestrator.replicated import reconcile as reconcile_replicat
 from swarmpy.core.orchestrator.restart import restart
 from swarmpy.core.orchestrator.standalone import reconcile as reconcile_bare
 from swarmpy.core.orchestrator.stateful import reconcile as reconcile_stateful
+from swarmpy.core.storage.volumes.reattach import owner_id
+from swarmpy.core.storage.volumes.relocation import delays_update
 from swarmpy.core.update.canary import canary_obstacle
 from swarmpy.core.update.image_pull import nodes_to_pull
 from swarmpy.core.update.rollout import ClusterLookup, is_rollout_idle, roll_out
-from swarmpy.core.volumes.relocation import delays_update
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.auth.quotas import ScheduledRuns

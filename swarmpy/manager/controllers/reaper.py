@@ -1,6 +1,6 @@
 """Controllers that delete finished tasks and removed stacks, and remove or reattach volumes.
 
-The decisions are in core/orchestrator/reaper.py and core/allocator/volume_reattach.py.
+The decisions are in core/orchestrator/reaper.py and core/storage/volumes/reattach.py.
 """
 
 from __future__ import annotations
@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import ClassVar
 
-from swarmpy.core.allocator.volume_reattach import owner_id, reconcile, stop_waiting
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import has_node, has_released_slot
 from swarmpy.core.orchestrator.reaper import reap, reap_stack, reap_volume
 from swarmpy.core.stack.objects import KINDS
+from swarmpy.core.storage.volumes.reattach import owner_id, reconcile, stop_waiting
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import nodes_of
 from swarmpy.pb.objects_pb2 import Volume

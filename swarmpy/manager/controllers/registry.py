@@ -29,12 +29,15 @@ from swarmpy.manager.controllers.reaper import StackReaper, TaskReaper, VolumeCo
 from swarmpy.manager.controllers.routes import RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
-from swarmpy.manager.volumes.controllers import (
+from swarmpy.manager.storage.volumes.controllers import (
     VolumeConversionController,
     VolumeHoldController,
     VolumeMoveController,
 )
-from swarmpy.manager.volumes.plain import VolumeBindingController, VolumeRelocationController
+from swarmpy.manager.storage.volumes.plain import (
+    VolumeBindingController,
+    VolumeRelocationController,
+)
 
 PLACEMENT_CONTROLLERS: tuple[type[Controller], ...] = (Allocator, Scheduler, PreemptionController)
 

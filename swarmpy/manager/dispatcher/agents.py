@@ -21,10 +21,10 @@ from swarmpy.manager.dispatcher.assignments import file_bytes
 from swarmpy.manager.dispatcher.liveness import set_node_state
 from swarmpy.manager.dispatcher.session import Session, effective_role
 from swarmpy.manager.dispatcher.version_check import VersionCheck
-from swarmpy.manager.dispatcher.volume_inventory import record_inventory
 from swarmpy.manager.events import record_node_event
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
+from swarmpy.manager.storage.volumes.inventory import record_inventory
 from swarmpy.pb.dispatcher_pb2 import (
     AgentMessage,
     Hello,

@@ -20,7 +20,7 @@ from swarmpy.core.model.file_versions import (
 )
 from swarmpy.core.model.volumes import engine_name, has_identity
 from swarmpy.core.routes.role import is_ingress_node
-from swarmpy.core.volumes.identity import with_discarded
+from swarmpy.core.storage.volumes.identity import with_discarded
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.dispatcher.ingress import ingress_assignments

@@ -20,8 +20,8 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.base import FULL_DISK_RETRY_S
 from swarmpy.manager.dispatcher.session import Session
-from swarmpy.manager.dispatcher.volume_inventory import adopt_identities
 from swarmpy.manager.queries.image_pins import pin_reported_digests
+from swarmpy.manager.storage.volumes.inventory import adopt_identities
 from swarmpy.pb.dispatcher_pb2 import TaskReport
 from swarmpy.pb.objects_pb2 import TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_REJECTED

@@ -16,7 +16,7 @@ from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import is_pulling
 from swarmpy.core.orchestrator.task_factory import new_task
-from swarmpy.core.volumes.transfers import IMAGES
+from swarmpy.core.storage.volumes.transfers import IMAGES
 from swarmpy.errors import SwarmPyError, TaskRefused
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext

@@ -18,7 +18,7 @@ from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.service import NO_STACK, is_pulling
 from swarmpy.core.model.volumes import is_before_switch
 from swarmpy.core.orchestrator.task_factory import new_task
-from swarmpy.core.volumes.hold import writers
+from swarmpy.core.storage.volumes.hold import writers
 from swarmpy.pb.images_pb2 import PushedImage, ResolvedPushedImage
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.volumes import is_slot_volume, names_of
-from swarmpy.core.volumes.binding import VolumeUsers
+from swarmpy.core.storage.volumes.binding import VolumeUsers
 from swarmpy.pb.objects_pb2 import Service, Volume
 from swarmpy.store.view import View
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from swarmpy.core.binds.tree import DEPTH_MAX, ENTRIES_MAX, TREE_MAX_BYTES, has_content
+from swarmpy.core.storage.binds.tree import DEPTH_MAX, ENTRIES_MAX, TREE_MAX_BYTES, has_content
 from swarmpy.core.validation.stack import STACK_MAX_BYTES
 from swarmpy.manifest.problems import printable
 from swarmpy.manifest.text_file import STDIN, from_system, is_unicode, system_path

@@ -26,7 +26,6 @@ from swarmpy.errors import EngineUnavailable, TaskRefused
 from swarmpy.interfaces import Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.runtime.anonymous_volumes import AnonymousVolumes
 from swarmpy.runtime.docker.anonymous_volumes.engine import (
     DockerVolumeEngine,
     find_targets,
@@ -53,6 +52,7 @@ from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL, Pods, file
 from swarmpy.runtime.docker.socket_mounts import use_node_socket
 from swarmpy.runtime.docker.state import unbound_ipv6_ports, was_started
 from swarmpy.runtime.docker.volumes import with_volumes
+from swarmpy.runtime.storage.anonymous_volumes import AnonymousVolumes
 from swarmpy.runtime.task_files import (
     execution_warnings,
     memory_directory,

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from docker import APIClient
 
-from swarmpy.core.container.mount_conflicts import MountConflict, shared_source, slots_overlap
+from swarmpy.core.storage.writers import MountConflict, shared_source, slots_overlap
 from swarmpy.runtime.docker.config import NODE_LABEL, SERVICE_LABEL, SLOT_LABEL, TASK_LABEL, Json
 
 

@@ -29,7 +29,7 @@ from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Mount
 from swarmpy.runtime.docker.config import TASK_LABEL, Json
 from swarmpy.runtime.id_mapping import IdMapping
-from swarmpy.runtime.volume_tree import (
+from swarmpy.runtime.storage.volume_tree import (
     NEW_DIRECTORY_MODE,
     descriptor_path,
     open_sub_path,

@@ -19,12 +19,12 @@ from docker.errors import APIError, NotFound
 from swarmpy import __version__
 from swarmpy.core.container.cleanup import pressure_threshold_bytes
 from swarmpy.core.container.devices import plugin_name
-from swarmpy.core.container.mount_conflicts import MountConflict
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.storage.writers import MountConflict
 from swarmpy.errors import EngineUnavailable, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
 from swarmpy.interfaces.volume_snapshots import VolumeSnapshots
@@ -34,7 +34,6 @@ from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.storage_pb2 import NodeStorage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.architecture import go_architecture
-from swarmpy.runtime.btrfs.lazy import LazyPools
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.containers import Containers
 from swarmpy.runtime.docker.events import EventWatch
@@ -56,11 +55,12 @@ from swarmpy.runtime.docker.volumes import (
     stored_volumes,
     volume_identity,
 )
-from swarmpy.runtime.host_paths import PathInspector, create_path
 from swarmpy.runtime.host_resources import host_generic_resources
 from swarmpy.runtime.pause.docker import DockerHold
 from swarmpy.runtime.pause.pauses import Pauses
-from swarmpy.runtime.volume_data.local import LocalVolumeData
+from swarmpy.runtime.storage.btrfs.lazy import LazyPools
+from swarmpy.runtime.storage.host_paths import PathInspector, create_path
+from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
 
 POLL_INTERVAL_S = 60.0
 """The interval at which waiters inspect a container even without an event."""

@@ -20,7 +20,6 @@ from swarmpy.errors import WrongState
 from swarmpy.interfaces.volume_data import Staging
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
-from swarmpy.runtime.btrfs.lazy import LazyPools
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import Json
 from swarmpy.runtime.docker.volumes import (
@@ -31,6 +30,7 @@ from swarmpy.runtime.docker.volumes import (
     subvolume_of,
     volume_labels,
 )
+from swarmpy.runtime.storage.btrfs.lazy import LazyPools
 
 
 class EngineVolumeDirectories:

@@ -16,15 +16,15 @@ from docker import APIClient
 from docker.errors import NotFound
 
 from swarmpy.core.model.volumes import EXTERNAL_IDENTITY, engine_name
-from swarmpy.core.volumes.identity import is_removed_with
+from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.errors import WrongState
 from swarmpy.interfaces import StoredVolume
 from swarmpy.linux import birth_time_ns
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.runtime.btrfs.support import POOLS_DIRECTORY
 from swarmpy.runtime.docker.anonymous_volumes.records import GENERATED_NAME
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, Json
+from swarmpy.runtime.storage.btrfs.support import POOLS_DIRECTORY
 
 VOLUME_LABEL = "swarmpy.volume"
 IDENTITY_LABEL = "swarmpy.identity"

@@ -22,13 +22,13 @@ import psutil
 import structlog
 
 from swarmpy import __version__
-from swarmpy.core.container.mount_conflicts import MountConflict, conflicting_source
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name, mounted_volumes
-from swarmpy.core.volumes.identity import is_removed_with
+from swarmpy.core.storage.volumes.identity import is_removed_with
+from swarmpy.core.storage.writers import MountConflict, conflicting_source
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
 from swarmpy.pb.binds_pb2 import NewPath, PathState
@@ -38,7 +38,6 @@ from swarmpy.pb.storage_pb2 import FileSystemUsage, NodeStorage
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Platform, Resources
 from swarmpy.runtime import task_files
 from swarmpy.runtime.architecture import go_architecture
-from swarmpy.runtime.btrfs.unsupported import PROCESS_RUNTIME, NoSnapshots, unsupported
 from swarmpy.runtime.disk_space import disk_space, tree_bytes
 from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.host_resources import host_generic_resources
@@ -68,9 +67,10 @@ from swarmpy.runtime.process.volume_directories import (
     directory_identity,
     stored_volumes,
 )
+from swarmpy.runtime.storage.btrfs.unsupported import PROCESS_RUNTIME, NoSnapshots, unsupported
+from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
+from swarmpy.runtime.storage.volume_tree import open_sub_path
 from swarmpy.runtime.task_files import HostFile
-from swarmpy.runtime.volume_data.local import LocalVolumeData
-from swarmpy.runtime.volume_tree import open_sub_path
 
 log = structlog.get_logger()
 

@@ -13,7 +13,7 @@ from swarmpy.interfaces import StoredVolume
 from swarmpy.interfaces.volume_data import Staging
 from swarmpy.linux import birth_time_ns
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.runtime.btrfs.unsupported import PROCESS_RUNTIME, unsupported
+from swarmpy.runtime.storage.btrfs.unsupported import PROCESS_RUNTIME, unsupported
 
 
 class PlainVolumeDirectories:

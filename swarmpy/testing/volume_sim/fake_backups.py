@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from swarmpy.core.backups.snapshots import EMPTY_TAG, Snapshot
+from swarmpy.core.storage.backups.snapshots import EMPTY_TAG, Snapshot
 from swarmpy.errors import NotFound, PermissionDenied, StorageCorrupt, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.backups import Content, Saved

@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmpy.agent.leases.node import decode
-from swarmpy.agent.leases.witness import Witness
+from swarmpy.agent.storage.leases.node import decode
+from swarmpy.agent.storage.leases.witness import Witness
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import StorageCorrupt
 from swarmpy.pb.leases_pb2 import LeaseRenewal, StoredLeases, WitnessedLease

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.container.mount_conflicts import shared_source
+from swarmpy.core.storage.writers import shared_source
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_ALWAYS
 from swarmpy.pb.types_pb2 import (

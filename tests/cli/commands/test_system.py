@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from swarmpy.agent.storage import REMOVAL_TIME_S
+from swarmpy.agent.storage.requests import REMOVAL_TIME_S
 from swarmpy.pb.storage_pb2 import StoredImage
 
 

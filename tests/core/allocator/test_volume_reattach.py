@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarmpy.core.allocator.volume_reattach import check_reattach, reconcile
 from swarmpy.core.model.actions import EndTask, SetDesiredState, SetVolumeNodes
+from swarmpy.core.storage.volumes.reattach import check_reattach, reconcile
 from swarmpy.errors import InUse, WrongState
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.stack.volume_notes import policy_notes
+from swarmpy.core.storage.notes import policy_notes
 from swarmpy.manager.health.metrics import RestartCounter, cluster_metrics
 from swarmpy.manager.health.summary import health_of
 from swarmpy.pb.backups_pb2 import Repository

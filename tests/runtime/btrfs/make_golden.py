@@ -8,9 +8,9 @@ import tempfile
 from pathlib import Path
 
 from swarmpy import linux
-from swarmpy.runtime.btrfs import subvolumes
-from swarmpy.runtime.btrfs.pool import DATA, VERSION
-from swarmpy.runtime.btrfs.pools import Pools
+from swarmpy.runtime.storage.btrfs import subvolumes
+from swarmpy.runtime.storage.btrfs.pool import DATA, VERSION
+from swarmpy.runtime.storage.btrfs.pools import Pools
 
 GOLDEN = Path(__file__).with_name("golden")
 

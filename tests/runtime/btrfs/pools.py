@@ -7,8 +7,8 @@ from pathlib import Path
 import docker
 
 from swarmpy.core.model.volumes import engine_name
-from swarmpy.runtime.btrfs.pool import Pool
-from swarmpy.runtime.btrfs.support import POOLS_DIRECTORY
+from swarmpy.runtime.storage.btrfs.pool import Pool
+from swarmpy.runtime.storage.btrfs.support import POOLS_DIRECTORY
 
 
 class EnginePools:

@@ -12,10 +12,10 @@ from swarmpy import linux
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.errors import StorageFull, TaskRefused, WrongState
 from swarmpy.interfaces import Dependencies
-from swarmpy.runtime.btrfs import streams, subvolumes
-from swarmpy.runtime.btrfs.pool import DATA, Marker
-from swarmpy.runtime.btrfs.pools import Pools
-from swarmpy.runtime.btrfs.sizing import MIB
+from swarmpy.runtime.storage.btrfs import streams, subvolumes
+from swarmpy.runtime.storage.btrfs.pool import DATA, Marker
+from swarmpy.runtime.storage.btrfs.pools import Pools
+from swarmpy.runtime.storage.btrfs.sizing import MIB
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.conformance.behaviour import Behaviour, as_shell
 from swarmpy.testing.conformance.runtime import Bench

@@ -1,7 +1,7 @@
 import pytest
 
 from swarmpy.pb.standby_pb2 import PoolUsage
-from swarmpy.runtime.btrfs.sizing import MIB, wanted_bytes
+from swarmpy.runtime.storage.btrfs.sizing import MIB, wanted_bytes
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,9 @@ from swarmpy.core.model.slots import SlotId
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
-from swarmpy.runtime.anonymous_volumes import VolumeRecord
 from swarmpy.runtime.docker.anonymous_volumes.records import load_records, save_records
 from swarmpy.runtime.docker.config import plan_container
+from swarmpy.runtime.storage.anonymous_volumes import VolumeRecord
 from tests.conformance.conftest import IMAGE
 
 GOLDEN = Path(__file__).parent / "golden" / "anonymous-volumes-1.json"

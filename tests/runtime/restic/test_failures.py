@@ -9,8 +9,8 @@ import pytest
 
 from swarmpy.errors import StorageCorrupt, StorageFull, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
-from swarmpy.runtime.restic.engine import CACHED_SNAPSHOT_S, Restic
-from swarmpy.runtime.restic.errors import failure
+from swarmpy.runtime.storage.restic.engine import CACHED_SNAPSHOT_S, Restic
+from swarmpy.runtime.storage.restic.errors import failure
 from tests.conformance.test_backup_engine import AT_MS, NEEDS_RESTIC, SystemClock
 
 

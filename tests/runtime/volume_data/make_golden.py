@@ -9,7 +9,7 @@ import json
 import tempfile
 from pathlib import Path
 
-from swarmpy.core.container.volume_archive import VERSION
+from swarmpy.core.storage.volumes.archive import VERSION
 from swarmpy.testing.conformance.volume_data import export
 from tests.runtime.volume_data.trees import Node, describe, populate
 

@@ -18,12 +18,12 @@ from contextlib import suppress
 
 import pytest
 
-from swarmpy.core.container.volume_archive import ArchiveVerifier
+from swarmpy.core.storage.volumes.archive import ArchiveVerifier
 from swarmpy.errors import InvalidInput, StorageCorrupt, StorageFull, WrongState
 from swarmpy.interfaces.volume_data import Staging
-from swarmpy.runtime.volume_data.archive_writer import _headers, write_archive
-from swarmpy.runtime.volume_data.entry import Entry, Totals
-from swarmpy.runtime.volume_data.staging import opened
+from swarmpy.runtime.storage.volume_data.archive_writer import _headers, write_archive
+from swarmpy.runtime.storage.volume_data.entry import Entry, Totals
+from swarmpy.runtime.storage.volume_data.staging import opened
 from swarmpy.testing.conformance.volume_data import (
     BufferStream,
     QueueStream,

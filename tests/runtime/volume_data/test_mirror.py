@@ -5,8 +5,8 @@ from contextlib import asynccontextmanager, nullcontext
 import pytest
 
 from swarmpy.errors import StorageFull, TimedOut, Unavailable
-from swarmpy.runtime.volume_data.staging import opened
-from swarmpy.runtime.volume_data.syscalls import timestamps_track_mapped_writes
+from swarmpy.runtime.storage.volume_data.staging import opened
+from swarmpy.runtime.storage.volume_data.syscalls import timestamps_track_mapped_writes
 from tests.runtime.volume_data.trees import VOLUME, describe
 
 

@@ -14,9 +14,9 @@ import psutil
 import pytest
 
 from swarmpy.errors import StorageCorrupt, StorageFull, Unavailable, WrongState
-from swarmpy.runtime.volume_data.manifest import CHUNK_BYTES
-from swarmpy.runtime.volume_data.staging import opened
-from swarmpy.runtime.volume_data.syscalls import timestamps_track_mapped_writes
+from swarmpy.runtime.storage.volume_data.manifest import CHUNK_BYTES
+from swarmpy.runtime.storage.volume_data.staging import opened
+from swarmpy.runtime.storage.volume_data.syscalls import timestamps_track_mapped_writes
 from swarmpy.testing.conformance.volume_data import sync_pass
 from tests.runtime.volume_data.trees import MEBIBYTE, VOLUME, describe, write_sparse
 

@@ -12,7 +12,7 @@ from swarmpy.daemon.clock import SystemClock
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.runtime.process.volume_directories import PlainVolumeDirectories
-from swarmpy.runtime.volume_data.local import LocalVolumeData
+from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
 
 VOLUME = Volume(id="v1", spec=VolumeSpec(name="data"))
 MEBIBYTE = 1 << 20

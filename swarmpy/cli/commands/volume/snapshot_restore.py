@@ -9,9 +9,9 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render, time
-from swarmpy.core.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.volumes import is_held
+from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.pb.objects_pb2 import Volume
 
 AtOption = Annotated[

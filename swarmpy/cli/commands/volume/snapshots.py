@@ -10,7 +10,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns, format_size
-from swarmpy.core.backups.snapshots import SHORT_ID_LENGTH
+from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.pb.backups_pb2 import (
     BACKUP_PHASE_COPYING,
     BACKUP_PHASE_UPLOADING,

@@ -1,1 +1,1 @@
-"""The Docker side of runtime/anonymous_volumes.py: engine calls and the records file."""
+"""The Docker side of runtime/storage/anonymous_volumes.py: engine calls and the records file."""

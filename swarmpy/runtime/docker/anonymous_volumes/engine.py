@@ -12,7 +12,6 @@ from typing import TypeAlias
 from docker import APIClient
 from docker.errors import APIError, NotFound
 
-from swarmpy.runtime.anonymous_volumes import ContainerVolumes
 from swarmpy.runtime.docker.anonymous_volumes.records import (
     GENERATED_NAME,
     INHERITED_LABEL,
@@ -29,6 +28,7 @@ from swarmpy.runtime.docker.config import (
 )
 from swarmpy.runtime.docker.exits import parse_time_s
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
+from swarmpy.runtime.storage.anonymous_volumes import ContainerVolumes
 
 Inspect: TypeAlias = Callable[[str, str], Awaitable[Json | None]]
 """Inspects a container, given its task id and name."""

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import structlog
 
-from swarmpy.runtime.anonymous_volumes import VolumeRecord
 from swarmpy.runtime.docker.config import Json
 from swarmpy.runtime.docker.images.records import replace_json
+from swarmpy.runtime.storage.anonymous_volumes import VolumeRecord
 
 log = structlog.get_logger()
 

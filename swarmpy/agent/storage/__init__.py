@@ -1,0 +1,1 @@
+"""A node's part of storage. The decisions are in core/storage."""

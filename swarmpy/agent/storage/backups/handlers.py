@@ -1,0 +1,116 @@
+"""Serves the streams of core/storage/backups/transfers.py, and removes what backups leave here."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final
+from weakref import WeakValueDictionary
+
+import structlog
+
+from swarmpy.agent.tasks.dependencies import DependencyCache
+from swarmpy.core.model.standby import is_subvolume
+from swarmpy.core.storage.backups import transfers as kinds
+from swarmpy.core.storage.backups.transfers import COPY_ID
+from swarmpy.errors import SwarmPyError, Unavailable
+from swarmpy.interfaces import Clock, Runtime
+from swarmpy.interfaces.backups import BackupEngineFactory
+from swarmpy.interfaces.transfer import Transfers, TransferStream
+from swarmpy.interfaces.volume_data import Staging
+from swarmpy.pb.backups_pb2 import RepositoryAccess
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.volume_archive_pb2 import BackupJob
+from swarmpy.task_group import raising_first_error
+
+log = structlog.get_logger()
+
+CLEANUP_S: Final = 10.0
+
+
+class NodeBackups:
+    def __init__(
+        self, runtime: Runtime, engine: BackupEngineFactory, transfers: Transfers, clock: Clock
+    ) -> None:
+        self._runtime = runtime
+        self._engine = engine
+        self._clock = clock
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """By volume id. A backup that the leader has abandoned ends before the next one begins."""
+        self._copies: set[str] = set()
+        self._snapshots: set[str] = set()
+        """The ids of the volumes that may have a staging copy, and a snapshot, with COPY_ID."""
+        self._cleanup_due = asyncio.Event()
+        transfers.serve(kinds.BACKUP, self._back_up)
+        transfers.serve(kinds.OPEN, self._open)
+
+    async def run(self, dependencies: DependencyCache, has_assignments: asyncio.Event) -> None:
+        """Remove snapshots after use, and local copies that no schedule needs. Idle without any."""
+        await has_assignments.wait()
+        self._snapshots.update(
+            key for key, row in dependencies.volumes.items() if is_subvolume(row)
+        )
+        is_listed = False
+        while True:
+            self._cleanup_due.clear()
+            with suppress(SwarmPyError, OSError):
+                if not is_listed:
+                    staged = await self._runtime.volume_data.staged()
+                    self._copies.update(item.volume_id for item in staged if item.id == COPY_ID)
+                    is_listed = True
+            for volume_id in sorted(self._copies | self._snapshots):
+                await self._clean(volume_id, dependencies.volumes)
+            is_idle = is_listed and not self._copies and not self._snapshots
+            with suppress(TimeoutError):
+                async with asyncio.timeout(None if is_idle else CLEANUP_S):
+                    await self._cleanup_due.wait()
+
+    async def _clean(self, volume_id: str, assigned: Mapping[str, Volume]) -> None:
+        lock = self._locks.setdefault(volume_id, asyncio.Lock())
+        if lock.locked():
+            return
+        try:
+            async with lock:
+                if volume_id in self._copies and not _keeps_copy(assigned.get(volume_id)):
+                    await self._runtime.volume_data.discard(Staging(volume_id, COPY_ID))
+                    self._copies.discard(volume_id)
+                if volume_id in self._snapshots:
+                    await self._runtime.volume_snapshots.remove(volume_id, COPY_ID)
+                    self._snapshots.discard(volume_id)
+        except (SwarmPyError, OSError) as error:
+            log.info("backup_copy_not_removed", volume=volume_id, error=str(error))
+
+    async def _open(self, stream: TransferStream, _subject: str) -> None:
+        await self._engine().open(RepositoryAccess.FromString(await stream.receive() or b""))
+
+    async def _back_up(self, stream: TransferStream, volume_id: str) -> None:
+        from swarmpy.agent.storage.backups.job import VolumeBackup  # noqa: PLC0415
+
+        async def watch_leader() -> None:
+            await stream.receive()
+            raise Unavailable("the leader has abandoned the backup")
+
+        if (frame := await stream.receive()) is None:
+            return
+        job = BackupJob.FromString(frame)
+        backup = VolumeBackup(job, self._runtime, self._engine(), self._clock)
+        try:
+            async with raising_first_error() as group:
+                watching = group.create_task(watch_leader())
+                async with self._locks.setdefault(volume_id, asyncio.Lock()):
+                    if not job.task_id:
+                        (self._snapshots if is_subvolume(job.volume) else self._copies).add(
+                            volume_id
+                        )
+                    await backup.run(lambda progress: stream.send(progress.SerializeToString()))
+                watching.cancel()
+        finally:
+            self._cleanup_due.set()
+
+
+def _keeps_copy(volume: Volume | None) -> bool:
+    """Return whether the schedule will update the volume's local copy again."""
+    if volume is None or volume.removing or is_subvolume(volume):
+        return False
+    return volume.spec.HasField("backup") and not volume.spec.backup.HasField("command")

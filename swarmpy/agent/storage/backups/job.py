@@ -1,0 +1,177 @@
+"""Makes one consistent backup of a volume: from a snapshot, a local copy or a command."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import aclosing, asynccontextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from swarmpy.core.model.standby import is_subvolume
+from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE
+from swarmpy.core.storage.backups.transfers import COPY_ID
+from swarmpy.core.storage.volumes.identity import mismatch
+from swarmpy.errors import StorageFull, SwarmPyError, TaskRefused, TimedOut, WrongState
+from swarmpy.interfaces import Clock, Runtime
+from swarmpy.interfaces.backups import BackupEngine, Saved
+from swarmpy.interfaces.volume_data import Staging
+from swarmpy.pb.backups_pb2 import (
+    BACKUP_PHASE_COPYING,
+    BACKUP_PHASE_DONE,
+    BACKUP_PHASE_UPLOADING,
+    BackupProgress,
+    VolumeSnapshot,
+)
+from swarmpy.pb.dispatcher_pb2 import ExecOutput
+from swarmpy.pb.volume_archive_pb2 import BackupJob
+
+DEFAULT_PAUSE_LIMIT_S: Final = 10.0
+SILENCE_LIMIT_S: Final = 3600.0
+"""How long a command may print nothing."""
+STDERR_BYTES: Final = 400
+SLOW_READ_S: Final = 1.5
+BUFFERED_BYTES: Final = 4 << 20
+"""An engine may close a command's output about 2 s after its exit, even if some is unread. A delay
+within this many bytes of the end therefore fails the backup."""
+UNBLOCKED_BYTES: Final = 1 << 19
+"""Shorter output fits into the engine's buffers."""
+
+
+class VolumeBackup:
+    def __init__(
+        self, job: BackupJob, runtime: Runtime, engine: BackupEngine, clock: Clock
+    ) -> None:
+        self._job = job
+        self._volume = job.volume
+        self._name = job.volume.spec.name
+        self._runtime = runtime
+        self._engine = engine
+        self._clock = clock
+        self._received_at = clock.monotonic()
+        self._at_ms = job.now_ms
+        """The time of the data, on the leader's clock."""
+        self._paused_s = 0.0
+
+    async def run(self, report: Callable[[BackupProgress], Awaitable[None]]) -> None:
+        """Report each phase. The caller removes the snapshot or the copy afterwards."""
+        job, status = self._job, self._volume.backup
+        if status.error or not status.snapshot_id:  # do not disturb the tasks for nothing
+            await self._engine.open(job.access)
+        await self._require_own_data()
+        if job.task_id:
+            await report(BackupProgress(phase=BACKUP_PHASE_UPLOADING))
+            self._mark_time()
+            saved = await self._engine.backup_stream(
+                job.access, OUTPUT_FILE, self._command_output, job.tags, self._at_ms
+            )
+        else:
+            if is_subvolume(self._volume):
+                directory = await self._snapshot()
+            else:
+                await report(BackupProgress(phase=BACKUP_PHASE_COPYING))
+                directory = await self._copy()
+            await self._require_own_data()
+            await report(BackupProgress(phase=BACKUP_PHASE_UPLOADING))
+            saved = await self._engine.backup(job.access, directory, job.tags, self._at_ms)
+        await report(self._result(saved))
+
+    def _result(self, saved: Saved) -> BackupProgress:
+        return BackupProgress(
+            phase=BACKUP_PHASE_DONE,
+            snapshot=VolumeSnapshot(id=saved.snapshot_id, at_ms=self._at_ms),
+            data_bytes=saved.data_bytes,
+            added_bytes=saved.added_bytes,
+            paused_s=self._paused_s,
+        )
+
+    def _mark_time(self) -> None:
+        self._at_ms = self._job.now_ms + int((self._clock.monotonic() - self._received_at) * 1000)
+
+    async def _require_own_data(self) -> None:
+        found = await self._runtime.volume_identity(engine_name(self._volume))
+        if problem := mismatch(self._volume.identity, found):
+            raise WrongState(
+                f"the data of volume {self._name!r} on its node {problem}",
+                remedy="see swarmpy status; swarmpy volume restore brings back the last backup",
+            )
+
+    async def _snapshot(self) -> Path:
+        snapshots = self._runtime.volume_snapshots
+        await snapshots.remove(self._volume.id, COPY_ID)  # that of an interrupted backup
+        self._mark_time()
+        await snapshots.create(self._volume, COPY_ID)
+        return await snapshots.directory(self._volume.id, COPY_ID)
+
+    async def _copy(self) -> Path:
+        data = self._runtime.volume_data
+        try:
+            return await data.mirror(self._volume, COPY_ID, self._paused)
+        except StorageFull as error:
+            with suppress(SwarmPyError):  # the tasks need the room more
+                await data.discard(Staging(self._volume.id, COPY_ID))
+            raise StorageFull(
+                error.message,
+                remedy="free space on the node, which needs room for a second copy of the volume; "
+                "or back up the output of a command (backup.command)",
+            ) from error
+
+    @asynccontextmanager
+    async def _paused(self) -> AsyncIterator[None]:
+        limit_s = self._volume.spec.backup.pause_limit_s or DEFAULT_PAUSE_LIMIT_S
+        try:
+            async with self._runtime.paused([self._volume], limit_s):
+                self._mark_time()
+                started_at = self._clock.monotonic()
+                yield
+                self._paused_s = self._clock.monotonic() - started_at
+        except TimedOut as error:
+            raise TimedOut(
+                f"copying the last changes of volume {self._name!r} needs a longer pause than "
+                f"{limit_s:g} s, so its containers were resumed",
+                remedy="raise backup.pause_limit; or avoid the pause with backup.command, or with "
+                "standby, which gives the volume snapshots",
+            ) from error
+
+    async def _command_output(self) -> AsyncGenerator[bytes, None]:
+        """Yield the command's stdout. Raises unless it succeeds and all of that was read."""
+        job, argv = self._job, list(self._volume.spec.backup.command.args)
+        what = f"the backup command of volume {self._name!r}"
+        last, stderr, size, size_at_delay = ExecOutput(), b"", 0, None
+        await self._runtime.resumed(job.task_id)
+        outputs = self._runtime.exec(
+            job.task_id, argv, None, False, job.container, kill_on_close=True
+        )
+        try:
+            async with aclosing(outputs):
+                while not last.exited:
+                    async with asyncio.timeout(SILENCE_LIMIT_S):
+                        last = await anext(outputs, ExecOutput(exited=True, exit_code=-1))
+                    stderr = (stderr + last.stderr)[-STDERR_BYTES:]
+                    size, read_at = size + len(last.stdout), self._clock.monotonic()
+                    yield last.stdout
+                    if self._clock.monotonic() - read_at > SLOW_READ_S:
+                        size_at_delay = size
+        except TimeoutError:
+            raise TimedOut(f"{what} printed nothing for {SILENCE_LIMIT_S:g} s") from None
+        except TaskRefused as error:
+            raise TaskRefused(
+                f"{what} did not start: {error.message}", remedy="correct backup.command"
+            ) from error
+        if last.exit_code or not size:
+            outcome = f"exited with {last.exit_code}" if last.exit_code else "printed nothing"
+            raise WrongState(
+                f"{what} {outcome}" + (f": {_printable(stderr)}" if stderr.strip() else ""),
+                remedy="check backup.command, which must write the backup to its stdout",
+            )
+        if size_at_delay is not None and UNBLOCKED_BYTES < size < size_at_delay + BUFFERED_BYTES:
+            raise WrongState(
+                f"the output of {what} may be incomplete, because the node was too slow to read it",
+                remedy="try again; check the load of the node's disk",
+            )
+
+
+def _printable(data: bytes) -> str:
+    text = " ".join(data.decode(errors="replace").split())
+    return "".join(filter(str.isprintable, text))

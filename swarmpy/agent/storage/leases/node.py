@@ -1,0 +1,169 @@
+"""Exchanges a node's leases with the leader, and stores them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from typing import Final
+
+import grpc
+import structlog
+from google.protobuf.message import DecodeError
+
+from swarmpy.agent.storage.leases.parts import FILE_NAME, LeaseParts
+from swarmpy.agent.storage.leases.source import CALL_TIMEOUT_S, Source
+from swarmpy.agent.storage.leases.witness import Witness
+from swarmpy.core.storage.leases.terms import renewal_interval_s
+from swarmpy.errors import StorageCorrupt, SwarmPyError
+from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
+from swarmpy.pb.leases_pb2 import StoredLeases, SyncLeasesRequest, SyncLeasesResponse
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
+from swarmpy.task_group import TaskGroup
+
+log = structlog.get_logger()
+
+FORMAT: Final = 1
+RETRY_S: Final = 1.0
+MIN_INTERVAL_S: Final = 0.1
+
+
+def decode(data: bytes) -> StoredLeases:
+    """Parse the file. A damaged one counts as empty, because the leader sends the leases again.
+
+    Raises:
+        StorageCorrupt: it has a newer format.
+    """
+    try:
+        stored = StoredLeases.FromString(data)
+    except DecodeError:
+        log.warning("leases_unreadable")
+        return StoredLeases(format=FORMAT)
+    if stored.format > FORMAT:
+        raise StorageCorrupt(
+            f"this node's volume leases were written by a newer swarmpy (format {stored.format})",
+            remedy="install the version of swarmpy that wrote them, or a newer one",
+        )
+    return stored
+
+
+class NodeLeases:
+    def __init__(self, parts: LeaseParts) -> None:
+        self._parts = parts
+        self._path = parts.directory / FILE_NAME
+        try:
+            self._stored = decode(parts.disk.read(self._path))
+        except FileNotFoundError:
+            self._stored = StoredLeases(format=FORMAT)
+        self.source = Source(parts, self._stored.held)
+        self._witness = Witness(parts.clock)
+        self._witness.replace(self._stored.witnessed)
+        self._leader: grpc.aio.Channel | None = None
+
+    async def run(self) -> None:
+        await self.source.load()
+        try:
+            async with TaskGroup() as group:
+                group.create_task(self.source.run(), name="held leases")
+                while True:
+                    is_witness = bool(self._witness.leases)
+                    with ExitStack() as stack:
+                        if is_witness:
+                            stack.enter_context(self._parts.port.renewing(self._witness.renew))
+                        while is_witness == bool(self._witness.leases):
+                            await self._sync()
+        finally:
+            await self._forget_leader()
+
+    async def _sync(self) -> None:
+        """Call the leader, and wait until the next call is due."""
+        parts = self._parts
+        parts.sync_due.clear()
+        self._store()
+        request = SyncLeasesRequest(
+            held=self.source.report(self._stored.held),
+            witnessed=self._witness.report(self._stored.witnessed),
+        )
+        asked_s = parts.clock.monotonic()
+        response = await self._ask(request)
+        if response is None:
+            await parts.clock.sleep(RETRY_S)
+            return
+        self.source.apply(response, asked_s)
+        self._witness.replace(response.witnessed)
+        if self._store():
+            parts.sync_due.set()
+        terms = [one.terms for one in response.grants] + [one.terms for one in response.witnessed]
+        idle_s = CALL_TIMEOUT_S if self.source.leases else None
+        if not terms and idle_s is None:
+            await self._forget_leader()
+        await parts.clock.sleep(MIN_INTERVAL_S)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(map(renewal_interval_s, terms), default=idle_s)):
+                await parts.sync_due.wait()
+
+    def _store(self) -> bool:
+        """Write the leases if they have changed, and return whether that was done."""
+        held, witnessed = self.source.to_store(), self._witness.leases.values()
+        current = StoredLeases(format=FORMAT, held=held, witnessed=witnessed)
+        if current == self._stored:
+            return False
+        # After a failure, the file can have either content. Only what both have is durable.
+        self._stored = StoredLeases(
+            held=[one for one in held if one.terms in [old.terms for old in self._stored.held]],
+            witnessed=[one for one in witnessed if one in self._stored.witnessed],
+        )
+        try:
+            if held or witnessed:
+                self._parts.disk.replace(self._path, current.SerializeToString())
+            else:
+                self._parts.disk.remove(self._path)
+        except OSError as error:
+            log.warning("leases_not_written", error=str(error))
+            return False
+        self._stored = current
+        return True
+
+    async def _ask(self, request: SyncLeasesRequest) -> SyncLeasesResponse | None:
+        """Ask the last leader, and then all managers at once, because some may not respond."""
+        if self._leader is not None:
+            if (response := await _call(self._leader, request)) is not None:
+                return response
+            await self._forget_leader()
+        channels = [self._parts.channel(address) for address in self._parts.managers()]
+        try:
+            return await self._ask_all(channels, request)
+        finally:
+            for channel in channels:
+                if channel is not self._leader:
+                    await channel.close(None)
+
+    async def _ask_all(
+        self, channels: Sequence[grpc.aio.Channel], request: SyncLeasesRequest
+    ) -> SyncLeasesResponse | None:
+        responses: list[SyncLeasesResponse] = []
+
+        async def ask(channel: grpc.aio.Channel) -> None:
+            if (response := await _call(channel, request)) is not None and not responses:
+                responses.append(response)
+                self._leader = channel
+                for call in calls:
+                    call.cancel()
+
+        async with TaskGroup() as group:
+            calls = [group.create_task(ask(channel)) for channel in channels]
+        return next(iter(responses), None)
+
+    async def _forget_leader(self) -> None:
+        channel, self._leader = self._leader, None
+        if channel is not None:
+            await channel.close(None)
+
+
+async def _call(channel: grpc.aio.Channel, request: SyncLeasesRequest) -> SyncLeasesResponse | None:
+    with suppress(SwarmPyError), convert_grpc_errors():
+        response: SyncLeasesResponse = await DispatcherStub(channel).SyncLeases(
+            request, timeout=CALL_TIMEOUT_S
+        )
+        return response
+    return None

@@ -1,0 +1,1 @@
+"""Decisions about the data of tasks: volumes, host paths, standbys, backups and recovery."""

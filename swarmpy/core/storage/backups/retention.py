@@ -1,0 +1,62 @@
+"""Decides which snapshots retention removes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import Final
+from zoneinfo import ZoneInfo
+
+from swarmpy.core.storage.backups.snapshots import Snapshot, volume_snapshot
+from swarmpy.pb.backups_pb2 import BackupPolicy, BackupRetention
+
+PERIODS: Final[Mapping[str, str]] = {
+    "hourly": "%Y-%m-%d %H %z",
+    "daily": "%Y-%m-%d",
+    "weekly": "%G-%V",
+    "monthly": "%Y-%m",
+    "yearly": "%Y",
+}
+"""Rule -> a time format that is equal for two times in the same period."""
+
+
+def kept_ids(snapshots: Iterable[Snapshot], keep: BackupRetention, time_zone: str = "") -> set[str]:
+    """Return what `restic forget` keeps under these rules, and always the newest snapshot.
+
+    A rule with the number N keeps the newest snapshot of each of the last N periods that have one.
+    Nothing therefore expires while backups fail.
+    """
+    newest_first = sorted(snapshots, key=lambda item: (item.at_ms, item.id), reverse=True)
+    kept = {item.id for item in newest_first[: max(keep.last, 1)]}
+    zone = ZoneInfo(time_zone or "UTC")
+    for rule, pattern in PERIODS.items():
+        periods: dict[str, str] = {}
+        for item in newest_first:
+            if len(periods) == getattr(keep, rule):
+                break
+            period = datetime.fromtimestamp(item.at_ms / 1000, zone).strftime(pattern)
+            periods.setdefault(period, item.id)
+        kept.update(periods.values())
+    return kept
+
+
+def expired_ids(snapshots: Sequence[Snapshot], policy: BackupPolicy) -> list[str]:
+    """Return the expired snapshots of one volume. They are given oldest first.
+
+    A manual backup, which often precedes a repair, must not displace the scheduled one from before
+    the damage. Manual ones are therefore counted apart: as many stay as all rules keep together.
+    The last snapshot of data that has since been replaced or emptied also stays.
+    """
+    if not policy.HasField("keep"):
+        return []
+    manual: list[Snapshot] = []
+    scheduled: list[Snapshot] = []
+    last_of_data: dict[tuple[str, bool, bool], str] = {}
+    for item in snapshots:
+        described = volume_snapshot(item, "")
+        (manual if described.is_manual else scheduled).append(item)
+        last_of_data[described.identity, described.is_output, described.is_empty] = item.id
+    total = sum(count for _, count in policy.keep.ListFields())
+    kept = kept_ids(scheduled, policy.keep, policy.time_zone)
+    kept.update((item.id for item in manual[-total:]), last_of_data.values())
+    return [item.id for item in snapshots if item.id not in kept]

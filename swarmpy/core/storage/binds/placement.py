@@ -1,0 +1,96 @@
+"""Chooses the node of a new bind directory, before its tasks exist."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import cached_property
+from pathlib import PurePosixPath
+
+from swarmpy.core.model.actions import AssignTask
+from swarmpy.core.model.binds import bind_locations, bind_mounts
+from swarmpy.core.model.task import has_node, occupies_slot
+from swarmpy.core.model.volumes import is_bound, mounted_volumes
+from swarmpy.core.orchestrator.task_factory import new_task
+from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
+from swarmpy.core.scheduler.place import place
+from swarmpy.core.stack.forecast import ClusterSnapshot
+from swarmpy.core.storage.binds.state import BindState
+from swarmpy.core.storage.writers import writable_mounts
+from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
+from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+
+
+class NodeChooser:
+    """Keeps workloads that share data together. It reads their mounts as the plan changes them."""
+
+    def __init__(
+        self, workloads: Mapping[str, ServiceSpec], state: BindState, cluster: ClusterSnapshot
+    ) -> None:
+        self._workloads = workloads
+        self._state = state
+        self._cluster = cluster
+        written = {one.source for spec in workloads.values() for one in writable_mounts(spec.task)}
+        self._data = {name: _data_of(spec.task, written) for name, spec in workloads.items()}
+        self._users: dict[str, list[str]] = {}
+        for name, data in self._data.items():
+            for key in data:
+                self._users.setdefault(key, []).append(name)
+
+    def candidates(self, name: str, node_ids: Collection[str]) -> set[str]:
+        """Return those of the nodes that suit a workload and, if possible, the related ones."""
+        found = set(node_ids)
+        for other in self._related(name):
+            if len(found) <= 1:
+                break
+            for allowed in self._restrictions(self._workloads[other]):
+                found = found.intersection(allowed) or found
+        return found
+
+    def choose(self, name: str, node_ids: Collection[str]) -> str:
+        """Return the node that the scheduler picks among these, or "" if none can run a task."""
+        spec = self._workloads[name]
+        task = new_task(Service(id=name, spec=spec, ports=spec.endpoint.ports), slot=1)
+        task.id, task.status.state = name, TASK_STATE_PENDING
+        task.spec.placement.ClearField("affinity")  # the other services may not run yet
+        task.volume_constraints.append(f"node.id in ({', '.join(sorted(node_ids))})")
+        task.preferred_node_ids.extend(self._current_nodes.get(name, ()))
+        placed = place([task], self._node_infos, self._cluster.context) if node_ids else ()
+        return "".join(one.node_id for one in placed if isinstance(one, AssignTask))
+
+    @cached_property
+    def _node_infos(self) -> Mapping[str, NodeInfo]:
+        cluster = self._cluster
+        staying = [task for task in cluster.tasks if task.service_name not in self._workloads]
+        return build_node_infos(cluster.nodes, staying, cluster.now_ms)
+
+    @cached_property
+    def _current_nodes(self) -> Mapping[str, Sequence[str]]:
+        """The node of a task of each workload, which may have its anonymous volumes."""
+        tasks = (task for task in self._cluster.tasks if task.service_name in self._workloads)
+        placed = (task for task in tasks if has_node(task) and occupies_slot(task))
+        return {task.service_name: [task.node_id] for task in placed}
+
+    def _restrictions(self, spec: ServiceSpec) -> Iterable[Collection[str]]:
+        yield self._state.eligible(spec)
+        yield from (location.node_ids for location in bind_locations(spec.task))
+        volumes = map(self._cluster.find_volume, mounted_volumes(spec.task))
+        yield from (one.node_ids[:1] for one in volumes if one is not None and is_bound(one))
+
+    def _related(self, name: str) -> list[str]:
+        """Return the workload, and then those that share data with it, directly or not."""
+        found, seen = {name: None}, set[str]()
+        waiting = [name]
+        for current in waiting:
+            for key in sorted(self._data[current] - seen):
+                seen.add(key)
+                waiting += (other for other in self._users[key] if other not in found)
+                found.update(dict.fromkeys(self._users[key]))
+        return waiting
+
+
+def _data_of(spec: TaskSpec, written: Collection[str]) -> set[str]:
+    """Return a task's volumes, and the written paths that contain its bind sources."""
+    paths = (PurePosixPath(mount.source) for mount in bind_mounts(spec))
+    containing = (str(parent) for path in paths for parent in (path, *path.parents))
+    return {*mounted_volumes(spec), *(path for path in containing if path in written)}

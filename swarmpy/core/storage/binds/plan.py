@@ -1,0 +1,337 @@
+"""Plans a stack's bind mounts. `stack plan` and `stack deploy` both call `plan_binds`.
+
+A directory is created only here, by a deployment, and never by a task. One that vanishes later
+therefore stops its tasks from starting, and is not replaced by an empty one.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import PurePosixPath
+from typing import Final
+
+from swarmpy.core.model.binds import DIRECTORY_KEY, bind_mounts
+from swarmpy.core.stack.forecast import ClusterSnapshot
+from swarmpy.core.storage.binds.directories import Directory, is_data, recorded
+from swarmpy.core.storage.binds.placement import NodeChooser
+from swarmpy.core.storage.binds.resolve import (
+    OnNodes,
+    Travels,
+    is_global,
+    require_response,
+    resolve,
+    unused_data_warning,
+)
+from swarmpy.core.storage.binds.sources import Source, sources_of, workloads_of
+from swarmpy.core.storage.binds.state import BindState
+from swarmpy.core.storage.binds.tree import is_directory, with_directories
+from swarmpy.core.storage.volumes.binding import sharing_obstacle
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.binds_pb2 import BindSource, FileTree, NewPath
+from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
+from swarmpy.pb.types_pb2 import FileReference
+
+PROJECT_FILE_LABEL: Final = "swarmpy.project-file"
+"""On the secret of a project file: its path in the project."""
+
+
+@dataclass(frozen=True, slots=True)
+class BindPlan:
+    spec: StackSpec
+    """The spec to deploy."""
+    create: dict[str, dict[str, NewPath]] = field(default_factory=dict)
+    """Node id -> the paths that it must create first, parents before their children."""
+    notes: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    directories: set[Directory] = field(default_factory=set)
+    """The stack's bind directories after the deployment, including those of removed services."""
+
+
+def plan_binds(
+    spec: StackSpec, described: Iterable[BindSource], state: BindState, cluster: ClusterSnapshot
+) -> BindPlan:
+    """Return what becomes of the bind mounts of a valid spec. Raises as `resolve`."""
+    plan = BindPlan(StackSpec(), directories=recorded(state.nodes.values(), spec.name))
+    plan.spec.CopyFrom(spec)
+    workloads, sources = workloads_of(plan.spec), sources_of(plan.spec, described)
+    parents = {str(path) for source in sources for path in PurePosixPath(source.path).parents}
+    on_nodes: list[tuple[Source, OnNodes]] = []
+    for source in sources:
+        match resolve(source, parents, workloads, state):
+            case Travels():
+                _add_secret(plan, source)
+            case OnNodes() as case:
+                on_nodes.append((source, case))
+    locator = _Locator(plan, workloads, state, NodeChooser(workloads, state, cluster))
+    # Existing data restricts the nodes first, so that new directories are created beside it.
+    unplaced = [locator.use_existing(source, case) for source, case in on_nodes]
+    for (source, case), names in zip(on_nodes, unplaced, strict=True):
+        if names and state.allows_host_paths:
+            locator.create(source, case, names)
+        locator.describe(source, case)
+    mounted = {source.uses[0].mount.source for source, _ in on_nodes}
+    plan.directories.difference_update(
+        [
+            one
+            for one in plan.directories
+            if one.path not in mounted and one.node_id in state.lacking(one.path)
+        ]
+    )
+    return plan
+
+
+def without_node_ids(spec: StackSpec) -> StackSpec:
+    """Return the spec to keep for a rollback, which finds the nodes of its sources again."""
+    copy = StackSpec()
+    copy.CopyFrom(spec)
+    for workload in workloads_of(copy).values():
+        for mount in bind_mounts(workload.task):
+            mount.ClearField("node_ids")
+    return copy
+
+
+def _add_secret(plan: BindPlan, source: Source) -> None:
+    """Replace the mounts of a project file by references to a secret with its content."""
+    tree = source.project.content
+    secret = plan.spec.secrets.add(
+        name=source.secret_name, labels={PROJECT_FILE_LABEL: source.name}
+    )
+    reference, root = FileReference(name=secret.name), tree.entries[0]
+    if is_directory(tree):
+        tree = with_directories(tree, source.mount_points())
+        secret.entries[DIRECTORY_KEY] = tree.SerializeToString(deterministic=True)
+        reference.key = DIRECTORY_KEY
+    else:
+        secret.data = root.data
+        reference.uid, reference.gid = root.uid, root.gid
+        reference.mode, reference.no_permissions = root.mode, not root.mode
+    plan.notes.append(f"{source.name} travels with the stack, as the secret {secret.name}")
+    if source.is_writable:
+        plan.warnings.append(
+            f"{source.name} travels with the stack, so it is mounted read-only; add :ro to confirm "
+            "this, or keep a file that tasks change in a named volume"
+        )
+    for _, container, mount in source.uses:
+        reference.target = mount.target
+        container.secrets.append(reference)
+        container.mounts.remove(mount)
+
+
+@dataclass(frozen=True, slots=True)
+class _Locator:
+    """Sets the path and the nodes of each mount that stays a bind mount."""
+
+    plan: BindPlan
+    workloads: Mapping[str, ServiceSpec]
+    state: BindState
+    chooser: NodeChooser
+
+    def use_existing(self, source: Source, case: OnNodes) -> list[str]:
+        """Restrict workloads to the nodes that have the source. Return those that found none."""
+        unplaced = []
+        for name in source.workloads:
+            node_ids = self._existing_nodes(source, case.path, name)
+            self._mount(source, name, case.path, node_ids or ())
+            if node_ids is None:
+                unplaced.append(name)
+        return unplaced
+
+    def _existing_nodes(self, source: Source, path: str, name: str) -> Iterable[str] | None:
+        """Return the nodes to restrict a workload to: none for any, and None if none has it."""
+        state, spec = self.state, self.workloads[name]
+        eligible = state.eligible(spec)
+        holders = state.holders(path) & eligible
+        deployed = next((one for one in state.mounts_in_use(name) if one.source == path), None)
+        if deployed is not None:
+            # Any change would restart the tasks, and another node's path may be an empty one.
+            if not deployed.node_ids or eligible.intersection(deployed.node_ids):
+                return deployed.node_ids
+            if state.with_data(path).intersection(deployed.node_ids):
+                holders &= state.with_data(path)
+            if not holders:
+                self._reject_excluded(source, path, name, state.nodes.keys() & deployed.node_ids)
+                return deployed.node_ids
+        is_relative_data = source.is_writable and bool(source.project.name)
+        is_stable = path == source.stable_path
+        if is_global(spec):
+            return None if eligible & state.lacking(path) or not holders else ()
+        if not holders:
+            earlier = state.directories_of(source) if source.project.name else ()
+            excluded = state.with_data(path).intersection(one.node_id for one in earlier)
+            excluded = state.holders(path) if is_stable else excluded
+            self._reject_excluded(source, path, name, excluded)
+            return None
+        if is_relative_data and not self._obstacle(name):
+            holders = holders & state.with_data(path) or holders
+            if is_stable:
+                holders = self.chooser.candidates(name, holders)
+                return [self.chooser.choose(name, holders) or min(holders)]
+        is_restricted = is_relative_data or is_stable or eligible & state.lacking(path)
+        return sorted(holders) if is_restricted else ()
+
+    def _reject_excluded(self, source: Source, path: str, name: str, nodes: Iterable[str]) -> None:
+        if where := self.state.names(nodes):
+            raise InvalidInput(
+                f"the data of {source.name} is on {where}, where the constraints of {name} do not "
+                "allow it to run",
+                remedy=f"change the constraints, or copy {shlex.quote(path)} to an eligible node",
+            )
+
+    def create(self, source: Source, case: OnNodes, names: list[str]) -> None:
+        """Plan the creation of a source for these workloads, if that is safe."""
+        state = self.state
+        eligible = {name: state.eligible(self.workloads[name]) for name in names}
+        if case.why_not_created or any(one & state.unable(case.path) for one in eligible.values()):
+            return
+        usable = {}
+        for name in names:
+            require_response(source, eligible[name], state)
+            is_spread = bool(self._obstacle(name))
+            usable[name] = (
+                eligible[name] if is_spread else self.chooser.candidates(name, eligible[name])
+            )
+        path = self._new_path(source, case, usable)
+        # Workloads with a single node go first, because the others follow them.
+        for name in sorted(names, key=lambda name: len(usable[name])):
+            node_ids = usable[name]
+            if not self._obstacle(name):
+                node_ids = self.chooser.candidates(name, node_ids)
+                node_ids = {self.chooser.choose(name, node_ids)} - {""}
+            for node_id in node_ids - state.holders(path):
+                new = NewPath(path=path, content=_without_placeholders(source.project.content))
+                self.plan.create.setdefault(node_id, {})[path] = new
+            self._mount(source, name, path, () if is_global(self.workloads[name]) else node_ids)
+
+    def _new_path(self, source: Source, case: OnNodes, usable: dict[str, set[str]]) -> str:
+        """Return where to create a source. For a path in the project, also reduce `usable`."""
+        is_in_use = any(self.state.holders(case.path) & nodes for nodes in usable.values())
+        is_shared = len(usable) < len(source.workloads)
+        if not source.stable_path or case.path != source.path or is_in_use or is_shared:
+            return case.path
+        hosts = self.state.holders(source.project.compose_file)
+        for name, nodes in usable.items():
+            if not (nodes <= hosts if self._obstacle(name) else self._suits(name, nodes, hosts)):
+                return source.stable_path
+        for nodes in usable.values():
+            nodes.intersection_update(hosts)
+        return source.path
+
+    def _suits(self, name: str, nodes: set[str], hosts: set[str]) -> bool:
+        """Return whether one of the `hosts` is usable, unless only other nodes can run a task."""
+        if not nodes & hosts:
+            return False
+        return bool(
+            self.chooser.choose(name, nodes & hosts) or not self.chooser.choose(name, nodes)
+        )
+
+    def _obstacle(self, name: str) -> str:
+        """Return why the tasks of a workload cannot share a node, or ""."""
+        spec = ServiceSpec()
+        spec.CopyFrom(self.workloads[name])
+        spec.name = name
+        return sharing_obstacle([Service(spec=spec)], ())
+
+    @staticmethod
+    def _mount(source: Source, name: str, path: str, node_ids: Iterable[str]) -> None:
+        for use in source.uses:
+            if use.workload == name:
+                use.mount.source = path
+                use.mount.node_ids[:] = sorted(node_ids) or sorted(use.mount.node_ids)
+
+    def describe(self, source: Source, case: OnNodes) -> None:
+        """Add the note about a source, and a warning for the tasks that will not find it."""
+        state, path = self.state, source.uses[0].mount.source
+        if case.warning:
+            self.plan.warnings.append(f"{source.name}: {case.warning}")
+        if not state.allows_host_paths:
+            return
+        created = {key for key, paths in self.plan.create.items() if path in paths}
+        allowed = {
+            use.workload: set(use.mount.node_ids) or state.eligible(self.workloads[use.workload])
+            for use in source.uses
+        }
+        nodes = set[str]().union(*allowed.values())
+        having = nodes & (state.holders(path) | created)
+        restricted = sorted({use.workload for use in source.uses if use.mount.node_ids})
+        if having and (created or restricted or source.project.name):
+            at = "" if path == source.name else f" at {path}"
+            what = f"is created{at}" if created else f"is used as it exists{at}"
+            stays = f"; {', '.join(restricted)} will run there" if restricted else ""
+            self.plan.notes.append(f"{source.name} {what} on {state.names(having)}{stays}")
+        if created and len(having) > 1:
+            reason = next(filter(None, map(self._obstacle, source.workloads)), "")
+            self.plan.warnings.append(
+                f"{source.name} is a separate directory on each of {state.names(having)}, because "
+                f"{reason or 'its services cannot share a node'}"
+            )
+        if path == source.stable_path and (unused := state.with_data(path) - nodes):
+            self.plan.warnings.append(
+                f"the other copies of {path} on {state.names(unused)} are not used"
+            )
+        if not all(use.mount.create for use in source.uses):
+            self._warn_if_missing(source, case, allowed, having)
+        if having and is_data(source):
+            self._record(source, path, nodes, having, is_created=bool(created))
+
+    def _record(
+        self, source: Source, path: str, nodes: set[str], having: set[str], *, is_created: bool
+    ) -> None:
+        """Record a source's directories, and warn about the earlier ones that they replace."""
+        state, directories = self.state, self.plan.directories
+        earlier = {one for one in directories if one.name in {source.name, path}}
+        if is_created:
+            unnamed = (one for one in directories if one.name == one.path)
+            earlier.update(one for one in unnamed if source.may_be_at(one.path))
+        for node_id, old, _ in sorted(earlier):
+            is_used = old == path and node_id in nodes
+            # The other nodes may have the same file system at an absolute path.
+            is_shared = old == path and not (is_created or source.project.name)
+            is_reported = old == source.stable_path and node_id in state.with_data(old)
+            is_empty = node_id in state.holders(old) - state.with_data(old)
+            if node_id in state.lacking(old):
+                if is_created:
+                    self.plan.warnings.append(
+                        f"{source.name} starts empty, because {old} on {state.names([node_id])} no "
+                        f"longer exists; if it was moved or unmounted, stop the services and "
+                        f"restore its data to {path} on their node"
+                    )
+            elif not (is_used or is_shared or is_reported or is_empty):
+                warning = unused_data_warning(old, state.names([node_id]), path)
+                self.plan.warnings.append(f"{source.name}: {warning}")
+        kept = {one.node_id for one in earlier if one.path == path} & nodes
+        directories -= earlier
+        if source.project.name or any(use.mount.node_ids for use in source.uses):
+            directories.update(Directory(key, path, source.name) for key in having | kept)
+
+    def _warn_if_missing(
+        self, source: Source, case: OnNodes, allowed: Mapping[str, set[str]], having: set[str]
+    ) -> None:
+        state, path = self.state, source.uses[0].mount.source
+        nodes = set[str]().union(*allowed.values())
+        missing = (nodes & state.lacking(path)) | (nodes - state.nodes.keys())
+        missing -= having
+        if not having and not state.has_existed(path) and (unable := nodes & state.unable(path)):
+            if source.project.name or missing:
+                self.plan.warnings.append(
+                    f"{source.name} is neither created nor sent, because {state.names(unable)} "
+                    f"cannot look for it; create {path} on the nodes, or upgrade and start all "
+                    "nodes, as root on their engine's host"
+                )
+        elif missing or not nodes:
+            names = ", ".join(name for name, ids in allowed.items() if ids & missing or not ids)
+            reason = case.why_not_created or (
+                "a directory is created only by its first deployment"
+                if state.has_existed(path)
+                else "no node can run the tasks now, so deploy again when one can"
+            )
+            self.plan.warnings.append(
+                f"{path} is missing on {state.names(missing) or 'all nodes'}, so {names} cannot "
+                f"start there; {reason}; restore or create it, or add a placement constraint"
+            )
+
+
+def _without_placeholders(tree: FileTree) -> FileTree:
+    return FileTree(entries=[entry for entry in tree.entries if entry.directory or not entry.path])

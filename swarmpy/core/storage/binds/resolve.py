@@ -1,0 +1,207 @@
+"""Decides which case applies to a bind source: it travels, it is on a node, or it is new.
+
+The first rule that matches applies:
+
+1. A path that the stack already mounts keeps its meaning.
+2. Data that the same relative path named earlier, in any checkout, is used again, also after
+   its service or stack was removed.
+3. A project file that travels keeps travelling.
+4. A path that an eligible node has keeps its meaning, unless that is only the project's own copy of
+   a file which other nodes need.
+5. A small project file or read-only directory travels. Other local data is refused.
+6. An empty or absent writable source is created, unless it has existed before.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Container, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from swarmpy.core.storage.binds.sources import Source
+from swarmpy.core.storage.binds.state import BindState
+from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.pb.specs_pb2 import ServiceSpec
+
+NOT_SENT: Final = "its local content is not sent, because the stack keeps the data on the node"
+
+
+@dataclass(frozen=True, slots=True)
+class Travels:
+    """It is stored as a secret, and mounted read-only."""
+
+
+@dataclass(frozen=True, slots=True)
+class OnNodes:
+    """It is a path on the nodes."""
+
+    path: str
+    why_not_created: str = ""
+    """Why a workload whose nodes lack it does not get a new one. Empty if it does."""
+    warning: str = ""
+
+
+def resolve(
+    source: Source,
+    parents: Container[str],
+    workloads: Mapping[str, ServiceSpec],
+    state: BindState,
+) -> Travels | OnNodes:
+    """Return the case that applies to a source. `parents` are the directories above all sources.
+
+    Raises:
+        InvalidInput: it has local data that cannot travel, or it has travelled and is now absent.
+        PermissionDenied: it would be a host path, which the caller may not use.
+        WrongState: a node that may have it does not respond.
+    """
+    path, users = source.path, [workloads[name] for name in source.workloads]
+    eligible = set[str]().union(*map(state.eligible, users))
+    in_use = state.in_use.get(path, ())
+    has_copy = source.can_travel and source.has_local_data
+    is_input = has_copy and not source.is_writable
+    # An older version stored the path of the deploying machine, which no node may ever have had.
+    is_replaceable = is_input or (has_copy and not any(mount.node_ids for mount in in_use))
+    if in_use and not (is_replaceable and eligible <= state.lacking(path)):
+        return _on_nodes(source, path, state)
+    # The stable path also exists if it only contains another source.
+    is_parent = source.has_local_data and path in parents
+    if not is_input and (earlier := _earlier_data(source, eligible, state, is_parent=is_parent)):
+        return earlier
+    has_travelled = source.secret_name in state.secret_names
+    if source.can_travel and (has_travelled or not state.allows_host_paths):
+        return Travels()
+    if holders := state.holders(path) & eligible:
+        travels = _is_needed_elsewhere(source, users, holders, state)
+        return Travels() if travels else _on_nodes(source, path, state)
+    if has_travelled and not source.is_local:
+        raise InvalidInput(
+            f"{source.name} travels with the stack, but this copy of the project does not have it",
+            remedy="add it to the project, or remove the mount",
+        )
+    return _without_holder(source, eligible, state, is_parent=is_parent)
+
+
+def _earlier_data(
+    source: Source, eligible: set[str], state: BindState, *, is_parent: bool
+) -> OnNodes | None:
+    """Return the path at which the source was before, unless a node has data at its own path."""
+    stable = source.stable_path
+    earlier = [
+        mount.source
+        for name in source.workloads
+        for mount in state.mounts_in_use(name)
+        if source.is_same_in_other_checkout(name, mount)
+    ]
+    if stable in state.in_use:
+        earlier = [stable]
+    elif state.with_data(source.path) & eligible:
+        if unused := state.with_data(stable):
+            warning = unused_data_warning(stable, state.names(unused), source.path)
+            return _on_nodes(source, source.path, state, warning)
+        return None
+    elif not earlier and (left := _left_behind(source, eligible, state)):
+        return left
+    elif not earlier and state.holders(stable) and not is_parent:
+        earlier = [stable]
+    if not earlier:
+        return None
+    return _on_nodes(source, earlier[0], state, NOT_SENT if source.has_local_data else "")
+
+
+def _left_behind(source: Source, eligible: set[str], state: BindState) -> OnNodes | None:
+    """Return the directory that a removed service or stack had for the source, if it has data."""
+    directories = state.directories_of(source) if source.project.name else []
+    require_response(source, eligible.intersection(one.node_id for one in directories), state)
+    for node_id, path, _ in directories:
+        is_in_use = path in state.in_use
+        if is_in_use or node_id in state.with_data(path):
+            warnings = [NOT_SENT] if source.has_local_data else []
+            if not is_in_use and path not in {source.path, source.stable_path}:
+                warnings.append(
+                    f"it is {path} on {state.names([node_id])}, where an earlier deployment left "
+                    "data; to start without that data, remove the stack and rename the directory"
+                )
+            return _on_nodes(source, path, state, "; ".join(warnings))
+    return None
+
+
+def unused_data_warning(path: str, nodes: str, used_path: str) -> str:
+    return (
+        f"the earlier data in {path} on {nodes} is not used; if you need it, stop the services "
+        f"and copy it to {used_path} on their node"
+    )
+
+
+def _is_needed_elsewhere(
+    source: Source, users: Sequence[ServiceSpec], holders: set[str], state: BindState
+) -> bool:
+    """Return whether only the project's own host has a file that tasks on other nodes need."""
+    if not (source.can_travel and holders <= state.holders(source.project.compose_file)):
+        return False
+    for user in users:
+        eligible = state.eligible(user)
+        # Tasks may write to the host's copy, so they stay with it if they can.
+        can_stay = source.is_writable and eligible & holders and not is_global(user)
+        if eligible & state.lacking(source.path) and not can_stay:
+            return not any(state.eligible(one) & state.unable(source.path) for one in users)
+    return False
+
+
+def _without_holder(
+    source: Source, eligible: set[str], state: BindState, *, is_parent: bool
+) -> Travels | OnNodes:
+    if not state.allows_host_paths and source.stable_path:
+        raise PermissionDenied(
+            f"{source.name} would be a host path, which violates PodSecurity: only a small file or "
+            "a small read-only directory of the project can travel with the stack",
+            remedy="use a named volume",
+        )
+    if not state.allows_host_paths or eligible & state.unable(source.path):
+        return _on_nodes(source, source.path, state)
+    if source.can_travel:
+        return Travels()
+    if not source.has_local_data:
+        return _on_nodes(source, source.path, state)
+    require_response(source, eligible, state)
+    problem = source.project.error or "is a writable directory that is not empty"
+    destination = source.path if is_parent else source.stable_path or source.path
+    remedies = [] if source.project.error else ["if no task writes to it, mount it with :ro"]
+    remedies.append(f"copy it to {shlex.quote(destination)} on a node")
+    remedies += [] if source.looks_like_file else [source.upload_remedy()]
+    raise InvalidInput(
+        f"{source.name} of {', '.join(source.workloads)} is on no eligible node, and cannot travel "
+        f"with the stack: it {problem}",
+        remedy="; or ".join(remedies),
+    )
+
+
+def _on_nodes(source: Source, path: str, state: BindState, warning: str = "") -> OnNodes:
+    if state.has_existed(path) and not state.holders(path):
+        reason = "the stack has mounted it before, so no empty directory replaces it"
+    elif source.has_local_data:
+        reason = "its local content cannot travel with the stack"
+    elif not source.is_writable:
+        reason = "a read-only source is not created"
+    elif source.is_local:
+        reason = ""
+    elif source.looks_like_file:
+        reason = "it seems to be a file or a socket, so no directory is created"
+    else:
+        reason = "" if source.project.create else "only the short syntax creates a directory"
+    return OnNodes(path, reason, warning)
+
+
+def is_global(workload: ServiceSpec) -> bool:
+    return workload.WhichOneof("mode") in {"global", "global_job"}
+
+
+def require_response(source: Source, eligible: set[str], state: BindState) -> None:
+    """Raise WrongState if a node that may have the source has not responded."""
+    if silent := eligible & state.silent():
+        raise WrongState(
+            f"cannot tell whether {source.name} already has data on a node: no response from "
+            f"{state.names(silent)}",
+            remedy="start the node, exclude it with a placement constraint, or remove it: "
+            "swarmpy node rm",
+        )

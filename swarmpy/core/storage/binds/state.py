@@ -1,0 +1,104 @@
+"""What is known about a stack's bind sources before a deployment."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from swarmpy.core.model.binds import bind_mounts
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.file_versions import secret_references
+from swarmpy.core.scheduler.constraint import matches
+from swarmpy.core.storage.binds.directories import Directory, recorded
+from swarmpy.core.storage.binds.sources import Source
+from swarmpy.pb.binds_pb2 import (
+    PATH_STATE_EMPTY,
+    PATH_STATE_MISSING,
+    PATH_STATE_PRESENT,
+    PATH_STATE_UNKNOWN,
+    PathState,
+)
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
+from swarmpy.pb.types_pb2 import Mount
+
+NAMES_MAX = 5
+
+
+@dataclass(frozen=True)
+class BindState:
+    nodes: Mapping[str, Node]
+    """The nodes that run containers, by id."""
+    paths: Mapping[str, Mapping[str, PathState.ValueType]]
+    """Node id -> the state of each path. A node that did not respond is absent."""
+    deployed: Mapping[str, TaskSpec]
+    """The stack's current services and cron jobs, by name."""
+    started: Collection[str]
+    """The sources that a task of the stack has started with."""
+    allows_host_paths: bool = True
+    """False under a Pod Security Standard. No node is asked about its paths then."""
+    _eligible: dict[tuple[str, ...], set[str]] = field(default_factory=dict, init=False)
+
+    def eligible(self, workload: ServiceSpec) -> set[str]:
+        """Return the nodes that match the constraints. A drained or down node may have data."""
+        constraints = tuple(workload.task.placement.constraints[:])
+        if constraints not in self._eligible:
+            nodes = self.nodes.values()
+            self._eligible[constraints] = {node.id for node in nodes if matches(constraints, node)}
+        return set(self._eligible[constraints])
+
+    def holders(self, path: str) -> set[str]:
+        return self._with(path, PATH_STATE_EMPTY, PATH_STATE_PRESENT)
+
+    def with_data(self, path: str) -> set[str]:
+        return self._with(path, PATH_STATE_PRESENT)
+
+    def lacking(self, path: str) -> set[str]:
+        return self._with(path, PATH_STATE_MISSING)
+
+    def unable(self, path: str) -> set[str]:
+        """Return the nodes that cannot tell, or that were not asked."""
+        return self._with(path, PATH_STATE_UNKNOWN)
+
+    def silent(self) -> set[str]:
+        return self.nodes.keys() - self.paths.keys()
+
+    def mounts_in_use(self, workload: str) -> list[Mount]:
+        """Return the deployed bind mounts of a workload whose source has existed."""
+        mounts = bind_mounts(self.deployed.get(workload, TaskSpec()))
+        return [mount for mount in mounts if mount.node_ids or mount.source in self.started]
+
+    @cached_property
+    def in_use(self) -> Mapping[str, Sequence[Mount]]:
+        """The `mounts_in_use` of all workloads, by source."""
+        found: dict[str, list[Mount]] = {}
+        for workload in self.deployed:
+            for mount in self.mounts_in_use(workload):
+                found.setdefault(mount.source, []).append(mount)
+        return found
+
+    @cached_property
+    def secret_names(self) -> Collection[str]:
+        """The secrets that the deployed workloads mount."""
+        return {one.name for spec in self.deployed.values() for one in secret_references(spec)}
+
+    def directories_of(self, source: Source) -> list[Directory]:
+        """Return where the latest deployment that had this source kept its data."""
+        found = recorded(self.nodes.values(), source.stack)
+        return sorted(one for one in found if one.name == source.name)
+
+    def has_existed(self, path: str) -> bool:
+        return path in self.started or path in self.in_use
+
+    def names(self, node_ids: Iterable[str]) -> str:
+        names = sorted(node_name(self.nodes.get(key), key) for key in node_ids)
+        more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
+        return ", ".join(names[:NAMES_MAX]) + more
+
+    def _with(self, path: str, *states: PathState.ValueType) -> set[str]:
+        return {
+            key
+            for key, paths in self.paths.items()
+            if key in self.nodes and paths.get(path, PATH_STATE_UNKNOWN) in states
+        }

@@ -1,0 +1,78 @@
+"""Decides from the silence of a source whether its lease has ended, and whether to fail over."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+
+from swarmpy.core.model.events import format_utc_time, node_name
+from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.standby import is_fenced, max_age_s
+from swarmpy.core.storage.leases.terms import Obstacle, revoked_by
+from swarmpy.core.storage.volumes.reattach import owner_id
+from swarmpy.pb.leases_pb2 import WitnessedLease
+from swarmpy.pb.objects_pb2 import Node, Volume
+
+
+@dataclass(frozen=True, slots=True)
+class Silence:
+    """How long a lease has certainly not been renewed."""
+
+    leader_s: float
+    standby: WitnessedLease | None
+    """The standby's recent report, if there is one."""
+
+
+def has_ended(volume: Volume, silence: Silence) -> bool:
+    """Return whether the source is fenced, and stays so during the volume's failover."""
+    report, terms = silence.standby, volume.standby.lease.terms
+    if report is None or report.terms != terms or not revoked_by(volume):
+        return False
+    is_silent = min(silence.leader_s, report.silent_s) >= terms.failover_after_s
+    return is_silent and report.revoked_by == revoked_by(volume)
+
+
+def are_fenced(volumes: Iterable[Volume]) -> bool:
+    """Return whether a failover may leave FENCING. A volume without a lease has needed force."""
+    leases = ((volume.standby.lease, volume.move.id) for volume in volumes)
+    return all(not lease.armed_epoch or lease.ended_for == move_id for lease, move_id in leases)
+
+
+def is_overdue(volume: Volume, silence: Silence, nodes: Mapping[str, Node]) -> bool:
+    """Return whether the leader has waited long enough for the source."""
+    source, terms = nodes.get(owner_id(volume)), volume.standby.lease.terms
+    is_lost = source is None or not is_ready(source)
+    return is_lost and bool(terms.id) and silence.leader_s >= terms.failover_after_s
+
+
+def failover_obstacle(
+    volume: Volume, silence: Silence, nodes: Mapping[str, Node], now_ms: int
+) -> Obstacle | None:
+    """Return why a volume whose source is overdue does not fail over automatically."""
+    status, report = volume.standby, silence.standby
+    source, standby = (node_name(nodes.get(key), key) for key in (owner_id(volume), status.node_id))
+    command = f"swarmpy volume failover {volume.spec.name}"
+    if not is_fenced(volume):
+        return Obstacle(
+            f"node {source} became unreachable before it had confirmed its fence",
+            f"start {source}, or see what a failover loses: {command}",
+        )
+    if report is None:
+        return Obstacle(
+            f"node {source} is unreachable, and so is the standby node {standby}",
+            "start one of them",
+        )
+    if report.silent_s < status.lease.terms.failover_after_s:
+        return Obstacle(
+            f"node {source} does not reach the leader, but may still hold a lease from {standby}",
+            f"repair the connection of {source}, or stop its tasks and fail over: {command}",
+        )
+    silent_since_ms = now_ms - min(silence.leader_s, report.silent_s) * 1000
+    limit_s = max_age_s(volume.spec.standby)
+    if status.snapshot.id and silent_since_ms - status.snapshot.taken_at_ms > limit_s * 1000:
+        return Obstacle(
+            f"node {source} is unreachable, and the copy on {standby} from "
+            f"{format_utc_time(status.snapshot.taken_at_ms)} is older than max_age ({limit_s:g} s)",
+            f"start {source}, or lose the later writes: {command}",
+        )
+    return None

@@ -1,0 +1,145 @@
+"""Chooses the snapshot and the node of a volume's restore, and decides what a failure means."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from swarmpy.core.model.events import format_utc_time
+from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.volumes import is_per_node, volume_uses
+from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, SHORT_ID_LENGTH, Snapshot
+from swarmpy.core.storage.volumes.archive_node import restore_node
+from swarmpy.core.storage.volumes.move_plan import ClusterState, GroupPlacement, mounts
+from swarmpy.core.storage.volumes.reattach import owner_id
+from swarmpy.errors import Ambiguous, CannotBePlaced, NotFound, SwarmPyError, Unavailable
+from swarmpy.pb.backups_pb2 import VolumeRestore
+from swarmpy.pb.objects_pb2 import Node, Volume
+
+MAX_INTERRUPTIONS: Final = 3
+
+
+class NoSnapshot(NotFound):
+    """The repository has no snapshot from which the volume's files can be restored."""
+
+
+def choose_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) -> Snapshot:
+    """Return the snapshot for `volume.restore`. `snapshots` have its source's name, oldest first.
+
+    Raises:
+        NoSnapshot: none matches, or the newest has the output of a command.
+        Ambiguous: the id matches several, or only several other swarms have snapshots.
+    """
+    restore = volume.restore
+    listing = f"swarmpy volume snapshots {restore.source} --repository {restore.repository}"
+    if restore.snapshot_id:
+        found = [item for item in snapshots if item.id.startswith(restore.snapshot_id)]
+        if len(found) > 1:
+            raise Ambiguous(f"several snapshots match {restore.snapshot_id!r}", remedy=listing)
+    else:
+        found = _most_trusted(snapshots, volume, swarm_id)
+        if len({item.tags.get("swarm") for item in found}) > 1:
+            raise Ambiguous(
+                f"several other swarms have snapshots of a volume {restore.source!r}",
+                remedy=f"choose one with --snapshot: {listing}",
+            )
+    if not found:
+        raise NoSnapshot(
+            f"repository {restore.repository} has no {_wanted(restore)} of volume {restore.source}",
+            remedy=listing,
+        )
+    if found[-1].tags.get("content") == "output":
+        short_id = found[-1].id[:SHORT_ID_LENGTH]
+        raise NoSnapshot(
+            f"snapshot {short_id} of volume {restore.source} has the output of its backup command "
+            f"and no files (get it with: restic dump {short_id} {OUTPUT_FILE})",
+            remedy="load that output with the application's own tool, such as psql",
+        )
+    return found[-1]
+
+
+def _most_trusted(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) -> list[Snapshot]:
+    """Prefer the swarm's own snapshots to those of a copy of it, and those to another swarm's."""
+    restore = volume.restore
+    usable = [
+        item
+        for item in snapshots
+        if not 0 < restore.not_after_ms < item.at_ms
+        if not restore.is_automatic or item.tags.get("volume-id") == volume.id
+    ]
+    last_id = volume.backup.snapshot_id if restore.is_automatic else ""
+    return (
+        [item for item in usable if item.tags.get("owner") == restore.owner_id]
+        or [item for item in usable if last_id and item.id.startswith(last_id)]
+        or [item for item in usable if item.tags.get("swarm") == swarm_id]
+        or usable
+    )
+
+
+def _wanted(restore: VolumeRestore) -> str:
+    if restore.snapshot_id:
+        return f"snapshot {restore.snapshot_id}"
+    if restore.not_after_ms:
+        return f"snapshot up to {format_utc_time(restore.not_after_ms)}"
+    return "snapshot"
+
+
+def choose_node(volume: Volume, requested: Node | None, state: ClusterState) -> Node:
+    """Return the volume's node, or if it has none, one where its tasks can run.
+
+    Raises:
+        WrongState, Ambiguous: as `archive_node.restore_node`.
+        CannotBePlaced: no node can run its tasks.
+    """
+    holders = (*volume.node_ids, *volume.candidate_node_ids)
+    if requested is None and not is_per_node(volume) and state.nodes.keys().isdisjoint(holders):
+        requested = next(_related_nodes(volume, state), None) or _least_loaded(volume, state)
+    return restore_node(volume, state.nodes, requested, has_constraints=False)
+
+
+def _related_nodes(volume: Volume, state: ClusterState) -> Iterator[Node]:
+    """Yield the nodes that have, or are about to get, a volume that must be on the same node."""
+    group = GroupPlacement(volume, state).volumes
+    related = list(group)
+    for task in filter(occupies_slot, state.tasks):
+        if any(mounts(task, member, state) for member in group):
+            uses = volume_uses(task, state.find_volume)
+            related += (use.volume for use in uses if use.volume is not None and use.node_id)
+    for other in related:
+        if other.id != volume.id:
+            yield from filter(None, map(state.nodes.get, (owner_id(other), other.restore.node_id)))
+
+
+def _least_loaded(volume: Volume, state: ClusterState) -> Node:
+    placement, errors = GroupPlacement(volume, state), []
+    ready = (node for node in state.nodes.values() if is_ready(node))
+    for node in sorted(ready, key=placement.rank):
+        try:
+            placement.check_node(node)
+        except CannotBePlaced as error:
+            errors.append(error.message)
+        else:
+            return node
+    if not errors:
+        raise Unavailable(
+            f"no node is ready to restore volume {volume.spec.name!r}", remedy="swarmpy node ls"
+        )
+    raise CannotBePlaced(
+        f"no node can take volume {volume.spec.name!r}: {'; '.join(errors[:3])}",
+        remedy="join or label a node that can, or change the service; or choose one: swarmpy "
+        f"volume restore {volume.spec.name} --repository {volume.restore.repository} --node NODE",
+    )
+
+
+def is_final(restore: VolumeRestore, error: SwarmPyError) -> bool:
+    """Return whether an error ends a restore. `restore` counts this attempt.
+
+    A restore that may have replaced the data continues, so that the result is always known.
+    """
+    if restore.is_committing:
+        return False
+    if restore.is_automatic:
+        return isinstance(error, NoSnapshot)
+    is_interrupted = isinstance(error, Unavailable) and bool(restore.snapshot_at_ms)
+    return not is_interrupted or restore.failures >= MAX_INTERRUPTIONS

@@ -1,0 +1,77 @@
+"""Decides what nodes do with diverged copies, and with pools that are no longer needed.
+
+    recorded by a failover ── the node demotes it ──> path ── pruned ──> obsolete ──> removed
+
+Nothing is removed while the volume's own node is away or has lost it, unless the volume itself is
+being removed. A record stays until its node has confirmed the removal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.standby import is_subvolume
+from swarmpy.core.model.volumes import is_before_switch
+from swarmpy.core.storage.standby.status import has_healthy_source, node_of, wants_standby
+from swarmpy.core.storage.volumes.reattach import owner_id
+from swarmpy.errors import WrongState
+from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.standby_pb2 import DivergedCopy
+
+
+def is_former_source(volume: Volume, node: Node, nodes: Mapping[str, Node]) -> bool:
+    """Return whether a node has yet to set aside the data that a failover has replaced."""
+    holders = (node_of(copy, nodes) for copy in volume.standby.diverged if not copy.path)
+    return any(holder is not None and holder.id == node.id for holder in holders)
+
+
+def may_demote(volume: Volume, copy: DivergedCopy, nodes: Mapping[str, Node]) -> bool:
+    """Return whether a former source is to set its data aside now."""
+    node = node_of(copy, nodes)
+    if copy.path or node is None or not is_ready(node):
+        return False
+    is_target = is_before_switch(volume.move) and volume.move.target_node_id == node.id
+    return node.id not in volume.node_ids and not is_target
+
+
+def prune_diverged(volume: Volume, nodes: Mapping[str, Node]) -> None:
+    """Mark a volume's diverged copies for removal. This changes `volume`.
+
+    Raises:
+        WrongState: a diverged copy may be all that is left of the data.
+    """
+    source = nodes.get(owner_id(volume))
+    if source is None or not is_ready(source) or volume.missing:
+        cause = volume.missing or f"its node {node_name(source, owner_id(volume))} is not ready"
+        raise WrongState(
+            f"the diverged copies of volume {volume.spec.name!r} may still be needed: {cause}",
+            remedy="repair the volume first (swarmpy status), then repeat the command",
+        )
+    for copy in volume.standby.diverged:
+        copy.obsolete = True
+
+
+def may_remove_diverged(volume: Volume, copy: DivergedCopy, nodes: Mapping[str, Node]) -> bool:
+    node = node_of(copy, nodes)
+    if not copy.path or node is None or not is_ready(node):
+        return False
+    return volume.removing or (copy.obsolete and has_healthy_source(volume, nodes))
+
+
+def may_release(volume: Volume, node_id: str, nodes: Mapping[str, Node]) -> bool:
+    """Return whether a node is to remove its snapshots of the volume, and an unused pool."""
+    status, node = volume.standby, nodes.get(node_id)
+    if node is None or not is_ready(node) or node_id not in status.pool_node_ids:
+        return False
+    in_use = (status.node_id, status.next_node_id, *(copy.node_id for copy in volume.copies))
+    if node_id in in_use or is_former_source(volume, node, nodes):
+        return False
+    if volume.removing:
+        return node_id not in volume.node_ids
+    if not has_healthy_source(volume, nodes) or (
+        is_subvolume(volume) and node_id == owner_id(volume)
+    ):
+        return False
+    return not wants_standby(volume) or (status.HasField("snapshot") and not status.next_node_id)

@@ -1,0 +1,402 @@
+"""Decides which volumes move together, and whether their tasks can run on a target node.
+
+A task needs all its bound volumes on one node. A move therefore includes every volume on the same
+node that is connected to the requested one through a task, or through a task that a service or cron
+job would create.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from swarmpy.core.model.actions import AssignTask
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.node import is_ready, is_schedulable
+from swarmpy.core.model.service import (
+    desired_slots,
+    is_current_version,
+    is_stateful,
+    update_pause_reason,
+)
+from swarmpy.core.model.standby import has_standby_on, is_subvolume, snapshots_error
+from swarmpy.core.model.task import has_node, is_live, should_run
+from swarmpy.core.model.volumes import (
+    VolumeLookup,
+    engine_name,
+    has_external_storage,
+    is_kept,
+    mounted_volumes,
+    volume_uses,
+    volumes_empty_elsewhere,
+)
+from swarmpy.core.orchestrator.task_factory import new_task, successor
+from swarmpy.core.scheduler.context import SchedulingContext
+from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
+from swarmpy.core.scheduler.filters.pipeline import FILTERS, NODE_FILTERS, applicable_filters
+from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
+from swarmpy.core.scheduler.place import place
+from swarmpy.core.scheduler.topology import TopologyIndex
+from swarmpy.core.storage.volumes.hold import TaskLookup, check_available
+from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id
+from swarmpy.errors import AlreadyExists, CannotBePlaced, SwarmPyError, WrongState
+from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
+from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+from swarmpy.pb.volume_move_pb2 import MOVE_KIND_COPY, MOVE_KIND_FAILOVER, MoveKind, VolumeMove
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterState:
+    """What the decisions about moves read."""
+
+    nodes: Mapping[str, Node]
+    services: Mapping[str, Service]
+    cron_jobs: Iterable[CronJob]
+    volumes: Iterable[Volume]
+    tasks: Iterable[Task]
+    tasks_on: TaskLookup
+    tasks_of: TaskLookup
+    find_volume: VolumeLookup
+    context: SchedulingContext
+    now_ms: int
+
+    def name_of(self, node_id: str) -> str:
+        return node_name(self.nodes.get(node_id), node_id)
+
+
+@dataclass(frozen=True, slots=True)
+class MovePlan:
+    volumes: tuple[Volume, ...]
+    source_id: str
+    target_id: str
+    kind: MoveKind.ValueType = MOVE_KIND_COPY
+
+
+@dataclass(frozen=True, slots=True)
+class _Group:
+    """Volumes that must be on the same node, and what uses them."""
+
+    volumes: tuple[Volume, ...]
+    tasks: tuple[Task, ...]
+    """The tasks that run or wait to run."""
+    templates: tuple[Task, ...]
+    """Examples of the tasks that services and cron jobs would create."""
+
+
+def plan_move(
+    volume: Volume, targets: Sequence[Node], state: ClusterState, *, force: bool = False
+) -> MovePlan:
+    """Return the move of a volume to the least loaded of `targets` that can run its tasks.
+
+    Its standby node comes first, and makes the move a planned failover.
+
+    Raises:
+        WrongState: this volume, or one that has to move with it, cannot be moved.
+        InUse: one of them has a hold or a move.
+        AlreadyExists: the only target has data of one of them.
+        CannotBePlaced: no target can run the tasks.
+    """
+    check_movable(volume)
+    source = state.nodes.get(owner_id(volume))
+    if source is None or not is_ready(source):
+        raise WrongState(
+            f"volume {volume.spec.name!r} is on node {state.name_of(owner_id(volume))}, which is "
+            + ("no longer in the swarm" if source is None else "not ready"),
+            remedy=f"start that node, or use its standby copy: swarmpy volume failover "
+            f"{volume.spec.name}"
+            if volume.standby.snapshot.id
+            else "start that node; if its host has joined again: swarmpy volume reattach",
+        )
+    group = _group_of(volume, state)
+    for member in group.volumes:
+        check_movable(member)
+        check_available(member)
+    _check_users(group, state, force=force)
+    infos = _node_infos(group, state)
+    errors: list[SwarmPyError] = []
+
+    def is_standby(node: Node) -> bool:
+        return any(has_standby_on(member, node.id) for member in group.volumes)
+
+    for target in sorted(targets, key=lambda node: (not is_standby(node), _rank(infos[node.id]))):
+        try:
+            for member in filter(is_subvolume, group.volumes):
+                check_can_store(member, target, state)
+            _check_no_data(group, target, state)
+            _check_placement(group, infos[target.id], infos, state)
+        except SwarmPyError as error:
+            errors.append(error)
+        else:
+            kind = MOVE_KIND_FAILOVER if is_standby(target) else MOVE_KIND_COPY
+            return MovePlan(group.volumes, source.id, target.id, kind)
+    if len(errors) == 1:
+        raise errors[0]
+    raise CannotBePlaced(
+        f"no other node can take volume {volume.spec.name!r}"
+        + "".join(f"; {error.message}" for error in errors[:3]),
+        remedy=errors[0].remedy if errors else "add a node, or upgrade the other nodes",
+    )
+
+
+def fits_on_source(volume: Volume, state: ClusterState) -> bool:
+    """Return whether the volume's own node could run all the tasks that would move with it."""
+    try:
+        check_restarts(volume, state)
+    except CannotBePlaced:
+        return False
+    return True
+
+
+class GroupPlacement:
+    """The volumes that must share a node with a volume, and the nodes that can run their tasks."""
+
+    def __init__(self, volume: Volume, state: ClusterState) -> None:
+        self._group = _group_of(volume, state)
+        self._infos = _node_infos(self._group, state)
+        self._state = state
+        self.volumes = self._group.volumes
+
+    def rank(self, node: Node) -> tuple[bool, int, str]:
+        """Return a sort key that puts the least loaded node first."""
+        return _rank(self._infos[node.id])
+
+    def check_users(self) -> None:
+        """Raise WrongState if one of the tasks can never change its node."""
+        _check_users(self._group, self._state, force=True)
+
+    def check_node(self, node: Node) -> None:
+        """Raise CannotBePlaced unless the scheduler would assign all the tasks to the node."""
+        _check_placement(self._group, self._infos[node.id], self._infos, self._state)
+
+
+def check_restarts(volume: Volume, state: ClusterState) -> None:
+    """Raise CannotBePlaced unless the volume's own node would start its tasks again."""
+    GroupPlacement(volume, state).check_node(state.nodes[owner_id(volume)])
+
+
+def check_can_store(volume: Volume, node: Node, state: ClusterState) -> None:
+    """Raise CannotBePlaced unless the node can have the volume as a subvolume."""
+    if cause := snapshots_error(node):
+        raise CannotBePlaced(
+            f"node {state.name_of(node.id)} cannot store volume {volume.spec.name!r} in btrfs: "
+            f"{cause}",
+            remedy="see the requirements in docs/guides/standby.md, or use another node",
+        )
+
+
+def volumes_with(volume: Volume, state: ClusterState) -> tuple[Volume, ...]:
+    """Return a bound volume and those that have to be on the same node."""
+    return _group_of(volume, state).volumes
+
+
+def tasks_with(volumes: Sequence[Volume], state: ClusterState) -> Sequence[Task]:
+    """Return the tasks that run or wait to run with these volumes, which are on one node."""
+    return _group_of(volumes[0], state, also=volumes).tasks
+
+
+def check_movable(volume: Volume) -> None:
+    """Raise WrongState unless the volume's data is a directory on exactly one node."""
+    name, spec = volume.spec.name, volume.spec
+    if volume.removing:
+        raise WrongState(f"volume {name!r} is being removed", remedy="swarmpy volume ls")
+    if not can_be_reattached(volume):
+        raise WrongState(
+            f"volume {name!r} cannot be moved: it is not bound to one node, or is a template",
+            remedy="see swarmpy volume ls; the data of a per-node volume can be copied with "
+            "swarmpy volume backup and restore",
+        )
+    if not volume.node_ids:
+        raise WrongState(
+            f"volume {name!r} is not on a node yet, so there is no data to move",
+            remedy="its first task decides the node; give that service a placement constraint",
+        )
+    if volume.missing:
+        raise WrongState(
+            f"volume {name!r} cannot be moved: {volume.missing}",
+            remedy="first use swarmpy volume restore, or swarmpy volume reattach",
+        )
+    if has_external_storage(volume):
+        storage = f"device {spec.options['device']}" if "device" in spec.options else "its driver"
+        raise WrongState(
+            f"volume {name!r} cannot be moved: its data is stored by {storage}",
+            remedy="move the data with that storage's tools, then: swarmpy volume reattach",
+        )
+
+
+def check_unchanged(
+    volumes: Sequence[Volume], move: VolumeMove, state: ClusterState
+) -> Sequence[Task]:
+    """Repeat the checks of `plan_move` that can fail later, and return the tasks that move.
+
+    Raises:
+        WrongState: a task now also needs a volume that is not part of the move.
+        CannotBePlaced: the target can no longer run the tasks.
+    """
+    group = _group_of(volumes[0], state, also=volumes)
+    for volume in group.volumes:
+        if volume.id not in move.volume_ids:
+            raise WrongState(f"its tasks now also use volume {volume.spec.name}")
+    _check_users(group, state, force=True)
+    infos = _node_infos(group, state)
+    _check_placement(group, infos[move.target_node_id], infos, state)
+    return group.tasks
+
+
+def mounts(task: Task, volume: Volume, state: ClusterState) -> bool:
+    """Return whether a task has the volume, or will get it when it is assigned."""
+    return any(other.id == volume.id for other in _volumes_of(task, state))
+
+
+def _volumes_of(task: Task, state: ClusterState) -> list[Volume]:
+    return [use.volume for use in volume_uses(task, state.find_volume) if use.volume is not None]
+
+
+def _group_of(volume: Volume, state: ClusterState, also: Iterable[Volume] = ()) -> _Group:
+    source_id = owner_id(volume)
+    users = [service for service in state.services.values() if _mounts_volumes(service)]
+    tasks = (task for service in state.services for task in state.tasks_of(service))
+    candidates = (*(task for task in tasks if _is_wanted(task)), *_templates(users, state))
+    remaining = [
+        (task, on_source)
+        for task in candidates
+        if (
+            on_source := {
+                row.id: row
+                for row in _volumes_of(task, state)
+                if can_be_reattached(row) and owner_id(row) == source_id
+            }
+        )
+    ]
+    volumes = {row.id: row for row in (volume, *also)}
+    members: list[Task] = []
+    while joining := [entry for entry in remaining if entry[1].keys() & volumes.keys()]:
+        remaining = [entry for entry in remaining if not entry[1].keys() & volumes.keys()]
+        for task, on_source in joining:
+            members.append(task)
+            volumes.update(on_source)
+    return _Group(
+        tuple(volumes.values()),
+        tuple(task for task in members if task.id),
+        tuple(task for task in members if not task.id),
+    )
+
+
+def _mounts_volumes(service: Service) -> bool:
+    return not service.removing and any(mounted_volumes(service.spec.task))
+
+
+def _is_wanted(task: Task) -> bool:
+    """Return whether a task runs or will run, and may have a bound volume."""
+    return should_run(task) and (bool(task.volumes) or (is_live(task) and not has_node(task)))
+
+
+def _templates(services: Iterable[Service], state: ClusterState) -> Iterator[Task]:
+    slots: dict[str, set[int]] = {}
+    for volume in state.volumes:
+        slots.setdefault(volume.service_id, set()).add(volume.slot)
+    for service in services:
+        if is_stateful(service):
+            numbers = sorted({*desired_slots(service), *slots.get(service.id, ())})
+            yield from (new_task(service, slot=number) for number in numbers)
+        else:
+            yield new_task(service, slot=1)
+    for cron_job in state.cron_jobs:
+        yield Task(spec=cron_job.spec.job.task, service_name=cron_job.spec.name, slot=1)
+
+
+def _check_users(group: _Group, state: ClusterState, *, force: bool) -> None:
+    name = group.volumes[0].spec.name
+    for task in group.tasks:
+        if not task.slot:
+            raise WrongState(
+                f"volume {name!r} cannot be moved: global service {task.service_name} uses it, and "
+                "a global task cannot change its node",
+                remedy=f"remove {task.service_name} or its mount first",
+            )
+    assigned = [task for task in group.tasks if has_node(task)]
+    for local, services in volumes_empty_elsewhere(state.volumes, assigned).items():
+        if not force:
+            raise WrongState(
+                f"{services} would start with an empty volume {local} after the move of {name!r}: "
+                "a node-scoped volume stays on its node",
+                remedy="to move it anyway, add --force",
+            )
+
+
+def _check_no_data(group: _Group, target: Node, state: ClusterState) -> None:
+    where = state.name_of(target.id)
+    for volume in group.volumes:
+        name = volume.spec.name
+        if is_kept(volume, target.id):
+            raise AlreadyExists(
+                f"node {where} keeps the previous copy of volume {name!r} until its task is "
+                "healthy",
+                remedy="repair the task first, or return to that copy and lose later writes: "
+                f"swarmpy volume reattach {name} {where}",
+            )
+        # With the same identity, the nodes probably share an engine. The copier verifies that.
+        is_same = volume.found_identities.get(target.id) == volume.identity
+        if target.id in volume.candidate_node_ids and not is_same:
+            raise existing_data(volume, where)
+
+
+def existing_data(volume: Volume, where: str) -> AlreadyExists:
+    """Return the error for a target that has a volume of this name."""
+    return AlreadyExists(
+        f"node {where} already has data of volume {volume.spec.name!r}, which a move never "
+        "overwrites",
+        remedy="use that data with swarmpy volume reattach; or, if it is outdated and "
+        f"can be lost, run on {where}: docker volume rm {engine_name(volume)}",
+    )
+
+
+def _node_infos(group: _Group, state: ClusterState) -> dict[str, NodeInfo]:
+    """Return the nodes as they will be once the group's tasks have stopped."""
+    moving = {task.id for task in group.tasks}
+    others = (task for task in state.tasks if task.id not in moving)
+    return build_node_infos(state.nodes.values(), others, state.now_ms)
+
+
+def _rank(info: NodeInfo) -> tuple[bool, int, str]:
+    return (not is_schedulable(info.node), info.tasks, info.name)
+
+
+def _check_placement(
+    group: _Group, info: NodeInfo, infos: Mapping[str, NodeInfo], state: ClusterState
+) -> None:
+    """Raise CannotBePlaced unless the scheduler would assign all the group's tasks to the node."""
+    for template in (*group.templates, Task()):
+        _require(NODE_FILTERS, template, TaskRequirements.of(template), info)
+    probes = {task.id: _next_version(task, state) for task in group.tasks}
+    for task_id, probe in probes.items():
+        probe.id, probe.node_id, probe.status.state = task_id, info.id, TASK_STATE_PENDING
+    actions = place(probes.values(), infos, state.context)
+    placed = [probes.pop(action.task_id) for action in actions if isinstance(action, AssignTask)]
+    try:
+        for probe in probes.values():
+            topology = TopologyIndex(infos.values(), state.services)
+            requirements = TaskRequirements.of(probe).with_topology(topology, [info])
+            _require(FILTERS, probe, requirements, info)
+    finally:
+        for probe in placed:
+            info.remove(probe)
+
+
+def _next_version(task: Task, state: ClusterState) -> Task:
+    """Return the task that will run in a task's slot once its service is updated."""
+    service = state.services.get(task.service_id)
+    if service is None or is_current_version(service, task) or update_pause_reason(service):
+        return successor(task)
+    return new_task(service, slot=task.slot) if task.slot else successor(task)
+
+
+def _require(
+    filters: Iterable[Filter], task: Task, requirements: TaskRequirements, info: NodeInfo
+) -> None:
+    for check in applicable_filters(filters, requirements):
+        if not check.passes(requirements, info):
+            what = f"run {task.name or task.service_name}" if task.service_name else "take tasks"
+            raise CannotBePlaced(
+                f"node {info.name} cannot {what}: {check.explain(requirements, info)}",
+                remedy=check.remedy(requirements, info),
+            )

@@ -1,0 +1,1 @@
+"""The leader's part of storage. The decisions are in core/storage."""

@@ -1,0 +1,184 @@
+"""Has a volume's node make one backup, and stores the outcome."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final, NoReturn, TypeAlias
+from weakref import WeakValueDictionary
+
+import structlog
+
+from swarmpy.core.model.events import node_display_name, volume_event
+from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.storage.backups import transfers as kinds
+from swarmpy.core.storage.backups.repositories import is_scheduled_to
+from swarmpy.core.storage.backups.schedule import busy_reason, record_attempt
+from swarmpy.core.storage.backups.snapshots import Snapshot, volume_snapshot, volume_tags
+from swarmpy.core.storage.backups.source import command_container, source_node
+from swarmpy.errors import InUse, SwarmPyError, Unavailable
+from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.manager.brokers.transfer import TransferBroker
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.storage.backups.locks import RepositoryLock
+from swarmpy.pb.backups_pb2 import BACKUP_PHASE_DONE, BackupProgress, Repository
+from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.volume_archive_pb2 import BackupJob
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+from swarmpy.task_group import raising_first_error
+
+log = structlog.get_logger()
+
+BACKUPS_PER_NODE: Final = 2
+OnProgress: TypeAlias = Callable[[BackupProgress], Awaitable[None]]
+
+
+class BackupAttempts:
+    """Runs one backup per volume at a time. It takes no hold, so it delays no other operation."""
+
+    def __init__(
+        self, ctx: ManagerContext, transfers: TransferBroker, locks: Mapping[str, RepositoryLock]
+    ) -> None:
+        self._ctx = ctx
+        self._transfers = transfers
+        self._repository_locks = locks
+        self._volume_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._node_slots = defaultdict[str, asyncio.Semaphore](
+            lambda: asyncio.Semaphore(BACKUPS_PER_NODE)
+        )
+
+    async def run(
+        self, volume: Volume, repository: Repository, on_progress: OnProgress | None = None
+    ) -> BackupProgress:
+        """Back up a volume. A backup with `on_progress` counts as manual.
+
+        Raises:
+            InUse: a move, a restore or a removal has priority. This is not stored as a failure.
+            SwarmPyError: why the backup failed.
+        """
+        async with raising_first_error() as group:
+            watching = group.create_task(self._raise_when_overtaken(volume, repository))
+            async with self._volume_locks.setdefault(volume.id, asyncio.Lock()):
+                started_ms = self._ctx.now_ms
+                try:
+                    outcome = await self._back_up(volume, repository, on_progress)
+                except SwarmPyError as error:
+                    _require_unchanged(self._ctx.store.view, volume, repository)
+                    await self._record(volume, repository, error, started_ms)
+                    raise
+                watching.cancel()
+                await self._record(volume, repository, outcome, started_ms)
+        return outcome
+
+    async def _raise_when_overtaken(self, volume: Volume, repository: Repository) -> NoReturn:
+        async for _ in self._ctx.store.watch(("volumes", "repositories")):
+            _require_unchanged(self._ctx.store.view, volume, repository)
+        raise AssertionError("a watch does not end")
+
+    async def _back_up(
+        self, volume: Volume, repository: Repository, on_progress: OnProgress | None
+    ) -> BackupProgress:
+        store = self._ctx.store
+        node = source_node(volume, nodes_of(store.view, volume))
+        async with self._node_slots[node.id], self._repository_locks[repository.id].shared():
+            _require_unchanged(store.view, volume, repository)
+            job = self._job(volume.id, repository.id, node, is_manual=on_progress is not None)
+            result = await self._transfer(node, job, on_progress)
+        hostname, saved = node_display_name(node), result.snapshot
+        snapshot = Snapshot(saved.id, saved.at_ms, job.tags, hostname)
+        result.snapshot.CopyFrom(volume_snapshot(snapshot, repository.name))
+        return result
+
+    def _job(self, volume_id: str, repository_id: str, node: Node, *, is_manual: bool) -> BackupJob:
+        view = self._ctx.store.view
+        volume, repository = view.volumes.get(volume_id), view.repositories.get(repository_id)
+        namespaces = Namespaces(view)
+        namespace = namespaces.of_object(volume)
+        tags = volume_tags(view.cluster.id, repository, namespace, volume, is_manual=is_manual)
+        job = BackupJob(volume=volume, access=repository.access, tags=tags, now_ms=self._ctx.now_ms)
+        if volume.spec.backup.HasField("command"):
+            tasks = (
+                task
+                for task in view.tasks.by("node_id", node.id)
+                if (service := view.services.find(task.service_id)) is not None
+                and namespaces.of_object(service) == namespace
+            )
+            task, job.container = command_container(volume, tasks)
+            job.task_id = task.id
+        return job
+
+    async def _transfer(
+        self, node: Node, job: BackupJob, on_progress: OnProgress | None
+    ) -> BackupProgress:
+        try:
+            async with self._transfers.open(node.id, kinds.BACKUP, job.volume.id) as stream:
+                await stream.send(job.SerializeToString())
+                while (frame := await stream.receive()) is not None:
+                    progress = BackupProgress.FromString(frame)
+                    if progress.phase == BACKUP_PHASE_DONE:
+                        return progress
+                    if on_progress is not None:
+                        await on_progress(progress)
+            raise Unavailable("the node ended the backup without a result")
+        except SwarmPyError as error:
+            error.message = f"the backup on {node_display_name(node)} failed: {error.message}"
+            raise
+
+    async def _record(
+        self,
+        volume: Volume,
+        repository: Repository,
+        outcome: BackupProgress | SwarmPyError,
+        started_ms: int,
+    ) -> None:
+        """The status of a volume with a schedule describes only the schedule's repository."""
+        ctx, name = self._ctx, volume.spec.name
+        if isinstance(outcome, SwarmPyError):
+            log.warning("volume_backup_failed", volume=name, error=outcome.message)
+        else:
+            log.info("volume_backed_up", volume=name, snapshot=outcome.snapshot.id)
+
+        def decide(tx: Transaction) -> None:
+            row = tx.view.volumes.find(volume.id)
+            if row is None:
+                return
+            has_failed = isinstance(outcome, SwarmPyError)
+            has_schedule = row.spec.HasField("backup")
+            if is_scheduled_to(row, repository) if has_schedule else not has_failed:
+                with tx.volumes.edit(row.id) as edited:
+                    record_attempt(edited.backup, outcome, started_ms, ctx.now_ms)
+            if isinstance(outcome, SwarmPyError):
+                event = volume_event(row, "VolumeBackupFailed", outcome.message, warning=True)
+            elif outcome.snapshot.is_manual or row.backup.error or not row.backup.snapshot_id:
+                message = f"saved snapshot {outcome.snapshot.id[:8]} in {repository.name}"
+                event = volume_event(row, "VolumeBackedUp", message)
+            else:
+                return  # routine backups would displace the other events
+            apply_actions(tx, [event], ctx.ids, ctx.now_ms)
+
+        await ctx.write(decide)
+
+
+def nodes_of(view: View, volume: Volume) -> dict[str, Node]:
+    return {node.id: node for node in map(view.nodes.find, volume.node_ids) if node is not None}
+
+
+def _require_unchanged(view: View, volume: Volume, repository: Repository) -> None:
+    """Raise InUse if the data that a backup has set out to read may no longer be the volume's."""
+    row = view.volumes.find(volume.id)
+    reason = "it was removed" if row is None else busy_reason(row)
+    if row is not None and (row.node_ids, engine_name(row)) != (
+        volume.node_ids,
+        engine_name(volume),
+    ):
+        reason = reason or "it has changed its node or storage"
+    if view.repositories.find(repository.id) is None:
+        reason = f"repository {repository.name} was removed"
+    if reason:
+        raise InUse(
+            f"cannot back up volume {volume.spec.name!r}: {reason}",
+            remedy="repeat the command later; see swarmpy volume ls",
+        )

@@ -1,0 +1,127 @@
+"""Removes the expired snapshots of one repository. Only the leader does this."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+
+import structlog
+
+from swarmpy.core.container.pushed_images import subject_of
+from swarmpy.core.storage.backups.repositories import is_scheduled_to
+from swarmpy.core.storage.backups.retention import expired_ids
+from swarmpy.core.storage.backups.snapshots import Snapshot, owner_tags, volume_snapshot
+from swarmpy.core.storage.recovery.state_snapshots import expired_state_ids
+from swarmpy.errors import InUse, SwarmPyError
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.storage.backups.locks import RepositoryLock
+from swarmpy.pb.backups_pb2 import Repository, RepositoryOutcome
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+log = structlog.get_logger()
+
+PRUNE_INTERVAL_MS: Final = 24 * 3_600_000
+"""A prune reads the whole index and keeps all backups waiting."""
+LOCK_WAIT_S: Final = 24 * 3600.0
+MIN_REST_S: Final = 2.0
+REST_FACTOR: Final = 10
+"""After a run, the next one waits this many times as long as the listing took."""
+
+
+class Retention:
+    """Runs after each backup attempt. A full repository needs it after a failed one too."""
+
+    def __init__(self, ctx: ManagerContext, repository_id: str, lock: RepositoryLock) -> None:
+        self._ctx = ctx
+        self._id = repository_id
+        self._lock = lock
+        self._listing_s = 0.0
+
+    async def run(self) -> None:
+        ctx = self._ctx
+        while True:
+            await ctx.store.until(self._is_due, ("volumes", "repositories"))
+            outcome, has_pruned = RepositoryOutcome(at_ms=ctx.now_ms), False
+            try:
+                has_pruned = await self._remove_expired()
+            except SwarmPyError as error:
+                log.warning("retention_failed", repository=self._id, error=error.message)
+                outcome.error, outcome.remedy = error.message, error.remedy
+            with suppress(SwarmPyError):
+                await self._record(outcome, has_pruned=has_pruned)
+            await ctx.clock.sleep(max(MIN_REST_S, REST_FACTOR * self._listing_s))
+
+    def _is_due(self, view: View) -> bool:
+        row = view.repositories.find(self._id)
+        if row is None:
+            return False
+        ends_ms = [volume.backup.finished_at_ms for volume in _volumes_with_retention(view, row)]
+        ends_ms += filter(None, [row.state_backup.finished_at_ms])
+        # Without such backups, a run only clears the error of an earlier one.
+        return max(ends_ms) > row.retention.at_ms if ends_ms else bool(row.retention.error)
+
+    async def _remove_expired(self) -> bool:
+        """Return whether the repository was also pruned."""
+        ctx, engine = self._ctx, self._ctx.backup_engine()
+        view = await ctx.read()
+        row, started_at = view.repositories.get(self._id), ctx.clock.monotonic()
+        if not any(True for _ in _volumes_with_retention(view, row)):
+            return False
+        snapshots = await engine.snapshots(row.access, owner_tags(view.cluster.id, row))
+        self._listing_s = ctx.clock.monotonic() - started_at
+        if not _expired(ctx.store.view, row, snapshots):
+            return False
+        try:
+            async with self._lock.exclusive(LOCK_WAIT_S):
+                view = await ctx.read()
+                row = view.repositories.get(self._id)
+                expired = _expired(view, row, snapshots)
+                # A restore reads without a lock, and would fail if its data were repacked.
+                is_read = any(volume.restore.repository == row.name for volume in view.volumes)
+                prune = not is_read and ctx.now_ms - row.pruned_at_ms >= PRUNE_INTERVAL_MS
+                await engine.forget(row.access, expired, prune=prune)
+        except TimeoutError:
+            raise InUse(
+                "no snapshot was removed for a day, because backups were running all the time",
+                remedy="make the schedules of its volumes less frequent",
+            ) from None
+        log.info("snapshots_removed", repository=row.name, count=len(expired), pruned=prune)
+        return prune
+
+    async def _record(self, outcome: RepositoryOutcome, *, has_pruned: bool) -> None:
+        def decide(tx: Transaction) -> None:
+            with tx.repositories.edit(self._id) as row:
+                row.retention.CopyFrom(outcome)
+                if has_pruned:
+                    row.pruned_at_ms = outcome.at_ms
+
+        await self._ctx.write(decide)
+
+
+def _volumes_with_retention(view: View, repository: Repository) -> Iterator[Volume]:
+    for volume in view.volumes.by("has_backup", "yes"):
+        if is_scheduled_to(volume, repository) and volume.spec.backup.HasField("keep"):
+            yield volume
+
+
+def _expired(view: View, repository: Repository, snapshots: Sequence[Snapshot]) -> list[str]:
+    """Return the ids to remove. Those of a volume that no longer exists or has no policy stay."""
+    by_volume = defaultdict[str, list[Snapshot]](list)
+    for snapshot in snapshots:
+        by_volume[volume_snapshot(snapshot, "").volume_id].append(snapshot)
+    needed = {
+        snapshot_id
+        for volume in view.volumes
+        for snapshot_id in (volume.backup.snapshot_id, volume.restore.snapshot_id)
+    }
+    prefixes = tuple(needed - {""})
+    return expired_state_ids(snapshots, map(subject_of, view.pushed_images)) + [
+        snapshot_id
+        for volume in _volumes_with_retention(view, repository)
+        for snapshot_id in expired_ids(by_volume[volume.id], volume.spec.backup)
+        if not snapshot_id.startswith(prefixes)
+    ]

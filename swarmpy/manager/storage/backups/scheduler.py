@@ -1,0 +1,113 @@
+"""Runs the backup schedule of each volume, and the retention of each repository.
+
+Everything follows from the stored `BackupStatus`, so a new leader repeats an interrupted backup.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from swarmpy.core.model.events import volume_event
+from swarmpy.core.storage.backups.repositories import repository_for
+from swarmpy.core.storage.backups.schedule import busy_reason, due_at_ms, planned_status
+from swarmpy.core.storage.backups.source import check_source
+from swarmpy.errors import SwarmPyError
+from swarmpy.manager.brokers.transfer import TransferBroker
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
+from swarmpy.manager.storage.backups.attempt import BackupAttempts, nodes_of
+from swarmpy.manager.storage.backups.locks import RepositoryLock
+from swarmpy.manager.storage.backups.retention import Retention
+from swarmpy.pb.backups_pb2 import BackupStatus
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+from swarmpy.task_group import TaskGroup
+
+RETRY_S: Final = 1.0
+RECONNECT_S: Final = 10.0
+"""How long a new leader lets the agents connect before it starts a backup."""
+MAX_WAIT_S: Final = 60.0
+"""The wall clock can jump during a wait."""
+
+
+class LeaderBackups:
+    def __init__(self, ctx: ManagerContext, transfers: TransferBroker) -> None:
+        self._ctx = ctx
+        self.locks = defaultdict[str, RepositoryLock](RepositoryLock)
+        """By repository id. Whatever writes to a repository for this swarm holds its lock."""
+        self.attempts = BackupAttempts(ctx, transfers, self.locks)
+        self._not_before_ms = ctx.now_ms + int(RECONNECT_S * 1000)
+
+    async def run(self) -> None:
+        store = self._ctx.store
+        async with TaskGroup() as group:
+            group.create_task(run_keyed_jobs(store, "volumes", self._schedules, "backup schedule"))
+            group.create_task(run_keyed_jobs(store, "repositories", self._retentions, "retention"))
+
+    def _schedules(self) -> Iterator[KeyedJob]:
+        for volume in self._ctx.store.view.volumes.by("has_backup", "yes"):
+            key = (volume.id, volume.spec.HasField("backup"))
+            yield key, partial(self._follow_schedule, volume.id)
+
+    def _retentions(self) -> Iterator[KeyedJob]:
+        for row in self._ctx.store.view.repositories:
+            yield row.id, Retention(self._ctx, row.id, self.locks[row.id]).run
+
+    async def _follow_schedule(self, volume_id: str) -> None:
+        while (volume := self._ctx.store.view.volumes.find(volume_id)) is not None:
+            try:
+                await self._step(volume)
+            except SwarmPyError:  # a failed attempt is stored, and anything else is repeated
+                await self._ctx.clock.sleep(RETRY_S)
+
+    async def _step(self, volume: Volume) -> None:
+        ctx, view = self._ctx, self._ctx.store.view
+        if self._planned(view, volume) != volume.backup:
+            await ctx.write(partial(self._update_status, volume.id))
+            return
+        due_ms = None if busy_reason(volume) else due_at_ms(volume.spec.backup, volume.backup)
+        wait_s = None if due_ms is None else (max(due_ms, self._not_before_ms) - ctx.now_ms) / 1000
+        if wait_s is not None and wait_s <= 0:
+            await self.attempts.run(volume, repository_for(volume, view.repositories))
+            return
+        seen = _versions(view, volume.id)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None if wait_s is None else min(wait_s, MAX_WAIT_S)):
+                await ctx.store.until(
+                    lambda now: _versions(now, volume.id) != seen,
+                    ("volumes", "repositories", "nodes"),
+                )
+
+    def _planned(self, view: View, volume: Volume) -> BackupStatus:
+        try:
+            check_source(volume)
+            repository_for(volume, view.repositories)
+        except SwarmPyError as obstacle:
+            return planned_status(volume, obstacle, self._ctx.now_ms)
+        return planned_status(volume, None, self._ctx.now_ms)
+
+    def _update_status(self, volume_id: str, tx: Transaction) -> None:
+        row = tx.view.volumes.get(volume_id)
+        status = self._planned(tx.view, row)
+        with tx.volumes.edit(volume_id) as volume:
+            volume.backup.CopyFrom(status)
+            if not status.ListFields():
+                volume.ClearField("backup")
+        if status.is_blocked and status.error != row.backup.error:
+            event = volume_event(row, "VolumeBackupFailed", status.error, warning=True)
+            apply_actions(tx, [event], self._ctx.ids, self._ctx.now_ms)
+
+
+def _versions(view: View, volume_id: str) -> list[int]:
+    """Return the versions of the rows that a volume's schedule depends on."""
+    volume = view.volumes.find(volume_id)
+    if volume is None:
+        return []
+    return [row.version for row in (volume, *nodes_of(view, volume).values(), *view.repositories)]

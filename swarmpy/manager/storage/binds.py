@@ -1,0 +1,127 @@
+"""Asks the nodes about the sources of a stack's bind mounts, has them create new ones, and records
+where they are.
+
+The decisions are in core/storage/binds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from swarmpy.core.auth.pod_security import runs_host_processes
+from swarmpy.core.cluster.capabilities import BIND_DIRECTORIES
+from swarmpy.core.model.binds import bind_mounts
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.service import is_one_off
+from swarmpy.core.stack.forecast import ClusterSnapshot
+from swarmpy.core.stack.history import is_good
+from swarmpy.core.storage.binds.directories import Directory, recorded, unrecorded, with_records
+from swarmpy.core.storage.binds.plan import BindPlan, plan_binds
+from swarmpy.core.storage.binds.sources import paths_to_inspect, sources_of, workloads_of
+from swarmpy.core.storage.binds.state import BindState
+from swarmpy.errors import WrongState
+from swarmpy.manager.brokers.storage import StorageBroker
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.stack_revisions import history
+from swarmpy.manager.version_gate import managers_lacking
+from swarmpy.pb.binds_pb2 import BindSource, PathState
+from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+
+async def inspect_and_plan(
+    ctx: ManagerContext,
+    broker: StorageBroker,
+    spec: StackSpec,
+    described: Sequence[BindSource],
+    *,
+    allows_host_paths: bool,
+) -> BindPlan:
+    """Return the plan for the bind mounts of a valid spec. Raises as `plan_binds`."""
+    view = ctx.store.view
+    nodes = {node.id: node for node in view.nodes if not runs_host_processes(node)}
+    if not nodes:
+        return BindPlan(spec)  # the process runtime ignores bind mounts, and says so
+    deployed, started = _deployed(view, spec.name)
+    asked: list[Node] = []
+    if allows_host_paths and not managers_lacking(view, ctx.node_id, BIND_DIRECTORIES):
+        asked = list(nodes.values())
+    paths: dict[str, Mapping[str, PathState.ValueType]] = {
+        key: {} for key in nodes.keys() - {node.id for node in asked}
+    }
+    earlier = {one.path for one in recorded(nodes.values(), spec.name)}
+    wanted = earlier.union(paths_to_inspect(sources_of(spec, described), deployed))
+    paths |= await broker.inspect_paths(asked, sorted(wanted))
+    state = BindState(nodes, paths, deployed, started, allows_host_paths)
+    cluster = ClusterSnapshot(
+        list(view.nodes),
+        list(view.tasks),
+        scheduling_context(view),
+        ctx.now_ms,
+        volume_finder(view),
+    )
+    return plan_binds(spec, described, state, cluster)
+
+
+async def create_paths(view: View, broker: StorageBroker, plan: BindPlan) -> None:
+    """Create the plan's directories. Raises WrongState if a node fails to."""
+    new_paths = {node_id: list(paths.values()) for node_id, paths in plan.create.items()}
+    for node_id, report in sorted((await broker.create_paths(new_paths)).items()):
+        if report.errors:
+            raise WrongState(
+                f"cannot create the source of a bind mount on "
+                f"{node_name(view.nodes.find(node_id), node_id)}: {report.errors[0]}",
+                remedy="create it on the node, or use a named volume; the stack has not changed",
+            )
+
+
+def record_directories(
+    tx: Transaction, stack: str, plan: BindPlan | None, removed_ids: Iterable[str]
+) -> set[Directory]:
+    """Store and return a stack's directories: those of a plan, and those of removed services."""
+    view = tx.view
+    stored = recorded(view.nodes, stack)
+    directories = set(stored if plan is None else plan.directories)
+    for service in map(view.services.get, removed_ids):
+        tasks = view.tasks.by("service_id", service.id)
+        nodes = (view.nodes.find(task.node_id) for task in tasks if task.status.started_at_ms)
+        node_ids = {node.id for node in nodes if node and not runs_host_processes(node)}
+        directories.update(unrecorded(service.spec, node_ids, stored | directories))
+    for node_id in sorted({one.node_id for one in stored ^ directories}):
+        if node := view.nodes.find(node_id):
+            with tx.nodes.edit(node_id) as edited:
+                del edited.bind_directories[:]
+                edited.bind_directories.extend(with_records(node, stack, directories))
+    return directories
+
+
+def removal_notes(view: View, directories: Collection[Directory]) -> list[str]:
+    """Return a message for each path that stays on the nodes when its stack is removed."""
+    names: dict[str, set[str]] = {}
+    for node_id, path, _ in directories:
+        names.setdefault(path, set()).add(node_name(view.nodes.find(node_id), node_id))
+    return [
+        f"bind directory {path} stays on {', '.join(sorted(names[path]))}" for path in sorted(names)
+    ]
+
+
+def _deployed(view: View, stack: str) -> tuple[dict[str, TaskSpec], set[str]]:
+    """Return a stack's task templates by name, and the sources that tasks have started with."""
+    deployed: dict[str, TaskSpec] = {}
+    started: list[TaskSpec] = []
+    for stack_id in (row.id for row in view.stacks.by("name", stack)):
+        for cron_job in view.cron_jobs.by("stack_id", stack_id):
+            deployed[cron_job.spec.name] = cron_job.spec.job.task
+        for service in view.services.by("stack_id", stack_id):
+            if not (service.cron_job_id or is_one_off(service)):
+                deployed[service.spec.name] = service.spec.task
+            tasks = view.tasks.by("service_id", service.id)
+            started += (task.spec for task in tasks if task.status.started_at_ms)
+        # Rejected tasks displace the started ones from a service's history.
+        for revision in filter(is_good, history(view, stack_id)):
+            started += (workload.task for workload in workloads_of(revision.spec).values())
+    return deployed, {mount.source for spec in started for mount in bind_mounts(spec)}

@@ -1,0 +1,126 @@
+"""Handlers that start and cancel restores of volumes from repositories."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from swarmpy.core.storage.backups.repositories import repository_for
+from swarmpy.core.storage.volumes.hold import check_available
+from swarmpy.core.validation.volumes import validate_volume
+from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
+from swarmpy.manager.api.lookup import assign_namespace, find_node
+from swarmpy.manager.api.volumes import find_volume
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.storage.backups.api import snapshot_selector
+from swarmpy.manager.storage.volumes.controllers import cluster_state
+from swarmpy.pb.backups_pb2 import CancelVolumeRestoreRequest, RestoreSnapshotRequest, VolumeRestore
+from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
+from swarmpy.store.transaction import Transaction
+
+MAX_TIME_MS: Final = 253_402_300_799_000
+"""The end of the year 9999."""
+
+
+class VolumeRestores:
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
+
+    async def restore_snapshot(self, request: RestoreSnapshotRequest) -> Volume:
+        """Start a restore, which the leader continues. The result has it in `restore`.
+
+        It replaces one that is waiting for its next attempt.
+
+        Raises:
+            InUse: the volume has a backup, a restore or a move in progress.
+            WrongState, Ambiguous, CannotBePlaced: there is no node to restore it on.
+        """
+        from swarmpy.core.storage.recovery.volume_restore import choose_node  # noqa: PLC0415  seldom used
+
+        _validate(request)
+        ctx = self._ctx
+
+        def decide(tx: Transaction) -> Volume:
+            view = tx.view
+            source, selector = snapshot_selector(view, request.volume)
+            repository = repository_for(source, view.repositories, request.repository)
+            row = self._target(tx, request)
+            check_available(row, replaces_restore=bool(row.restore.error))
+            restore = VolumeRestore(
+                id=ctx.ids.new_id(),
+                repository=repository.name,
+                owner_id=repository.owner_id,
+                namespace=selector.get("namespace", ""),
+                source=selector["volume"],
+                snapshot_id=request.snapshot_id,
+                not_after_ms=request.not_after_ms,
+                force=request.force,
+                has_requested_node=bool(request.node),
+                created_volume=row.id not in view.volumes,
+            )
+            with tx.volumes.edit(row.id) as volume:
+                volume.restore.CopyFrom(restore)
+                requested = find_node(view, request.node) if request.node else None
+                node = choose_node(volume, requested, cluster_state(view, ctx.now_ms))
+                volume.restore.node_id = node.id
+                return volume
+
+        return await ctx.write(decide)
+
+    def _target(self, tx: Transaction, request: RestoreSnapshotRequest) -> Volume:
+        if not request.into:
+            try:
+                return find_volume(tx.view, request.volume)
+            except NotFound as error:
+                remedy = f"deploy its stack first, or create it with --into {request.volume}"
+                raise NotFound(error.message, remedy=remedy) from error
+        if (row := volume_finder(tx.view)(request.into)) is not None:
+            return row
+        spec = VolumeSpec(name=request.into, scope=VOLUME_SCOPE_PINNED)
+        validate_volume(spec)
+        volume = Volume(id=self._ctx.ids.new_id(), spec=spec, has_sub_paths=True)
+        assign_namespace(tx.view, [volume])
+        return tx.volumes.create(volume)
+
+    async def cancel_volume_restore(self, request: CancelVolumeRestoreRequest) -> Volume:
+        """End a restore. The volume keeps the data that it has.
+
+        Raises:
+            WrongState: it has no restore.
+            InUse: its node is replacing the data right now.
+        """
+
+        def decide(tx: Transaction) -> Volume:
+            row = find_volume(tx.view, request.volume)
+            name = row.spec.name
+            if not row.HasField("restore"):
+                raise WrongState(f"volume {name!r} is not being restored from a repository")
+            if row.restore.is_committing and row.HasField("hold") and not row.hold.live:
+                raise InUse(
+                    f"the restore of volume {name!r} is replacing its data", remedy="wait for it"
+                )
+            with tx.volumes.edit(row.id) as volume:
+                last = volume.last_restore
+                last.CopyFrom(row.restore)
+                last.error, last.remedy, last.error_class = "the restore was cancelled", "", ""
+                last.finished_at_ms = self._ctx.now_ms
+                if row.restore.created_volume:
+                    volume.missing = f"it was not restored: {last.error}"
+                volume.ClearField("restore")
+                return volume
+
+        return await self._ctx.write(decide)
+
+
+def _validate(request: RestoreSnapshotRequest) -> None:
+    if request.snapshot_id and request.not_after_ms:
+        raise InvalidInput("a restore takes a time or a snapshot id, not both")
+    if not 0 <= request.not_after_ms <= MAX_TIME_MS:
+        raise InvalidInput("the time of the snapshot is out of range")
+    if not re.fullmatch(r"[0-9a-f]{0,64}", request.snapshot_id):
+        raise InvalidInput(
+            f"invalid snapshot id {request.snapshot_id[:80]!r}: expected hexadecimal digits",
+            remedy="see swarmpy volume snapshots",
+        )

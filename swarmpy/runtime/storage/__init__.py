@@ -1,0 +1,1 @@
+"""Reads and writes the data of volumes and host paths on a node."""

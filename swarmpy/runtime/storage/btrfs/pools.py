@@ -1,0 +1,117 @@
+"""Finds and creates a node's pools, and enlarges them while tasks write. Methods block."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import suppress
+from itertools import count
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from swarmpy.errors import SwarmPyError, WrongState
+from swarmpy.runtime.storage.btrfs.pool import Marker, Pool
+
+log = structlog.get_logger()
+
+GROWTH_CHECK_S: Final = 0.2
+GROWTH_RETRY_S: Final = 5.0
+
+
+class Pools:
+    """The pools in one directory. Nodes that share an engine share it, so each pool has a node."""
+
+    def __init__(self, root: Path, node_id: str) -> None:
+        self.root = root
+        self._node_id = node_id
+        self._lock = threading.Lock()
+        self._watched: set[Path] = set()
+        self._thread: threading.Thread | None = None
+        self._closed = threading.Event()
+
+    def volume_ids(self) -> list[str]:
+        return sorted({owner for path in self.root.glob("*.*") if (owner := self._owner(path))})
+
+    def find(self, volume_id: str) -> Pool | None:
+        """Return a volume's pool, which may be unmounted or have lost its storage."""
+        # An adopted pool has the name of another volume, so the name only decides the order.
+        paths = sorted(self.root.glob("*.*"), key=lambda path: (path.stem != volume_id, path))
+        return next((Pool(path) for path in paths if self._owner(path) == volume_id), None)
+
+    def open(self, volume_id: str) -> Pool | None:
+        """Return a volume's pool, mounted, or None if it has none. Raises WrongState."""
+        pool = self.find(volume_id)
+        return pool if pool is not None and self.mount(pool) else None
+
+    def mount(self, pool: Pool) -> bool:
+        """Mount a pool, and return False if it does not exist. Raises WrongState."""
+        if not pool.has_storage():
+            return False
+        pool.mount()
+        with self._lock:
+            self._watched.add(pool.path)
+            if self._thread is None:
+                self._thread = threading.Thread(target=self._watch, name="pools", daemon=True)
+                self._thread.start()
+        return True
+
+    def create(self, volume_id: str, pool_bytes: int) -> Pool:
+        """Create the pool of a volume for which `open` finds none."""
+        paths = (self.root / f"{volume_id}.{number}" for number in count(1))
+        pool = self.find(volume_id)
+        if pool is None:
+            self.root.mkdir(mode=0o700, exist_ok=True)
+            pool = Pool(next(filter(_claim, paths)))
+        pool.create(Marker(volume_id, self._node_id, pool_bytes))
+        self.mount(pool)
+        return pool
+
+    def adopt(self, pool: Pool, volume_id: str) -> None:
+        """Give a volume that has no pool the one of an earlier volume or node id."""
+        if self.find(volume_id) is None:
+            pool.write_marker(Marker(volume_id, self._node_id, pool.marker().pool_bytes))
+            log.info("pool_adopted", path=str(pool.path), volume_id=volume_id)
+
+    def close(self) -> None:
+        """Stop enlarging the pools. They stay mounted."""
+        self._closed.set()
+        if (thread := self._thread) is not None:
+            thread.join()
+
+    def _owner(self, path: Path) -> str:
+        """Return the volume of a pool of this node, or "". Without a marker, its name tells."""
+        pool = Pool(path)
+        try:
+            marker = pool.marker()
+        except WrongState:
+            return path.stem if pool.has_storage() else ""
+        return marker.volume_id if marker.node_id == self._node_id else ""
+
+    def _watch(self) -> None:
+        """A pool must grow between rounds too, and without a manager."""
+        checks_to_skip: dict[Path, int] = {}
+        while not self._closed.wait(GROWTH_CHECK_S):
+            with self._lock:
+                self._watched = set(filter(Path.exists, self._watched))
+                paths = list(self._watched)
+                if not paths:
+                    self._thread = None
+                    return
+            for path in paths:
+                if skipped := checks_to_skip.pop(path, 0):
+                    checks_to_skip[path] = skipped - 1
+                    continue
+                try:
+                    Pool(path).grow()
+                except (OSError, SwarmPyError) as error:
+                    if path.exists():
+                        log.warning("pool_not_enlarged", path=str(path), error=str(error))
+                    checks_to_skip[path] = round(GROWTH_RETRY_S / GROWTH_CHECK_S)
+
+
+def _claim(path: Path) -> bool:
+    with suppress(FileExistsError):
+        path.mkdir(mode=0o700)
+        return True
+    return False

@@ -1,0 +1,353 @@
+"""Implements `BackupEngine` with restic 0.14 or later."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import json
+import os
+import stat
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import Any, BinaryIO, Final, TypeVar
+
+from swarmpy.core.storage.backups.repositories import local_path, shown_location
+from swarmpy.core.storage.backups.snapshots import EMPTY_TAG, ROOT_TAG, Snapshot
+from swarmpy.errors import InUse, StorageCorrupt, StorageFull, SwarmPyError, TimedOut, WrongState
+from swarmpy.interfaces import Clock
+from swarmpy.interfaces.backups import Content, Saved
+from swarmpy.pb.backups_pb2 import RepositoryAccess
+from swarmpy.runtime.storage.restic.errors import detail, failure
+from swarmpy.runtime.storage.restic.process import READ_BYTES, Command, running
+from swarmpy.runtime.storage.restic.spool import spooled
+
+T = TypeVar("T")
+
+OPEN_S: Final = 25.0
+LIST_S: Final = 600.0
+STALL_S: Final = 1800.0
+"""How long a backup or a dump may make no progress."""
+MAINTENANCE_S: Final = 6 * 3600.0
+"""The limit for commands that keep all backups waiting. An interrupted prune damages nothing."""
+LOCK_WAITS_S: Final = (0.0, 2.0, 4.0, 8.0, 16.0, 30.0)
+MAX_KEYS: Final = 10
+"""restic tries the keys one by one, and at most 20."""
+IDS_PER_COMMAND: Final = 1000
+CACHED_SNAPSHOT_S: Final = 7 * 86400.0
+"""How long a snapshot's record stays in the cache. restic downloads it again if it needs it."""
+EMPTY_FILE: Final = ".swarmpy-empty"
+"""restic refuses to save nothing, so the snapshot of an empty directory has this file."""
+
+
+class Restic:
+    def __init__(self, cache: Path, clock: Clock) -> None:
+        self._cache = cache.absolute()
+        self._clock = clock
+        self._local_ids: dict[bytes, str] = {}
+        """Repository ids by the encrypted content of their config files."""
+
+    async def open(self, access: RepositoryAccess) -> str:
+        output = await self._run("open", access, ["cat", "config", "--no-lock"], OPEN_S)
+        found = str(_parse(output[output.find(b"{") :])["id"])
+        _require_id(access, found)
+        return found
+
+    async def init(self, access: RepositoryAccess) -> str:
+        await self._run("create a repository at", access, ["init"], 2 * OPEN_S)
+        return await self.open(access)
+
+    async def add_password(self, access: RepositoryAccess, password: str) -> bool:
+        async def add() -> bool:
+            keys = await self._run("list the keys of", access, ["key", "list", "--json"], LIST_S)
+            listed = _parse(keys[keys.find(b"[{") :])
+            access.key_hint = next((key["id"] for key in listed if key["current"]), "")
+            if len(listed) >= MAX_KEYS:
+                return False
+            with io.FileIO(os.memfd_create("password"), "r+") as file:
+                os.pwrite(file.fileno(), f"{password}\n".encode(), 0)
+                async with running(access, ["key", "add"], self._cache, stdin=file) as command:
+                    try:
+                        async with asyncio.timeout(LIST_S):
+                            await command.stdout.read()
+                            code = await command.wait()
+                    except TimeoutError:
+                        raise _timed_out("add a key to", access, command, LIST_S) from None
+            if code:
+                raise failure("add a key to", access, command.stderr_lines)
+            return True
+
+        return await self._locking(access, add)
+
+    async def backup(
+        self, access: RepositoryAccess, directory: Path, tags: Mapping[str, str], at_ms: int
+    ) -> Saved:
+        try:
+            root, is_empty = await asyncio.to_thread(_describe, directory)
+        except OSError as error:
+            raise WrongState(f"cannot read {directory}: {error.strerror}") from error
+        tags = {**tags, ROOT_TAG: root}  # restic saves only the entries of "."
+        if is_empty:
+            tags[EMPTY_TAG] = "true"
+            saved = await self.backup_stream(access, EMPTY_FILE, _empty_notice, tags, at_ms)
+            return Saved(saved.snapshot_id, 0, saved.added_bytes)
+        arguments = [*_backup_arguments(tags, at_ms), "."]
+        before = await asyncio.to_thread(_version, directory)
+        saved = await self._locking(access, partial(self._save, access, arguments, directory, None))
+        # restic misses the loss of files that it has not listed yet, as by `docker volume prune`.
+        if await asyncio.to_thread(_version, directory) != before:
+            cause = WrongState(f"{directory} was changed or removed during its backup")
+            await self._remove_incomplete(access, saved.snapshot_id, cause)
+            raise cause
+        return saved
+
+    async def backup_stream(
+        self,
+        access: RepositoryAccess,
+        name: str,
+        content: Content,
+        tags: Mapping[str, str],
+        at_ms: int,
+    ) -> Saved:
+        arguments = [*_backup_arguments(tags, at_ms), "--stdin", f"--stdin-filename={name}"]
+        async with spooled(content, self._cache) as file:
+            return await self._locking(access, partial(self._save, access, arguments, None, file))
+
+    async def snapshots(self, access: RepositoryAccess, tags: Mapping[str, str]) -> list[Snapshot]:
+        await self._require_same(access)
+        arguments = ["snapshots", "--json", "--no-lock", *_tag_arguments(tags)]
+        output = await self._run("list the snapshots in", access, arguments, LIST_S)
+        found = (_snapshot(item) for item in _parse(output) or ())
+        matching = (item for item in found if tags.items() <= item.tags.items())
+        return sorted(matching, key=lambda item: (item.at_ms, item.id))
+
+    async def restore(self, access: RepositoryAccess, snapshot: Snapshot, directory: Path) -> None:
+        if EMPTY_TAG not in snapshot.tags:
+            arguments = ["restore", "--no-lock", f"--target={directory}", "--"]
+            try:
+                await self._run("restore from", access, [*arguments, snapshot.id], None)
+            except StorageFull as error:
+                raise StorageFull(
+                    f"cannot restore snapshot {snapshot.id[:8]}: the node's disk is full",
+                    remedy="free space on the node: it needs room for a complete new copy",
+                ) from error
+        if ROOT_TAG in snapshot.tags:
+            try:
+                uid, gid, mode = snapshot.tags[ROOT_TAG].split(":")
+                os.chown(directory, int(uid), int(gid))
+                await asyncio.to_thread(directory.chmod, int(mode, 8))
+            except (OSError, ValueError, OverflowError) as error:
+                raise WrongState(f"cannot set the owner of {directory}: {error}") from error
+
+    async def dump(
+        self, access: RepositoryAccess, snapshot_id: str, name: str
+    ) -> AsyncGenerator[bytes, None]:
+        arguments = ["dump", "--no-lock", "--quiet", "--", snapshot_id, f"/{name}"]
+        async with running(access, arguments, self._cache) as command:
+            while True:
+                try:
+                    async with asyncio.timeout(STALL_S):
+                        data = await command.stdout.read(READ_BYTES)
+                except TimeoutError:
+                    raise _timed_out("read from", access, command, STALL_S) from None
+                if not data:
+                    break
+                yield data
+            if await command.wait():
+                raise failure("read from", access, command.stderr_lines)
+
+    async def forget(
+        self, access: RepositoryAccess, snapshot_ids: Sequence[str], *, prune: bool
+    ) -> None:
+        for start in range(0, len(snapshot_ids), IDS_PER_COMMAND):
+            arguments = ["forget", "--", *snapshot_ids[start : start + IDS_PER_COMMAND]]
+            run = partial(self._run, "remove snapshots from", access, arguments, LIST_S)
+            await self._locking(access, run)
+        if prune:
+            arguments = ["prune", "--quiet"]
+            await self._locking(
+                access, partial(self._run, "prune", access, arguments, MAINTENANCE_S)
+            )
+
+    async def check(self, access: RepositoryAccess, *, read_data: bool = False) -> None:
+        await self.open(access)
+        arguments = ["check", "--quiet", *(["--read-data"] if read_data else [])]
+        limit_s = None if read_data else MAINTENANCE_S
+        await self._locking(access, partial(self._run, "verify", access, arguments, limit_s))
+
+    async def _require_same(self, access: RepositoryAccess) -> None:
+        """Refuse a directory that has a different repository on this node than on the others."""
+        path = local_path(access.location)
+        if not (path and access.restic_id):
+            return
+        try:
+            config = await asyncio.to_thread((Path(path) / "config").read_bytes)
+        except OSError:
+            return  # restic reports it
+        if config not in self._local_ids:
+            self._local_ids[config] = await self.open(access)
+        _require_id(access, self._local_ids[config])
+
+    async def _locking(self, access: RepositoryAccess, run: Callable[[], Awaitable[T]]) -> T:
+        """Run a command that takes a lock. `restic unlock` removes only stale locks."""
+        await self._require_same(access)
+        for wait_s in LOCK_WAITS_S:
+            with suppress(InUse):
+                return await run()
+            await self._clock.sleep(wait_s)
+            await self._run("unlock", access, ["unlock"], LIST_S)
+        return await run()
+
+    async def _run(
+        self, action: str, access: RepositoryAccess, arguments: Sequence[str], limit_s: float | None
+    ) -> bytes:
+        """Run a command to its end, and return its output."""
+        async with running(access, arguments, self._cache) as command:
+            try:
+                async with asyncio.timeout(limit_s):
+                    output = await command.stdout.read()
+                    code = await command.wait()
+            except TimeoutError:
+                raise _timed_out(action, access, command, limit_s or 0) from None
+        if code or any(line.startswith(_IGNORED) for line in command.stderr_lines):
+            raise failure(action, access, command.stderr_lines)
+        return output
+
+    async def _save(
+        self,
+        access: RepositoryAccess,
+        arguments: Sequence[str],
+        directory: Path | None,
+        stdin: BinaryIO | None,
+    ) -> Saved:
+        await asyncio.to_thread(_expire_snapshots, self._cache, self._clock.now())
+        if stdin is not None:
+            os.lseek(stdin.fileno(), 0, os.SEEK_SET)
+        async with running(
+            access, arguments, self._cache, directory=directory, stdin=stdin
+        ) as command:
+            summary = await _summary(access, command)
+            code = await command.wait()
+        snapshot_id = summary.get("snapshot_id", "")
+        if snapshot_id and not code and not command.item_error:
+            return Saved(snapshot_id, summary["total_bytes_processed"], summary["data_added"])
+        error = failure("back up to", access, command.stderr_lines)
+        if command.item_error:
+            error = WrongState(
+                f"cannot read all data for the backup ({detail(command.item_error, access)})",
+                remedy="check the node's disk and its kernel log",
+            )
+        if snapshot_id and (command.item_error or code == _INCOMPLETE):
+            await self._remove_incomplete(access, snapshot_id, error)
+        raise error
+
+    async def _remove_incomplete(
+        self, access: RepositoryAccess, snapshot_id: str, cause: SwarmPyError
+    ) -> None:
+        try:
+            await self.forget(access, [snapshot_id], prune=False)
+        except SwarmPyError as error:
+            raise StorageCorrupt(
+                f"{cause.message}, and the incomplete snapshot {snapshot_id} remains",
+                remedy=f"do not restore it, and remove it: restic forget {snapshot_id}",
+            ) from error
+
+
+_INCOMPLETE: Final = 3
+"""The exit code of a backup that has saved a snapshot without some files."""
+_IGNORED: Final = ("ignoring error", "Ignoring error", "could not load snapshot")
+"""Some versions exit with 0 after leaving out a file or a snapshot."""
+
+
+async def _summary(access: RepositoryAccess, command: Command) -> Mapping[str, Any]:
+    """Follow a backup, and return its summary, which is empty if restic has printed none."""
+    summary: Mapping[str, Any] = {}
+    progress = None
+    loop = asyncio.get_running_loop()
+    try:
+        async with asyncio.timeout(STALL_S) as limit:
+            while line := await command.stdout.readline():
+                start = line.find(b'{"message_type"')
+                event = _parse(line[start:]) if start >= 0 else {}
+                if event.get("message_type") == "summary":
+                    summary = event
+                elif progress != (progress := (event.get("bytes_done"), event.get("files_done"))):
+                    limit.reschedule(loop.time() + STALL_S)
+    except TimeoutError:
+        raise _timed_out("back up to", access, command, STALL_S) from None
+    return summary
+
+
+def _expire_snapshots(cache: Path, now_s: float) -> None:
+    """Remove old records: restic 0.14 keeps those of snapshots that were forgotten elsewhere."""
+    for file in cache.glob("*/snapshots/*/*"):
+        with suppress(OSError):  # restic or another backup has removed it
+            if file.stat().st_mtime < now_s - CACHED_SNAPSHOT_S:
+                file.unlink()
+
+
+async def _empty_notice() -> AsyncGenerator[bytes, None]:
+    yield b"The directory was empty.\n"
+
+
+def _describe(directory: Path) -> tuple[str, bool]:
+    """Return a directory's `root` tag, and whether it is empty. restic skips sockets."""
+    status = directory.stat()
+    with os.scandir(directory) as entries:
+        modes = (entry.stat(follow_symlinks=False).st_mode for entry in entries)
+        is_empty = all(map(stat.S_ISSOCK, modes))
+    return f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}", is_empty
+
+
+def _version(directory: Path) -> tuple[int, int] | None:
+    try:
+        status = directory.stat()
+    except OSError:
+        return None
+    return status.st_ino, status.st_ctime_ns
+
+
+def _backup_arguments(tags: Mapping[str, str], at_ms: int) -> list[str]:
+    time = f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%d %H:%M:%S}.{at_ms % 1000:03}"
+    return ["backup", "--json", "--cleanup-cache", f"--time={time}", *_tag_arguments(tags)]
+
+
+def _tag_arguments(tags: Mapping[str, str]) -> list[str]:
+    pairs = [f"{key}={value}" for key, value in tags.items()]
+    assert not any("," in pair for pair in pairs), f"a tag contains a comma: {pairs}"
+    return [f"--tag={','.join(pairs)}"] if pairs else []
+
+
+def _snapshot(item: Mapping[str, Any]) -> Snapshot:
+    tags = dict(tag.partition("=")[::2] for tag in item.get("tags") or ())
+    at_ms = round(datetime.fromisoformat(item["time"]).timestamp() * 1000)
+    return Snapshot(item["id"], at_ms, tags, item.get("hostname", ""))
+
+
+def _parse(output: bytes) -> Any:
+    try:
+        return json.loads(output)
+    except ValueError as error:
+        raise WrongState(
+            f"restic has printed invalid JSON: {error}", remedy="use restic 0.14 or later"
+        ) from error
+
+
+def _require_id(access: RepositoryAccess, found: str) -> None:
+    if access.restic_id not in {"", found}:
+        raise WrongState(
+            f"{shown_location(access.location)} has repository {found[:8]}, "
+            f"but the one that was added is {access.restic_id[:8]}",
+            remedy="all nodes must see the same storage there; add another repository under a "
+            "new name",
+        )
+
+
+def _timed_out(action: str, access: RepositoryAccess, command: Command, limit_s: float) -> TimedOut:
+    last = f" ({detail(command.stderr_lines[-1], access)})" if command.stderr_lines else ""
+    return TimedOut(
+        f"cannot {action} {shown_location(access.location)}: no response in {limit_s:g} s{last}",
+        remedy="check the location, the storage, and the network between it and the node",
+    )

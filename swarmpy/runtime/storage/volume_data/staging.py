@@ -1,0 +1,180 @@
+"""A staging copy on disk, and its atomic exchange with a volume's directory.
+
+    tree/        the copy; after the commit, the data that it replaced
+    manifest.1   what `tree` contains after a complete pass; the number is the format version
+    ready.1      the inode number of `tree`, written once the copy is verified and durable
+
+The copy is committed if `tree` no longer has that inode number, so the commit is a single rename
+and needs no further record. Methods block, and raise OSError.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from swarmpy.errors import WrongState
+from swarmpy.runtime.storage.volume_data import manifest, sync
+from swarmpy.runtime.storage.volume_data.archive_reader import read_archive
+from swarmpy.runtime.storage.volume_data.entry import Totals
+from swarmpy.runtime.storage.volume_data.pipe import Pipe
+from swarmpy.runtime.storage.volume_data.syscalls import exchange, sync_file_system
+from swarmpy.runtime.storage.volume_data.tree_writer import TreeWriter, remove_entry
+
+
+@contextmanager
+def opened(directory: Path) -> Iterator[int]:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def remove_tree(path: Path) -> None:
+    with opened(path.parent) as parent:
+        remove_entry(parent, os.fsencode(path.name))
+
+
+def sync_directory(directory: Path) -> None:
+    with opened(directory) as descriptor:
+        os.fsync(descriptor)
+
+
+class StagingCopy:
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._tree = directory / "tree"
+        self._manifest = directory / f"manifest.{sync.VERSION}"
+        self._ready = directory / "ready.1"
+        self._has_received = False
+        """This object has completed a pass, so the manifest is right even if it is not durable."""
+
+    @property
+    def tree(self) -> Path:
+        return self._tree
+
+    def is_ready(self) -> bool:
+        return self._ready.exists()
+
+    def is_committed(self) -> bool:
+        if not self.is_ready():
+            return False
+        return not self._tree.exists() or self._tree_id() != int(self._ready.read_text())
+
+    def unpack(self, pipe: Pipe, like: Path | None, totals: Totals) -> None:
+        """Replace the copy with an archive. If that has no root entry, the root is as `like`."""
+        self.reset()
+        if like is not None:
+            status = like.stat()
+            os.chown(self._tree, status.st_uid, status.st_gid)
+        self._tree.chmod(0o755 if like is None else like.stat().st_mode & 0o7777)
+        with opened(self._tree) as root, TreeWriter(root) as writer:
+            read_archive(pipe.read_some, writer, totals)
+        self.finish()
+
+    def reset(self) -> None:
+        """Replace the copy with an empty directory."""
+        self._begin()
+        self._manifest.unlink(missing_ok=True)
+        remove_tree(self._tree)
+        self._tree.mkdir()
+
+    def finish(self) -> None:
+        """Make what was written since `reset` durable, and the copy ready."""
+        with opened(self._tree) as root:
+            sync_file_system(root)
+        self._mark_ready()
+
+    def update(self, pipe: Pipe, totals: Totals, on_progress: Callable[[], None]) -> None:
+        """Receive one pass, and make it durable."""
+        self.receive(pipe, totals, on_progress)
+        self.flush()
+
+    def flush(self) -> None:
+        """Make the copy durable and ready, after a complete pass."""
+        with opened(self._tree) as root:
+            sync_file_system(root)
+        self._mark_ready()
+
+    def receive(self, pipe: Pipe, totals: Totals, on_progress: Callable[[], None]) -> None:
+        """Receive one pass. After an interrupted one, the manifest is rebuilt from the tree."""
+        old, new = self._directory / "manifest.old", self._directory / "manifest.new"
+        has_manifest = self._has_received or (self.is_ready() and self._manifest.exists())
+        self._has_received = False
+        self._begin()
+        self._tree.mkdir(mode=0o700, exist_ok=True)
+        with opened(self._tree) as root:
+            if has_manifest:
+                self._manifest.replace(old)
+            else:
+                with old.open("wb") as file:
+                    for data in manifest.scan(root):
+                        pipe.check()
+                        on_progress()
+                        file.write(data)
+            with (
+                old.open("rb") as for_source,
+                old.open("rb") as known,
+                new.open("wb") as file,
+                TreeWriter(root) as writer,
+            ):
+                target = sync.Target(writer, pipe, (for_source, file), totals, on_progress)
+                target.run(manifest.Cursor(known.read))
+            new.replace(self._manifest)
+            old.unlink()
+        self._has_received = True
+
+    def commit(self, destination: Path) -> None:
+        """Make a ready copy the directory `destination`."""
+        try:
+            self._tree.rename(destination)  # succeeds if the destination is missing or empty
+        except OSError as error:
+            if error.errno not in {errno.ENOTEMPTY, errno.EEXIST}:
+                raise
+            self._exchange(destination)
+        sync_directory(destination.parent)
+        sync_directory(self._directory)
+
+    def clear(self) -> None:
+        """Remove the content. A partly removed copy is not ready."""
+        self._ready.unlink(missing_ok=True)
+        sync_directory(self._directory)
+        self._remove_tree()
+
+    def _tree_id(self) -> int:
+        return self._tree.stat().st_ino
+
+    def _remove_tree(self) -> None:
+        remove_tree(self._tree)
+
+    def _exchange(self, destination: Path) -> None:
+        try:
+            exchange(self._tree, destination)
+        except OSError as error:
+            if error.errno not in {errno.EINVAL, errno.ENOSYS}:
+                raise
+            raise WrongState(
+                f"the file system of {destination} cannot replace a directory atomically",
+                remedy="empty the volume first, or use a new volume",
+            ) from error
+
+    def _begin(self) -> None:
+        if self.is_committed():
+            raise WrongState("the staging copy is already committed", remedy="discard it first")
+        self._directory.chmod(0o700)
+        if self.is_ready():
+            self._ready.unlink()
+            sync_directory(self._directory)
+
+    def _mark_ready(self) -> None:
+        temporary = self._directory / "ready.new"
+        with temporary.open("w") as file:
+            file.write(f"{self._tree_id()}\n")
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(self._ready)
+        sync_directory(self._directory)
