@@ -2748,6 +2748,7 @@ class RemoveStackResponse(_message.Message):
 
     NAMESPACE_KEPT_FIELD_NUMBER: _builtins.int
     BIND_NOTES_FIELD_NUMBER: _builtins.int
+    VOLUME_NOTES_FIELD_NUMBER: _builtins.int
     namespace_kept: _builtins.bool
     """The namespace has users, or the caller may not delete it, so only what a Compose file can
     declare was removed.
@@ -2756,15 +2757,20 @@ class RemoveStackResponse(_message.Message):
     def bind_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """one for each bind directory that stays, with its nodes"""
 
+    @_builtins.property
+    def volume_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """one for each anonymous volume that is kept"""
+
     def __init__(
         self,
         *,
         namespace_kept: _builtins.bool = ...,
         bind_notes: _abc.Iterable[_builtins.str] | None = ...,
+        volume_notes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "namespace_kept", b"namespace_kept"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "namespace_kept", b"namespace_kept", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4328,18 +4334,22 @@ class ListVolumesRequest(_message.Message):
 
     NODE_FIELD_NUMBER: _builtins.int
     STACK_FIELD_NUMBER: _builtins.int
+    HOST_PATHS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """each filter is optional"""
     stack: _builtins.str
+    host_paths: _builtins.bool
+    """also return the records of host paths"""
     def __init__(
         self,
         *,
         node: _builtins.str = ...,
         stack: _builtins.str = ...,
+        host_paths: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["host_paths", b"host_paths", "node", b"node", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -321,6 +321,7 @@ class VolumeInventory(_message.Message):
     EXPECTED_FIELD_NUMBER: _builtins.int
     EXTERNAL_STORAGE_FIELD_NUMBER: _builtins.int
     SUBVOLUMES_FIELD_NUMBER: _builtins.int
+    ANONYMOUS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -343,6 +344,10 @@ class VolumeInventory(_message.Message):
     def subvolumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the engine names of those that are stored in a pool"""
 
+    @_builtins.property
+    def anonymous(self) -> _containers.RepeatedCompositeFieldContainer[Global___AnonymousVolumeReport]:
+        """their identities are in `identities`"""
+
     def __init__(
         self,
         *,
@@ -352,10 +357,11 @@ class VolumeInventory(_message.Message):
         expected: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         external_storage: _abc.Iterable[_builtins.str] | None = ...,
         subvolumes: _abc.Iterable[_builtins.str] | None = ...,
+        anonymous: _abc.Iterable[Global___AnonymousVolumeReport] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expected", b"expected", "external_storage", b"external_storage", "identities", b"identities", "subvolumes", b"subvolumes", "used_elsewhere", b"used_elsewhere", "volume_ids", b"volume_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "expected", b"expected", "external_storage", b"external_storage", "identities", b"identities", "subvolumes", b"subvolumes", "used_elsewhere", b"used_elsewhere", "volume_ids", b"volume_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2244,6 +2250,46 @@ class UsageReport(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___UsageReport: _TypeAlias = UsageReport  # noqa: Y015
+
+@_typing.final
+class AnonymousVolumeReport(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    SLOT_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    EMPTY_FIELD_NUMBER: _builtins.int
+    MOUNTED_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """in the engine"""
+    service_id: _builtins.str
+    """this and the next three are unset until a task here has used it"""
+    slot: _builtins.int
+    target: _builtins.str
+    """as in AnonymousVolume"""
+    task_id: _builtins.str
+    empty: _builtins.bool
+    mounted: _builtins.bool
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        service_id: _builtins.str = ...,
+        slot: _builtins.int = ...,
+        target: _builtins.str = ...,
+        task_id: _builtins.str = ...,
+        empty: _builtins.bool = ...,
+        mounted: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["empty", b"empty", "mounted", b"mounted", "name", b"name", "service_id", b"service_id", "slot", b"slot", "target", b"target", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AnonymousVolumeReport: _TypeAlias = AnonymousVolumeReport  # noqa: Y015
 
 @_typing.final
 class VolumesRemoved(_message.Message):

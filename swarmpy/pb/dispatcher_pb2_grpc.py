@@ -211,7 +211,7 @@ class DispatcherServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListRemovedSlots(self, request, context):
-        """Returns those of the slots that no longer exist, whose anonymous volumes a node then removes.
+        """Returns no slots. A node of 0.3 removes the anonymous volumes of those that are returned.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -215,6 +215,10 @@ class _VolumeBindingEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_VolumeB
     """it is on one node, as if pinned, and moves when its tasks have to"""
     VOLUME_BINDING_PER_NODE: _VolumeBinding.ValueType  # 2
     """its tasks need several nodes, so each has its own copy"""
+    VOLUME_BINDING_SHARED: _VolumeBinding.ValueType  # 3
+    """every node sees the same files"""
+    VOLUME_BINDING_DISPOSABLE: _VolumeBinding.ValueType  # 4
+    """its tasks may start without its data"""
 
 class VolumeBinding(_VolumeBinding, metaclass=_VolumeBindingEnumTypeWrapper):
     """What the leader has decided for a local volume of scope node that is not `per_node`."""
@@ -225,6 +229,10 @@ VOLUME_BINDING_BOUND: VolumeBinding.ValueType  # 1
 """it is on one node, as if pinned, and moves when its tasks have to"""
 VOLUME_BINDING_PER_NODE: VolumeBinding.ValueType  # 2
 """its tasks need several nodes, so each has its own copy"""
+VOLUME_BINDING_SHARED: VolumeBinding.ValueType  # 3
+"""every node sees the same files"""
+VOLUME_BINDING_DISPOSABLE: VolumeBinding.ValueType  # 4
+"""its tasks may start without its data"""
 Global___VolumeBinding: _TypeAlias = VolumeBinding  # noqa: Y015
 
 @_typing.final
@@ -2101,6 +2109,26 @@ class Task(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class AnonymousVolumesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -2148,6 +2176,8 @@ class Task(_message.Message):
     OFFLINE_RESTART_BAN_FIELD_NUMBER: _builtins.int
     LOOPBACK_PORTS_FIELD_NUMBER: _builtins.int
     METADATA_FIELD_NUMBER: _builtins.int
+    ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
+    WORKLOAD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2195,6 +2225,8 @@ class Task(_message.Message):
     """copied from its service at creation; empty if that has no stack"""
     offline_restart_ban: _builtins.str
     """why its agent must not restart it without a leader; empty: it may. Set only in assignments"""
+    workload: _builtins.str
+    """the name of its cron job, or of the service that a one-off task runs for; else empty"""
     @_builtins.property
     def spec(self) -> _specs_pb2.TaskSpec: ...
     @_builtins.property
@@ -2231,7 +2263,7 @@ class Task(_message.Message):
 
     @_builtins.property
     def local_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """mount sources that no volume declared, and that its node has reported as plain local volumes"""
+        """no longer set; 0.3 listed the mount sources that no volume declared and that were local"""
 
     @_builtins.property
     def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
@@ -2264,6 +2296,12 @@ class Task(_message.Message):
     @_builtins.property
     def metadata(self) -> Global___PodMetadata:
         """a replacement does not inherit it"""
+
+    @_builtins.property
+    def anonymous_volumes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Mount path, as in AnonymousVolume.target -> the engine name of its slot's volume; "" to start
+        empty. Set at creation. At other paths, its node passes on what the slot has there.
+        """
 
     def __init__(
         self,
@@ -2315,10 +2353,12 @@ class Task(_message.Message):
         offline_restart_ban: _builtins.str | None = ...,
         loopback_ports: _abc.Iterable[Global___LoopbackClaim] | None = ...,
         metadata: Global___PodMetadata | None = ...,
+        anonymous_volumes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        workload: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_offline_restart_ban", b"_offline_restart_ban", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015
@@ -2924,6 +2964,8 @@ class Volume(_message.Message):
     FOUND_ENGINE_NAMES_FIELD_NUMBER: _builtins.int
     LAST_RESTORE_FIELD_NUMBER: _builtins.int
     COPY_CHECK_FIELD_NUMBER: _builtins.int
+    HOST_PATH_FIELD_NUMBER: _builtins.int
+    ANONYMOUS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3002,6 +3044,14 @@ class Volume(_message.Message):
     def copy_check(self) -> _volume_move_pb2.CopyCheck:
         """while it is set, `missing` says what is in doubt"""
 
+    @_builtins.property
+    def host_path(self) -> Global___HostPath:
+        """set if the row records where the data at a host path is"""
+
+    @_builtins.property
+    def anonymous(self) -> Global___AnonymousVolume:
+        """set if the row records an anonymous volume"""
+
     def __init__(
         self,
         *,
@@ -3038,10 +3088,12 @@ class Volume(_message.Message):
         found_engine_names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         last_restore: _backups_pb2.VolumeRestore | None = ...,
         copy_check: _volume_move_pb2.CopyCheck | None = ...,
+        host_path: Global___HostPath | None = ...,
+        anonymous: Global___AnonymousVolume | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "claim", b"claim", "copy_check", b"copy_check", "hold", b"hold", "last_restore", b"last_restore", "move", b"move", "restore", b"restore", "spec", b"spec", "standby", b"standby"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "claim", b"claim", "copy_check", b"copy_check", "hold", b"hold", "host_path", b"host_path", "last_restore", b"last_restore", "move", b"move", "restore", b"restore", "spec", b"spec", "standby", b"standby"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "restore", b"restore", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "restore", b"restore", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3096,6 +3148,130 @@ class ClaimState(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClaimState: _TypeAlias = ClaimState  # noqa: Y015
+
+@_typing.final
+class HostPath(_message.Message):
+    """One copy of the data at a host path. The swarm never copies or deletes it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    USERS_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    @_builtins.property
+    def users(self) -> _containers.RepeatedCompositeFieldContainer[Global___PathUser]:
+        """their paths are this one, or are above or below it"""
+
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        users: _abc.Iterable[Global___PathUser] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path", "users", b"users"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HostPath: _TypeAlias = HostPath  # noqa: Y015
+
+@_typing.final
+class PathUser(_message.Message):
+    """A service or cron job that mounts a host path."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    CONSTRAINTS_FIELD_NUMBER: _builtins.int
+    workload: _builtins.str
+    """its name"""
+    source: _builtins.str
+    """as in its mount: the path, or the name of a volume that binds the path"""
+    @_builtins.property
+    def constraints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that it had when it was given this copy"""
+
+    def __init__(
+        self,
+        *,
+        workload: _builtins.str = ...,
+        source: _builtins.str = ...,
+        constraints: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["constraints", b"constraints", "source", b"source", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PathUser: _TypeAlias = PathUser  # noqa: Y015
+
+@_typing.final
+class AnonymousVolume(_message.Message):
+    """A volume that an engine created for a mount without a source, or for an image's VOLUME."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STACK_FIELD_NUMBER: _builtins.int
+    WORKLOAD_FIELD_NUMBER: _builtins.int
+    SLOT_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    TASK_SEQUENCE_FIELD_NUMBER: _builtins.int
+    SUPERSEDED_FIELD_NUMBER: _builtins.int
+    OPTIONAL_FIELD_NUMBER: _builtins.int
+    STRANDED_FIELD_NUMBER: _builtins.int
+    DISPOSABLE_FIELD_NUMBER: _builtins.int
+    EMPTY_FIELD_NUMBER: _builtins.int
+    MOUNTED_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    """the stack's name"""
+    workload: _builtins.str
+    """the name of the service or cron job; empty if it is not known"""
+    slot: _builtins.int
+    """0 in global modes, where each node has its own"""
+    target: _builtins.str
+    """the mount path, after "CONTAINER:" if its task has several containers"""
+    task_id: _builtins.str
+    """the last task that was given it"""
+    task_sequence: _builtins.int
+    """of that task"""
+    superseded: _builtins.bool
+    """its slot uses a later volume at this path"""
+    optional: _builtins.bool
+    """its slot may now start on another node, without it"""
+    stranded: _builtins.bool
+    """its node was unavailable when its slot last needed it"""
+    disposable: _builtins.bool
+    """its last task had the data policy "disposable" """
+    empty: _builtins.bool
+    mounted: _builtins.bool
+    """a container could still write to it when its node last reported"""
+    def __init__(
+        self,
+        *,
+        stack: _builtins.str = ...,
+        workload: _builtins.str = ...,
+        slot: _builtins.int = ...,
+        target: _builtins.str = ...,
+        task_id: _builtins.str = ...,
+        task_sequence: _builtins.int = ...,
+        superseded: _builtins.bool = ...,
+        optional: _builtins.bool = ...,
+        stranded: _builtins.bool = ...,
+        disposable: _builtins.bool = ...,
+        empty: _builtins.bool = ...,
+        mounted: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disposable", b"disposable", "empty", b"empty", "mounted", b"mounted", "optional", b"optional", "slot", b"slot", "stack", b"stack", "stranded", b"stranded", "superseded", b"superseded", "target", b"target", "task_id", b"task_id", "task_sequence", b"task_sequence", "workload", b"workload"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AnonymousVolume: _TypeAlias = AnonymousVolume  # noqa: Y015
 
 @_typing.final
 class LoadBalancer(_message.Message):

@@ -25,6 +25,31 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _DataPolicy:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _DataPolicyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_DataPolicy.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    DATA_POLICY_UNSPECIFIED: _DataPolicy.ValueType  # 0
+    DATA_POLICY_LOCAL: _DataPolicy.ValueType  # 1
+    """it is on one node, whatever its path or its file system suggests"""
+    DATA_POLICY_SHARED: _DataPolicy.ValueType  # 2
+    """every node sees the same files"""
+    DATA_POLICY_DISPOSABLE: _DataPolicy.ValueType  # 3
+    """a task may start without it"""
+
+class DataPolicy(_DataPolicy, metaclass=_DataPolicyEnumTypeWrapper): ...
+
+DATA_POLICY_UNSPECIFIED: DataPolicy.ValueType  # 0
+DATA_POLICY_LOCAL: DataPolicy.ValueType  # 1
+"""it is on one node, whatever its path or its file system suggests"""
+DATA_POLICY_SHARED: DataPolicy.ValueType  # 2
+"""every node sees the same files"""
+DATA_POLICY_DISPOSABLE: DataPolicy.ValueType  # 3
+"""a task may start without it"""
+Global___DataPolicy: _TypeAlias = DataPolicy  # noqa: Y015
+
 class _ContainerRestart:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -263,6 +288,26 @@ class ContainerSpec(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class DataEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: Global___DataPolicy.ValueType
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___DataPolicy.ValueType = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAME_FIELD_NUMBER: _builtins.int
     IMAGE_FIELD_NUMBER: _builtins.int
     COMMAND_FIELD_NUMBER: _builtins.int
@@ -309,6 +354,8 @@ class ContainerSpec(_message.Message):
     NO_STOP_GRACE_FIELD_NUMBER: _builtins.int
     ENVIRONMENT_ORDER_FIELD_NUMBER: _builtins.int
     SIDECAR_POSITION_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    DEVICE_NODE_IDS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique in its task"""
     image: _builtins.str
@@ -426,6 +473,14 @@ class ContainerSpec(_message.Message):
     def environment_order(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The order in which `expands` evaluates variables; each can refer only to earlier ones."""
 
+    @_builtins.property
+    def data(self) -> _containers.ScalarMap[_builtins.str, Global___DataPolicy.ValueType]:
+        """Mount path -> what its data is, in place of what the swarm would detect."""
+
+    @_builtins.property
+    def device_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The nodes that have its devices, to which the task is restricted; empty: any node."""
+
     def __init__(
         self,
         *,
@@ -475,10 +530,12 @@ class ContainerSpec(_message.Message):
         no_stop_grace: _builtins.bool = ...,
         environment_order: _abc.Iterable[_builtins.str] | None = ...,
         sidecar_position: _builtins.int = ...,
+        data: _abc.Mapping[_builtins.str, Global___DataPolicy.ValueType] | None = ...,
+        device_node_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns", "health_check", b"health_check", "host", b"host", "limits", b"limits", "liveness_probe", b"liveness_probe", "post_start", b"post_start", "pre_stop", b"pre_stop", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "startup_probe", b"startup_probe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "environment_order", b"environment_order", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "service_account_files", b"service_account_files", "sidecar_position", b"sidecar_position", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["args", b"args", "cap_add", b"cap_add", "cap_drop", b"cap_drop", "command", b"command", "configs", b"configs", "data", b"data", "device_node_ids", b"device_node_ids", "device_requests", b"device_requests", "devices", b"devices", "dns", b"dns", "environment", b"environment", "environment_from", b"environment_from", "environment_order", b"environment_order", "expands", b"expands", "extra_hosts", b"extra_hosts", "health_check", b"health_check", "host", b"host", "hostname", b"hostname", "image", b"image", "init", b"init", "labels", b"labels", "limits", b"limits", "liveness_probe", b"liveness_probe", "log_driver", b"log_driver", "log_options", b"log_options", "mounts", b"mounts", "name", b"name", "no_args", b"no_args", "no_entrypoint", b"no_entrypoint", "no_stop_grace", b"no_stop_grace", "post_start", b"post_start", "pre_stop", b"pre_stop", "pull_policy", b"pull_policy", "read_only", b"read_only", "readiness_probe", b"readiness_probe", "reservations", b"reservations", "run_as_non_root", b"run_as_non_root", "secrets", b"secrets", "service_account_files", b"service_account_files", "sidecar_position", b"sidecar_position", "startup_probe", b"startup_probe", "stdin_once", b"stdin_once", "stdin_open", b"stdin_open", "stop_grace_s", b"stop_grace_s", "stop_signal", b"stop_signal", "tty", b"tty", "user", b"user", "working_dir", b"working_dir"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -182,6 +182,7 @@ class StorageRequest(_message.Message):
     REMOVE_IMAGE_IDS_FIELD_NUMBER: _builtins.int
     INSPECT_PATHS_FIELD_NUMBER: _builtins.int
     CREATE_PATHS_FIELD_NUMBER: _builtins.int
+    SURVEY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     measure: _builtins.bool
     """also determine sizes, which reads every volume and writable layer"""
@@ -195,6 +196,10 @@ class StorageRequest(_message.Message):
     def inspect_paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def create_paths(self) -> _containers.RepeatedCompositeFieldContainer[_binds_pb2.NewPath]: ...
+    @_builtins.property
+    def survey(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """host paths, and names of engine volumes"""
+
     def __init__(
         self,
         *,
@@ -204,14 +209,52 @@ class StorageRequest(_message.Message):
         remove_image_ids: _abc.Iterable[_builtins.str] | None = ...,
         inspect_paths: _abc.Iterable[_builtins.str] | None = ...,
         create_paths: _abc.Iterable[_binds_pb2.NewPath] | None = ...,
+        survey: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "measure", b"measure", "remove_image_ids", b"remove_image_ids", "remove_task_ids", b"remove_task_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "measure", b"measure", "remove_image_ids", b"remove_image_ids", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StorageRequest: _TypeAlias = StorageRequest  # noqa: Y015
+
+@_typing.final
+class DataFacts(_message.Message):
+    """What a node has at a host path, or under the name of a volume."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: _builtins.int
+    SHARED_FIELD_NUMBER: _builtins.int
+    SPECIAL_FIELD_NUMBER: _builtins.int
+    FINGERPRINT_FIELD_NUMBER: _builtins.int
+    IDENTITY_FIELD_NUMBER: _builtins.int
+    state: _binds_pb2.PathState.ValueType
+    shared: _builtins.bool
+    """it is, or would be created, on a network file system or by a volume driver"""
+    special: _builtins.bool
+    """it is a socket, a device or a pipe"""
+    fingerprint: _builtins.str
+    """equal on two nodes only if they see the same files; may be empty"""
+    identity: _builtins.str
+    """of a volume"""
+    def __init__(
+        self,
+        *,
+        state: _binds_pb2.PathState.ValueType = ...,
+        shared: _builtins.bool = ...,
+        special: _builtins.bool = ...,
+        fingerprint: _builtins.str = ...,
+        identity: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fingerprint", b"fingerprint", "identity", b"identity", "shared", b"shared", "special", b"special", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DataFacts: _TypeAlias = DataFacts  # noqa: Y015
 
 @_typing.final
 class StorageReport(_message.Message):
@@ -237,6 +280,27 @@ class StorageReport(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class SurveyEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___DataFacts: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___DataFacts | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     STORAGE_FIELD_NUMBER: _builtins.int
     REMOVED_TASK_IDS_FIELD_NUMBER: _builtins.int
@@ -244,6 +308,7 @@ class StorageReport(_message.Message):
     ERRORS_FIELD_NUMBER: _builtins.int
     INCOMPLETE_FIELD_NUMBER: _builtins.int
     PATHS_FIELD_NUMBER: _builtins.int
+    SURVEY_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     incomplete: _builtins.bool
     """the time limit ended the removal early"""
@@ -261,6 +326,10 @@ class StorageReport(_message.Message):
     def paths(self) -> _containers.ScalarMap[_builtins.str, _binds_pb2.PathState.ValueType]:
         """for inspect_paths"""
 
+    @_builtins.property
+    def survey(self) -> _containers.MessageMap[_builtins.str, Global___DataFacts]:
+        """one that is omitted is unknown"""
+
     def __init__(
         self,
         *,
@@ -271,10 +340,11 @@ class StorageReport(_message.Message):
         errors: _abc.Iterable[_builtins.str] | None = ...,
         incomplete: _builtins.bool = ...,
         paths: _abc.Mapping[_builtins.str, _binds_pb2.PathState.ValueType] | None = ...,
+        survey: _abc.Mapping[_builtins.str, Global___DataFacts] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -599,6 +599,7 @@ class Mount(_message.Message):
     CREATE_FIELD_NUMBER: _builtins.int
     SUB_PATH_FIELD_NUMBER: _builtins.int
     NODE_IDS_FIELD_NUMBER: _builtins.int
+    TMPFS_OPTIONS_FIELD_NUMBER: _builtins.int
     type: Global___MountType.ValueType
     source: _builtins.str
     """volume name or host path; empty for tmpfs"""
@@ -622,6 +623,10 @@ class Mount(_message.Message):
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """bind only: the nodes that have the source, to which the task is restricted; empty: any node"""
 
+    @_builtins.property
+    def tmpfs_options(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """tmpfs only: mount options besides the size, the mode and ro, such as "exec" or "uid=1000" """
+
     def __init__(
         self,
         *,
@@ -637,10 +642,11 @@ class Mount(_message.Message):
         create: _builtins.bool = ...,
         sub_path: _builtins.str = ...,
         node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        tmpfs_options: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create", b"create", "in_memory", b"in_memory", "no_copy", b"no_copy", "node_ids", b"node_ids", "propagation", b"propagation", "read_only", b"read_only", "source", b"source", "sub_path", b"sub_path", "target", b"target", "tmpfs_bytes", b"tmpfs_bytes", "tmpfs_mode", b"tmpfs_mode", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create", b"create", "in_memory", b"in_memory", "no_copy", b"no_copy", "node_ids", b"node_ids", "propagation", b"propagation", "read_only", b"read_only", "source", b"source", "sub_path", b"sub_path", "target", b"target", "tmpfs_bytes", b"tmpfs_bytes", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

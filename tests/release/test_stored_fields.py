@@ -15,7 +15,7 @@ from swarmpy.pb import control_pb2
 from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, RELEASES, environment_for, release_tree
 
-SAFE_TO_IGNORE: dict[str, str] = {}
+SAFE_TO_IGNORE = {"ListVolumesRequest.host_paths": "such a manager has no records of host paths"}
 """New fields and enum values that a manager of release 0.3 may ignore -> why.
 
 Such a manager keeps an unknown field when it edits a row, and drops it when it rebuilds the

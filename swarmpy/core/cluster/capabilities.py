@@ -142,6 +142,18 @@ CUSTOM_SCALE: Final = _register(
 DASHBOARD: Final = _register(
     "dashboard", "enable the dashboard", fields=("DashboardSettings.enabled",)
 )
+DATA_LOCATIONS: Final = _register(
+    "data-locations",
+    "record where host paths and anonymous volumes are, or use x-swarmpy.data",
+    fields=(
+        "Volume.host_path", "Volume.anonymous", "Task.anonymous_volumes", "Task.workload",
+        "ContainerSpec.data", "VolumeBinding.VOLUME_BINDING_SHARED",
+        "VolumeBinding.VOLUME_BINDING_DISPOSABLE",
+    ),
+)  # fmt: skip
+DEVICE_NODES: Final = _register(
+    "device-nodes", "look for a device", fields=("ContainerSpec.device_node_ids",)
+)
 DISK_USAGE: Final = _register("disk-usage", "report disk usage or prune")
 EXTENDED_SCHEDULES: Final = _register(
     "extended-schedules",
@@ -252,6 +264,14 @@ SINGLE_SIGN_ON: Final = _register(
     "single-sign-on", "set up single sign-on", fields=("Cluster.sso", "Account.sso")
 )
 SUB_PATHS: Final = _register("sub-paths", "mount a sub-path of a volume")
+TMPFS_OPTIONS: Final = _register_for_tasks(
+    "tmpfs-options",
+    "set options of a tmpfs other than its size and mode",
+    lambda spec: any(
+        mount.tmpfs_options for container in all_containers(spec) for mount in container.mounts[:]
+    ),
+    fields=("Mount.tmpfs_options",),
+)
 TRANSFERS: Final = _register("transfers", "transfer images or volumes")
 TRUSTED_PROXIES: Final = _register(
     "trusted-proxies", "trust an HTTP proxy", fields=("ClusterSpec.trusted_proxies",)

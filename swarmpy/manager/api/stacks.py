@@ -7,7 +7,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.container.images import NO_DIGESTS, validate_digests
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
@@ -18,7 +17,6 @@ from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.port_forecast import PortState
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.binds.plan import BindPlan, without_node_ids
-from swarmpy.core.storage.binds.sources import sources_of
 from swarmpy.core.storage.notes import VolumeNote
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InUse, NotFound, StateConflict
@@ -37,7 +35,6 @@ from swarmpy.manager.api.volumes import (
     redeclare_volume,
     remove_stack_volumes,
 )
-from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
@@ -56,6 +53,7 @@ from swarmpy.manager.queries.stack_state import (
 from swarmpy.manager.storage.binds import (
     create_paths,
     inspect_and_plan,
+    needs_plan,
     record_directories,
     removal_notes,
 )
@@ -415,19 +413,19 @@ class Stacks:
 
     async def _plan_binds(self, request: DeployStackRequest) -> tuple[BindPlan | None, int]:
         """Return the plan for a stack's bind mounts if it has any, and the index to check."""
-        may_have_binds = request.revision or sources_of(request.spec, request.bind_sources)
-        if self._broker is None or not may_have_binds:
+        if self._broker is None or not (
+            request.revision or needs_plan(request.spec, request.bind_sources)
+        ):
             return None, request.check_index
         view = await self._ctx.read()
         spec, _ = _requested(view, request)
-        if not sources_of(spec, request.bind_sources):
+        if not needs_plan(spec, request.bind_sources):
             return None, request.check_index
         validate_stack(spec)
         stack = next(iter(view.stacks.by("name", spec.name)), Stack())
         index = stack_revisions.index(view, stack.id)
-        level = enforced_level(view, stack, is_administrator=caller_may(view, EVERYTHING))
         binds = await inspect_and_plan(
-            self._ctx, self._broker(), spec, request.bind_sources, allows_host_paths=not level
+            self._ctx, self._broker(), spec, request.bind_sources, volume_finder(view)
         )
         # A concurrent deployment may have created the same directories on another node.
         return binds, request.check_index or (index if binds.create else 0)

@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from swarmpy.core.auth.pod_security import runs_host_processes
+from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import BIND_DIRECTORIES
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_one_off
+from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.stack.history import is_good
 from swarmpy.core.storage.binds.directories import Directory, recorded, unrecorded, with_records
@@ -20,17 +22,23 @@ from swarmpy.core.storage.binds.plan import BindPlan, plan_binds
 from swarmpy.core.storage.binds.sources import paths_to_inspect, sources_of, workloads_of
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.errors import WrongState
+from swarmpy.manager.api.lookup import caller_may
+from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.stack_revisions import history
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.binds_pb2 import BindSource, PathState
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Node, Stack
 from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
+
+
+def needs_plan(spec: StackSpec, described: Sequence[BindSource]) -> bool:
+    """Return whether a deployment has to call `inspect_and_plan`."""
+    return bool(sources_of(spec, described))
 
 
 async def inspect_and_plan(
@@ -38,11 +46,16 @@ async def inspect_and_plan(
     broker: StorageBroker,
     spec: StackSpec,
     described: Sequence[BindSource],
-    *,
-    allows_host_paths: bool,
+    find_volume: VolumeLookup,
 ) -> BindPlan:
-    """Return the plan for the bind mounts of a valid spec. Raises as `plan_binds`."""
+    """Return the plan for the bind mounts of a valid spec. Raises as `plan_binds`.
+
+    `find_volume` knows where the stack's existing data is.
+    """
     view = ctx.store.view
+    stack = next(iter(view.stacks.by("name", spec.name)), Stack())
+    is_administrator = caller_may(view, EVERYTHING)
+    allows_host_paths = not enforced_level(view, stack, is_administrator=is_administrator)
     nodes = {node.id: node for node in view.nodes if not runs_host_processes(node)}
     if not nodes:
         return BindPlan(spec)  # the process runtime ignores bind mounts, and says so
@@ -62,7 +75,7 @@ async def inspect_and_plan(
         list(view.tasks),
         scheduling_context(view),
         ctx.now_ms,
-        volume_finder(view),
+        find_volume,
     )
     return plan_binds(spec, described, state, cluster)
 
