@@ -20,7 +20,6 @@ from swarmpy.agent.network.routes import RouteReport, RouteSync
 from swarmpy.agent.pressure_watch import PressureWatch
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.storage.requests import serve_storage_request
-from swarmpy.agent.storage.slot_cleanup import clean_up_slots
 from swarmpy.agent.storage.volumes.inventory import VolumeSync
 from swarmpy.agent.stream import Stream
 from swarmpy.agent.swarm_time import SwarmTime
@@ -172,7 +171,6 @@ class Session:
                 group.create_task(self._send_heartbeats(heartbeat_s))
                 group.create_task(self._components.reporter.run(self._call.send))
                 group.create_task(self._send_descriptions())
-                group.create_task(self._clean_up_slots())
                 group.create_task(
                     self._send_changes("closed_ports", self._components.routes.closed_ports)
                 )
@@ -335,10 +333,6 @@ class Session:
             check.result().MergeFrom(host)
             found.probes.append(check.result())
         return found
-
-    async def _clean_up_slots(self) -> None:
-        parts = self._components
-        await clean_up_slots(self._stub, parts.runtime, parts.clock, parts.worker.slots)
 
     async def _send_descriptions(self) -> None:
         while True:

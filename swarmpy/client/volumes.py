@@ -24,9 +24,14 @@ class VolumeCalls(Calls):
         request = CreateVolumeRequest(spec=spec)
         return await self._connection.write(lambda c: c.CreateVolume, request)
 
-    async def volumes(self, *, node: str = "", stack: str = "") -> list[VolumeSummary]:
-        """List all volumes, or those of one node or stack, with their users."""
-        request = ListVolumesRequest(node=node, stack=stack)
+    async def volumes(
+        self, *, node: str = "", stack: str = "", host_paths: bool = False
+    ) -> list[VolumeSummary]:
+        """List all volumes, or those of one node or stack, with their users.
+
+        With `host_paths`, the records of where written host paths are come too.
+        """
+        request = ListVolumesRequest(node=node, stack=stack, host_paths=host_paths)
         return list((await self._connection.read(lambda c: c.ListVolumes, request)).volumes)
 
     async def volume(self, ref: str) -> VolumeSummary:

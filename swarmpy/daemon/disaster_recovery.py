@@ -231,7 +231,7 @@ def require_volume_data(tx: Transaction, view: View) -> None:
     A volume has no identity if release 0.2 wrote the backup, or ran its node.
     """
     for row in view.volumes:
-        if row.node_ids and not row.identity:
+        if row.node_ids and not (row.identity or row.HasField("host_path")):
             with tx.volumes.edit(row.id) as volume:
                 volume.identity = ANY_IDENTITY
 
@@ -244,7 +244,7 @@ def check_volume_copies(tx: Transaction, view: View, removed: Collection[str]) -
     """
     nodes = view.nodes.by_id()
     kept = {key: node for key, node in nodes.items() if key not in removed}
-    for row in filter(is_bound, view.volumes):
+    for row in (row for row in view.volumes if is_bound(row) and not row.HasField("host_path")):
         with tx.volumes.edit(row.id) as volume:
             copy_check.begin(volume, nodes, kept)
             if volume.HasField("standby"):  # its nodes have had newer snapshots since

@@ -20,7 +20,7 @@ from swarmpy.core.container.pushed_images import subject_of
 from swarmpy.core.model.binds import bind_locations
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.volumes import has_separate_copies
+from swarmpy.core.model.volumes import has_separate_copies, is_bound
 from swarmpy.core.storage.backups.repositories import shown_location
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot
 from swarmpy.core.storage.recovery.lost_hosts import recover
@@ -219,7 +219,9 @@ def _data_without_backup(view: View) -> Iterator[str]:
     if names := sorted(row.spec.name for row in separate if not row.removing):
         yield f"these volumes have one copy per node and start empty: {', '.join(names)}"
     for user in (*view.services, *view.cron_jobs):
-        if paths := sorted({location.source for location in bind_locations(task_spec(user))}):
+        rows = filter(is_bound, view.volumes.by("workload", user.spec.name))
+        recorded = {row.host_path.path for row in rows if row.HasField("host_path")}
+        if paths := sorted(recorded.union(one.source for one in bind_locations(task_spec(user)))):
             yield (
                 f"{user.spec.name} waits for {', '.join(paths)}, which is in no backup; put it on "
                 "a node and deploy the stack again"

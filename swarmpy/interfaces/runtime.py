@@ -3,20 +3,26 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Protocol
 
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.file_versions import is_live, newest_id
-from swarmpy.core.model.slots import SlotId
 from swarmpy.core.storage.writers import MountConflict
 from swarmpy.interfaces.overlay import Bridge
 from swarmpy.interfaces.volume_data import VolumeData
 from swarmpy.interfaces.volume_snapshots import VolumeSnapshots
 from swarmpy.pb.binds_pb2 import NewPath, PathState
-from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions, TerminalSize
+from swarmpy.pb.dispatcher_pb2 import (
+    AnonymousVolumeReport,
+    ExecInput,
+    ExecOutput,
+    LogLine,
+    LogOptions,
+    TerminalSize,
+)
 from swarmpy.pb.objects_pb2 import (
     Config,
     Network,
@@ -27,7 +33,7 @@ from swarmpy.pb.objects_pb2 import (
     Volume,
 )
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
-from swarmpy.pb.storage_pb2 import NodeStorage
+from swarmpy.pb.storage_pb2 import DataFacts, NodeStorage
 from swarmpy.pb.types_pb2 import FileReference
 
 
@@ -255,11 +261,20 @@ class Runtime(Protocol):
         Anonymous volumes stay for the next task of the slot, except those of a Kubernetes pod.
         """
 
-    async def anonymous_volume_slots(self) -> frozenset[SlotId]:
-        """Return the slots that have anonymous volumes here. Raises EngineUnavailable."""
+    async def anonymous_volumes(
+        self, names: Collection[str] = ()
+    ) -> list[tuple[AnonymousVolumeReport, str]]:
+        """Return the anonymous volumes of this node's slots, and those of `names` that exist.
 
-    async def remove_anonymous_volumes(self, slot: SlotId) -> None:
-        """Remove those of a slot that no container mounts. Raises EngineUnavailable."""
+        Each comes with its identity. Raises EngineUnavailable.
+        """
+
+    async def survey(self, keys: Sequence[str]) -> Mapping[str, DataFacts]:
+        """Return what each host path or volume name holds here. One that is omitted is unknown.
+
+        Raises:
+            EngineUnavailable: the engine does not answer.
+        """
 
     def remove_files(self, task_id: str) -> None:
         """Remove the configs and secrets of a task whose containers will not run again."""

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from swarmpy.core.auth.users import is_of_user
 from swarmpy.core.model.claims import is_retained
+from swarmpy.core.model.volumes import is_derived
 from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.manager.auth.namespaces import name_of
@@ -67,7 +68,7 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
             return False
         if table == "volumes":  # a stack's volumes outlive the revisions that defined them
             is_per_slot = row.service_id or row.spec.scope == VOLUME_SCOPE_SLOT
-            return not (is_deployed or is_retained(row) or is_per_slot)
+            return not (is_deployed or is_retained(row) or is_per_slot or is_derived(row))
         if table == "services":
             return not row.cron_job_id and is_pod(row.spec)
         if table == "cron_jobs":

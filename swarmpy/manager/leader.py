@@ -91,7 +91,7 @@ class LeaderState:
         async with TaskGroup() as group:
             for controller_class in self._controllers:
                 controller = controller_class(self._ctx.store, self._ctx.clock, self._ctx.ids)
-                controller.kubernetes = self._ctx.kubernetes
+                controller.kubernetes, controller.storage = self._ctx.kubernetes, self.storage
                 group.create_task(controller.run(), name=controller_class.__name__)
             for name, job in self._jobs().items():
                 group.create_task(rerun_if_refused(job, self._ctx.clock, name), name=name)

@@ -3157,7 +3157,16 @@ class HostPath(_message.Message):
 
     PATH_FIELD_NUMBER: _builtins.int
     USERS_FIELD_NUMBER: _builtins.int
+    STACK_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
+    UNVERIFIED_FIELD_NUMBER: _builtins.int
     path: _builtins.str
+    stack: _builtins.str
+    """the name of the stack that last wrote to it"""
+    hostname: _builtins.str
+    """of its node; identifies the host if it joins again as a new node"""
+    unverified: _builtins.bool
+    """no node has told yet what kind of file system it is on"""
     @_builtins.property
     def users(self) -> _containers.RepeatedCompositeFieldContainer[Global___PathUser]:
         """their paths are this one, or are above or below it"""
@@ -3167,10 +3176,13 @@ class HostPath(_message.Message):
         *,
         path: _builtins.str = ...,
         users: _abc.Iterable[Global___PathUser] | None = ...,
+        stack: _builtins.str = ...,
+        hostname: _builtins.str = ...,
+        unverified: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hostname", b"hostname", "path", b"path", "stack", b"stack", "unverified", b"unverified", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3185,10 +3197,13 @@ class PathUser(_message.Message):
     WORKLOAD_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     CONSTRAINTS_FIELD_NUMBER: _builtins.int
+    LOCAL_FIELD_NUMBER: _builtins.int
     workload: _builtins.str
     """its name"""
     source: _builtins.str
     """as in its mount: the path, or the name of a volume that binds the path"""
+    local: _builtins.bool
+    """its data policy was "local" then"""
     @_builtins.property
     def constraints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """those that it had when it was given this copy"""
@@ -3199,10 +3214,11 @@ class PathUser(_message.Message):
         workload: _builtins.str = ...,
         source: _builtins.str = ...,
         constraints: _abc.Iterable[_builtins.str] | None = ...,
+        local: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["constraints", b"constraints", "source", b"source", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["constraints", b"constraints", "local", b"local", "source", b"source", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

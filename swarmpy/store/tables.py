@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
+from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.claims import persistent_volume_name
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes_index import index_terms
@@ -16,7 +17,12 @@ from swarmpy.core.model.labels import first_label, label_strings
 from swarmpy.core.model.references import files_of, networks_of
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.standby import has_standby_work, standby_holder_ids
-from swarmpy.core.model.volumes import mounted_volumes, names_of
+from swarmpy.core.model.volumes import (
+    bound_path,
+    lookup_keys,
+    mounted_volumes,
+    workloads_using,
+)
 from swarmpy.core.routes.status import match_keys
 from swarmpy.pb.backups_pb2 import Repository
 from swarmpy.pb.images_pb2 import PushedImage
@@ -112,6 +118,11 @@ def _rollout_phases(service: Service) -> tuple[str, ...]:
     return ("pulling",) if pull.node_ids and not pull.complete else ()
 
 
+def _volume_kind(volume: Volume) -> tuple[str, ...]:
+    derived = tuple(name for name in ("host_path", "anonymous") if volume.HasField(name))
+    return derived or (("binds_path",) if bound_path(volume.spec) else ())
+
+
 SCHEMAS: tuple[Schema, ...] = (
     Schema("clusters", "cluster", Cluster, {}),
     Schema(
@@ -134,6 +145,9 @@ SCHEMAS: tuple[Schema, ...] = (
             "file": lambda service: files_of((service.spec, service.previous_spec)),
             "network": lambda service: networks_of((service.spec, service.previous_spec)),
             "volume": lambda service: tuple(mounted_volumes(service.spec.task)),
+            "has_bind_mount": lambda service: (
+                ("yes",) if any(True for _ in bind_mounts(service.spec.task)) else ()
+            ),
             "has_volume_error": lambda service: ("yes",) if service.volume_error else (),
             "rollout": _rollout_phases,
             "prioritized": lambda service: ("yes",) if service.spec.task.priority else (),
@@ -207,7 +221,14 @@ SCHEMAS: tuple[Schema, ...] = (
         "volume",
         Volume,
         {
-            "name": names_of,
+            "name": lookup_keys,
+            "workload": workloads_using,
+            "anonymous_slot": lambda volume: (
+                (f"{volume.anonymous.workload}.{volume.anonymous.slot}",)
+                if volume.HasField("anonymous")
+                else ()
+            ),
+            "kind": _volume_kind,
             "persistent_volume": lambda volume: tuple(
                 filter(None, [persistent_volume_name(volume)])
             ),

@@ -7,10 +7,11 @@ from __future__ import annotations
 import hashlib
 import math
 import posixpath
-from collections.abc import Callable, Collection, Iterator, MutableMapping
+from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
+from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
 from swarmpy.core.storage.binds.tree import PLACEHOLDERS, check_tree
@@ -24,6 +25,7 @@ from swarmpy.pb.binds_pb2 import (
     NewPath,
     PathState,
 )
+from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME, Mount
 from swarmpy.runtime.storage.anonymous_volumes import (
     AnonymousVolumes,
@@ -44,6 +46,8 @@ class HostPaths:
         self._runtime = runtime
         self._created: set[str] = set()
         """Paths that are in both `directories` and `paths`. Deleting either entry deletes both."""
+        self.network_paths: set[str] = set()
+        """The mount points of network file systems."""
         self._assumed: set[str] = set()
         """Directories that exist because of `has_other_paths`. They have unlisted content."""
 
@@ -65,6 +69,17 @@ class HostPaths:
             return PATH_STATE_PRESENT
         exists = files or any(_is_within(other, path) for other in runtime.directories)
         return PATH_STATE_EMPTY if exists else PATH_STATE_MISSING
+
+    def facts(self, path: str) -> DataFacts:
+        """A path that exists only because of `has_other_paths` is the same on every node."""
+        runtime, state = self._runtime, self.state(path)
+        is_listed = path in runtime.paths or (
+            path in runtime.directories and path not in self._assumed
+        )
+        is_assumed = state == PATH_STATE_PRESENT and runtime.has_other_paths and not is_listed
+        fingerprint = "" if state == PATH_STATE_MISSING else runtime.volume_data._engine_id
+        is_shared = is_assumed or any(_is_within(path, one) for one in self.network_paths)
+        return DataFacts(state=state, shared=is_shared, fingerprint=fingerprint)
 
     def exists(self, path: str) -> bool:
         return self.state(path) != PATH_STATE_MISSING
@@ -188,8 +203,6 @@ class FakeMounts:
         self._clock = clock
         self._check_available = check_available
         self._containers: dict[FakeContainer, ContainerStorage] = {}
-        self._volumes: dict[str, Files] = {}
-        """The anonymous volumes by name."""
         self._volume_count = 0
         self._ephemeral: dict[str, dict[str, Files]] = {}
         """By task id and source."""
@@ -263,7 +276,7 @@ class FakeMounts:
         """Return None if the container has no mount at this path."""
         storage, target = self._containers[fake], posixpath.normpath(target)
         if target in storage.anonymous:
-            return self._volumes[storage.anonymous[target]]
+            return self._runtime.volume_data.create_external(storage.anonymous[target])
         mounts = (one for one in fake.spec.mounts if posixpath.normpath(one.target) == target)
         if (mount := next(mounts, None)) is None:
             return None
@@ -291,7 +304,6 @@ class FakeMounts:
         return found
 
     def stored(self) -> Iterator[Files]:
-        yield from self._volumes.values()
         yield from self.host_paths.stored()
 
     # --- VolumeEngine
@@ -305,23 +317,53 @@ class FakeMounts:
         found = (one for one in self._containers if one.name == name and one.task.id == task_id)
         return next(map(self._volumes_of, found), None)
 
-    async def has_volume(self, name: str) -> bool:
+    async def survey(self, names: Collection[str]) -> Mapping[str, DataFacts]:
         self._check_available()
-        return name in self._volumes
+        return {name: self._facts(name) for name in names}
+
+    async def mounted(self) -> Collection[str]:
+        now = self._clock.monotonic()
+        live = (one for one in self._containers if one.started_at is None or one.is_running(now))
+        return {name for fake in live for name in self._containers[fake].anonymous.values()}
+
+    def anonymous_names(self, task_id: str) -> list[str]:
+        own = (storage for fake, storage in self._containers.items() if fake.task.id == task_id)
+        return [name for storage in own for name in storage.anonymous.values()]
+
+    async def remove_slot(self, slot: SlotId) -> None:
+        for record in self._records.load():
+            if record.slot_id == slot:
+                await self.remove_volume(record.name)
+        await self.anonymous_volumes.reports(())
 
     async def remove_volume(self, name: str) -> bool:
         self._check_available()
         if any(name in storage.anonymous.values() for storage in self._containers.values()):
             return False
-        self._volumes.pop(name, None)
+        self._runtime.volume_data.delete(name)
         return True
 
     # --- internals
 
+    def _facts(self, name: str) -> DataFacts:
+        if name.startswith("/"):
+            return self.host_paths.facts(name)
+        data = self._runtime.volume_data
+        if (found := data.stored().get(key := data.key_of(name))) is None:
+            return DataFacts(state=PATH_STATE_MISSING)
+        return DataFacts(
+            state=PATH_STATE_PRESENT
+            if data._files(key) or not found.is_local
+            else PATH_STATE_EMPTY,
+            shared=not found.is_local and not data._device_of(name),
+            fingerprint=found.identity,
+            identity=found.identity,
+        )
+
     def _new_volume(self) -> str:
         self._volume_count += 1
         name = hashlib.sha256(f"{self._node_id}/{self._volume_count}".encode()).hexdigest()
-        self._volumes[name] = {}
+        self._runtime.volume_data.create_external(name, name)
         return name
 
     def _engine_name(self, fake: FakeContainer, mount: Mount) -> str:

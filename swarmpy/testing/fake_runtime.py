@@ -24,16 +24,23 @@ from functools import partial
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import all_containers, is_pod
 from swarmpy.core.model.slots import SlotId, slot_id
-from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.model.volumes import GENERATED_NAME, engine_name
 from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.core.storage.writers import MountConflict, is_same_slot, shared_source
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
 from swarmpy.pb.binds_pb2 import NewPath, PathState
-from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions, TerminalSize
+from swarmpy.pb.dispatcher_pb2 import (
+    AnonymousVolumeReport,
+    ExecInput,
+    ExecOutput,
+    LogLine,
+    LogOptions,
+    TerminalSize,
+)
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.pb.storage_pb2 import NodeStorage, StoredImage
+from swarmpy.pb.storage_pb2 import DataFacts, NodeStorage, StoredImage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.pause.pauses import Pauses
 from swarmpy.testing._fake_mounts import FakeMounts
@@ -363,11 +370,20 @@ class FakeRuntime:
 
     async def anonymous_volume_slots(self) -> frozenset[SlotId]:
         self._check_available()
-        return await self._mounts.anonymous_volumes.slots() | self.anonymous_slots
+        await self._mounts.anonymous_volumes.reports(())
+        return frozenset(self.anonymous_slots)
+
+    async def anonymous_volumes(
+        self, names: Collection[str] = ()
+    ) -> list[tuple[AnonymousVolumeReport, str]]:
+        return await self._mounts.anonymous_volumes.reports(names)
+
+    async def survey(self, keys: Sequence[str]) -> Mapping[str, DataFacts]:
+        return await self._mounts.survey(keys)
 
     async def remove_anonymous_volumes(self, slot: SlotId) -> None:
         self._check_available()
-        await self._mounts.anonymous_volumes.remove_slot(slot)
+        await self._mounts.remove_slot(slot)
         if all(slot_id(fake.task) != slot for fake in self._containers.values()):
             self.anonymous_slots.discard(slot)  # a test may have added it without a volume
 
@@ -386,6 +402,7 @@ class FakeRuntime:
             replace(found, used_elsewhere=any(user is not self for user in data.users(found.name)))
             for found in data.stored().values()
             if not self.volume_snapshots.is_unreadable(found.name)
+            if found.volume_id or not GENERATED_NAME.fullmatch(found.name)
         ]
 
     async def volume_identity(self, name: str) -> str:
@@ -417,7 +434,7 @@ class FakeRuntime:
             self.volume_snapshots.drop_if_empty(volume.id)
 
     async def remove_all(self) -> None:
-        """Remove every container and the anonymous volumes."""
+        """Remove every container and the empty anonymous volumes."""
         for task_id, _ in list(self._containers):
             await self.remove(task_id)
         if self.anonymous_slots:

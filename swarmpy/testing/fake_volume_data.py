@@ -377,7 +377,8 @@ def mounted_names(runtime: FakeRuntime, task_id: str) -> list[str]:
     """Return the engine names of a prepared task's volumes."""
     declared = runtime.prepared[task_id].volumes
     sources = dict.fromkeys((*declared, *mounted_volumes(runtime.made[task_id].spec)))
-    return [engine_name(declared[source]) if source in declared else source for source in sources]
+    names = [engine_name(declared[source]) if source in declared else source for source in sources]
+    return list(dict.fromkeys((*names, *runtime._mounts.anonymous_names(task_id))))  # noqa: SLF001
 
 
 def _size(files: Files) -> int:

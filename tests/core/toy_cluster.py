@@ -15,7 +15,7 @@ from swarmpy.core.model.actions import AllocateTask, AssignTask
 from swarmpy.core.model.service import is_pulling
 from swarmpy.core.model.task import is_live, is_terminated, occupies_slot, should_run
 from swarmpy.core.orchestrator.eviction import is_eligible_node
-from swarmpy.core.storage.affinity import VolumeAffinityResolver
+from swarmpy.core.storage.affinity import AffinityState, VolumeAffinityResolver
 from swarmpy.ids import IdSource
 from swarmpy.manager.api.service_changes import set_spec
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
@@ -298,7 +298,9 @@ class ToyCluster:
         return True
 
     def _allocate(self, task: Task) -> bool:
-        affinity = VolumeAffinityResolver(self.view.tasks, volume_finder(self.view)).resolve(task)
+        affinity = VolumeAffinityResolver(
+            AffinityState(self.view.tasks, volume_finder(self.view))
+        ).resolve(task)
         if affinity.conflict:
             return False
         with self.change() as tx:

@@ -25,7 +25,7 @@ async def serve_storage_request(
     request: StorageRequest,
 ) -> StorageReport:
     """Return the report for a request. A failure is listed in it and stops no other removal."""
-    if request.inspect_paths or request.create_paths:
+    if request.survey or request.inspect_paths or request.create_paths:
         return await _serve_paths(runtime, request)
     report = StorageReport(request_id=request.id)
     if not request.remove_task_ids and not request.remove_image_ids:
@@ -60,6 +60,11 @@ async def serve_storage_request(
 
 
 async def _serve_paths(runtime: Runtime, request: StorageRequest) -> StorageReport:
+    if request.survey:
+        try:
+            return StorageReport(request_id=request.id, survey=await runtime.survey(request.survey))
+        except (SwarmPyError, OSError) as error:
+            return StorageReport(request_id=request.id, errors=[str(error)])
     found = await runtime.inspect_paths(list(request.inspect_paths))
     report = StorageReport(request_id=request.id, paths=found)
     for new in request.create_paths:

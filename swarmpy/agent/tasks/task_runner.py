@@ -372,6 +372,8 @@ class TaskRunner:
     # --- reporting
 
     async def _report(self, status: TaskStatus) -> None:
+        if status.has_anonymous_volumes and status.state != self.status.state:
+            self._context.inventory_due.set()
         """Checkpoint a status, then send it."""
         is_recoverable = status.state in RECOVERABLE_STATES and not status.containers
         if not is_recoverable and not self._try_checkpoint(status):

@@ -17,7 +17,6 @@ from swarmpy.agent.storage.volumes.inventory import VolumeSync
 from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.agent.tasks.task_runner import RunnerContext, TaskRunner
 from swarmpy.core.container.state import Container
-from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemoval, AssignmentSet
 from swarmpy.pb.http_pb2 import TaskTraffic
@@ -88,10 +87,6 @@ class Worker:
 
     def tasks_matching(self, matches: Callable[[TaskSpec], bool]) -> list[Task]:
         return [runner.task for runner in self._runners.values() if matches(runner.assigned.spec)]
-
-    def slots(self) -> set[SlotId]:
-        """Return the slots of all local tasks, including terminated ones."""
-        return {slot_id(runner.assigned) for runner in self._runners.values()}
 
     def networks(self) -> list[Network]:
         return list(self._context.dependencies.networks.values())

@@ -321,7 +321,7 @@ def rm(
     volumes: Annotated[
         bool,
         typer.Option(
-            "--volumes", help="Also delete the services' per-slot volumes and their data."
+            "--volumes", help="Also delete the services' slot volumes and anonymous volumes."
         ),
     ] = False,
 ) -> None:

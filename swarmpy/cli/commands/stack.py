@@ -236,7 +236,7 @@ def rm(
             rows = listed_volumes(client, stack=stack) if volumes else []
             response = client.remove_stack(stack, volumes=volumes)
             render.echo(stack)
-            for note in response.bind_notes:
+            for note in (*response.volume_notes, *response.bind_notes):
                 render.note(note)
             if response.namespace_kept:
                 rows = [row for row in rows if not row.standalone]

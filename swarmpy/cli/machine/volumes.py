@@ -52,7 +52,10 @@ def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: boo
 def _check_bind_sources(client: SyncClient, node: Node, *, force: bool) -> None:
     specs = [row.spec.task for row in client.services().services]
     specs += (item.cron_job.spec.job.task for item in client.cron_jobs())
-    paths, name = ", ".join(sources_only_on(node.id, specs)), inventory.node_name(node)
+    rows = (item.volume for item in client.volumes(node=node.id, host_paths=True))
+    recorded = {row.host_path.path for row in rows if row.host_path.users}
+    paths = ", ".join(sorted(recorded.union(sources_only_on(node.id, specs))))
+    name = inventory.node_name(node)
     if paths and not force:
         raise InUse(
             f"only {name} has these sources of bind mounts, which would leave the swarm: {paths}",
@@ -64,7 +67,13 @@ def _check_bind_sources(client: SyncClient, node: Node, *, force: bool) -> None:
 
 
 def _volumes_on(client: SyncClient, node: Node) -> list[Volume]:
-    return [item.volume for item in client.volumes(node=node.id) if not item.volume.removing]
+    """Return the volumes whose data must not leave unasked. An optional one may."""
+    rows = (item.volume for item in client.volumes(node=node.id))
+    return [
+        row
+        for row in rows
+        if not (row.removing or (row.anonymous.optional and not row.anonymous.stranded))
+    ]
 
 
 def check_moved(client: SyncClient, node: Node, *, force: bool) -> None:

@@ -12,7 +12,11 @@ from collections.abc import Iterable
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.core.model.binds import sources_only_on
-from swarmpy.core.model.volumes import follows_tasks, is_bound, volumes_empty_elsewhere
+from swarmpy.core.model.volumes import (
+    follows_tasks,
+    keeps_tasks_waiting,
+    volumes_empty_elsewhere,
+)
 from swarmpy.errors import InvalidInput, WrongState
 
 MAX_LINE_CHARS = 4096
@@ -62,9 +66,12 @@ def confirm_drain(client: SyncClient, nodes: Iterable[str], *, force: bool = Fal
 
 def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     """Warn about the volumes that stay on a node. Return whether any is bound to it."""
-    found = [summary for summary in client.volumes(node=node) if not summary.volume.removing]
+    listed = [one for one in client.volumes(node=node, host_paths=True) if not one.volume.removing]
+    found = [one for one in listed if not one.volume.HasField("host_path")]
     tasks = client.tasks(node=node)
-    for path in sources_only_on(tasks[0].node_id, (task.spec for task in tasks)) if tasks else ():
+    paths = {one.volume.host_path.path for one in listed if one.volume.host_path.users}
+    paths.update(sources_only_on(tasks[0].node_id, (task.spec for task in tasks)) if tasks else ())
+    for path in sorted(paths):
         render.warn(f"{path} exists only on {node}: its tasks wait until the node is active again")
     node_local = volumes_empty_elsewhere([summary.volume for summary in found], tasks)
     for name, services in node_local.items():
@@ -82,7 +89,7 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
             f"these volumes move with their tasks: {', '.join(moving)}; keep {node} running until "
             f"swarmpy volume ls --node {node} no longer lists them"
         )
-    bound = [item for item in found if is_bound(item.volume) and not follows_tasks(item.volume)]
+    bound = [item for item in found if keeps_tasks_waiting(item.volume)]
     for summary in bound:
         waiting = f": {', '.join(summary.tasks)} will be down until the node is active again"
         name = summary.volume.spec.name

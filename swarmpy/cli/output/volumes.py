@@ -10,12 +10,12 @@ from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.standby import standby_holder_ids
 from swarmpy.core.model.volumes import (
-    EXTERNAL_IDENTITY,
     engine_name,
     follows_tasks,
     is_bound,
     nonlocal_data_reason,
 )
+from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
@@ -45,7 +45,9 @@ def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:
         ]
         if not places:
             detail = "; no node of the swarm has its data"
-        elif volume.identity.startswith(EXTERNAL_IDENTITY):
+        elif volume.HasField("host_path"):
+            detail = f", which is only a record; the files stay on {', '.join(places)}"
+        elif not is_removed_with(volume, volume.identity, volume.id):
             name = engine_name(volume)
             detail = f"; a volume {name} that the swarm did not create stays on {', '.join(places)}"
         elif nonlocal_data_reason(volume.spec):
@@ -59,14 +61,14 @@ def report_left_behind(node: str, volumes: Iterable[Volume]) -> None:
     """Warn about the volumes that a removed node has taken with it."""
     for volume in volumes:
         name = volume.spec.name
-        if volume.removing or nonlocal_data_reason(volume.spec):
+        if volume.removing or nonlocal_data_reason(volume.spec) or volume.anonymous.empty:
             continue
         if volume.standby.snapshot.id:
             render.warn(
                 f"the current data of volume {name} is on {node}; its tasks wait until that host "
                 f"joins again, or start on the standby copy: swarmpy volume failover {name}"
             )
-        elif is_bound(volume):
+        elif is_bound(volume) and not volume.HasField("anonymous"):
             render.warn(
                 f"the only copy of volume {name} is on {node}; its tasks wait until that host "
                 f"joins again, or for: swarmpy volume restore {name} FILE"

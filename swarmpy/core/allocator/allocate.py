@@ -25,8 +25,8 @@ from swarmpy.core.network.host_subnets import reserved_subnets
 from swarmpy.core.network.kubernetes_service import pod_network
 from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.core.network.reserved_ports import ALWAYS_RESERVED, ReservedPorts
-from swarmpy.core.storage.affinity import VolumeAffinityResolver
-from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task
+from swarmpy.core.storage.affinity import AffinityState, VolumeAffinityResolver
+from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task, Volume
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +44,9 @@ class AllocatorInput:
     pools: tuple[str, ...] = ()
     vxlan_ids: range = VXLAN_IDS
     find_volume: VolumeLookup = lambda _name: None
-    users_of: Callable[[str], Iterable[Service]] = lambda _name: ()
-    """Returns the services that mount a volume."""
+    users_of: Callable[[Volume], Iterable[Service]] = lambda _volume: ()
+    """Returns the services, and the cron jobs in that form, that use a volume."""
+    all_services: Mapping[str, Service] | None = None
     tasks_of: Callable[[str], Iterable[Task]] = lambda _service_id: ()
     stranded_tasks: Iterable[Task] | None = None
     """The tasks with an address in a removed network. If not given, `tasks` are searched."""
@@ -91,7 +92,14 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
         state.balancers, holders, networks, addresses, state.reserved_ports
     )
     affinities = VolumeAffinityResolver(
-        state.tasks, state.find_volume, state.users_of, state.tasks_of
+        AffinityState(
+            state.tasks,
+            state.find_volume,
+            state.users_of,
+            state.tasks_of,
+            state.all_services,
+            {node.id: node for node in state.nodes},
+        )
     )
     yield from allocate_tasks(state.new_tasks, networks, affinities, addresses)
 

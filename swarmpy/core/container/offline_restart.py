@@ -51,15 +51,13 @@ def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume])
 
 
 def _may_be_shared(volume: Volume) -> bool:
-    return has_external_storage(volume) and volume.spec.options.get("type") != "tmpfs"
+    is_local = volume.HasField("host_path") or volume.spec.options.get("type") == "tmpfs"
+    return has_external_storage(volume) and not is_local
 
 
 def _has_unknown_volume(task: Task) -> bool:
     """A name that no volume declares can be a volume of a driver that was created on the hosts."""
-    return any(
-        source not in task.volumes and source not in task.local_volumes
-        for source in mounted_volumes(task.spec)
-    )
+    return any(source not in task.volumes for source in mounted_volumes(task.spec))
 
 
 def _writes_to_host_path(task: Task) -> bool:
@@ -73,7 +71,8 @@ def _may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:
         rule.key in {"node.id", HOSTNAME} and rule.operator == "==" and not rule.alternatives
         for rule in map(parse, task.spec.placement.constraints)
     )
-    has_local_data = any(map(is_bound, volumes)) or sources_only_on(task.node_id, [task.spec])
+    is_tied = any(is_bound(row) and not row.HasField("anonymous") for row in volumes)
+    has_local_data = is_tied or sources_only_on(task.node_id, [task.spec])
     return not (is_global or is_constrained or has_local_data)
 
 

@@ -8,6 +8,7 @@
 | slot   | one per task of a stateful service ("data-db-0"), bound likewise  | on that node  |
 
 A plain volume has the scope node without `per_node`; volumes/binding.py decides whether to bind it.
+Written host paths and anonymous volumes are recorded as bound volumes too (core/storage/README.md).
 A volume gets its node in the same transaction that assigns its first task, so a second task can
 never be placed elsewhere.
 
@@ -17,22 +18,33 @@ with pinned or slot volumes wait for the node, and those with per-node volumes u
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from typing import Final, Literal, TypeAlias
 
-from swarmpy.core.model.binds import sources_only_on
+from swarmpy.core.container.docker_socket import is_engine_socket
+from swarmpy.core.model.binds import bind_mounts, sources_only_on
+from swarmpy.core.model.enums import enum_value_name
 from swarmpy.core.model.events import RecordEvent, node_event, node_name, task_event
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.task import is_live, occupies_slot
-from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Task, Volume
+from swarmpy.pb.objects_pb2 import (
+    VOLUME_BINDING_BOUND,
+    VOLUME_BINDING_DISPOSABLE,
+    VOLUME_BINDING_SHARED,
+    Node,
+    Task,
+    Volume,
+)
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_NODE,
     VOLUME_SCOPE_PINNED,
     VOLUME_SCOPE_SLOT,
     ServiceSpec,
     TaskSpec,
+    VolumeScope,
     VolumeSpec,
 )
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
@@ -50,6 +62,8 @@ EXTERNAL_IDENTITY = "external:"
 """Starts the identity of a volume that the swarm did not create, and that `volume rm` keeps."""
 ANY_IDENTITY: Final = "any"
 """`Volume.identity` of data that must exist, but whose identity is unknown."""
+GENERATED_NAME: Final = re.compile(r"[0-9a-f]{64}")
+"""Matches the name that an engine gives an anonymous volume."""
 VolumeById: TypeAlias = Callable[[str], Volume | None]
 PolicyField: TypeAlias = Literal["backup", "standby"]
 POLICY_FIELDS: Final[tuple[PolicyField, ...]] = ("backup", "standby")
@@ -71,11 +85,13 @@ class VolumeUse:
     """The name of the actual volume."""
     volume: Volume | None
     """The actual volume, or None for a slot volume that has not been created yet."""
+    is_optional: bool = False
+    """The task may start on another node, without it."""
 
     @property
     def node_id(self) -> str:
         """The node that the volume's tasks must run on, or "" for any node."""
-        if self.volume is None or not is_bound(self.volume):
+        if self.volume is None or self.is_optional or not is_bound(self.volume):
             return ""
         return self.volume.node_ids[0]
 
@@ -89,19 +105,33 @@ class VolumeUse:
     @property
     def awaits_first_task(self) -> bool:
         """Whether this is a shared volume without a node, whose first task decides for all."""
-        declared = self.declared
-        is_shared = declared.spec.scope == VOLUME_SCOPE_PINNED or follows_tasks(declared)
-        return is_shared and not declared.node_ids
+        return is_single(self.declared) and not self.declared.node_ids
+
+
+def is_single(volume: Volume) -> bool:
+    """Return whether all tasks that mount the volume use one copy, on one node."""
+    return volume.spec.scope == VOLUME_SCOPE_PINNED or volume.binding == VOLUME_BINDING_BOUND
 
 
 def follows_tasks(volume: Volume) -> bool:
     """Return whether this is a bound plain volume, which moves when its tasks have to."""
-    return volume.binding == VOLUME_BINDING_BOUND
+    is_needed = volume.binding == VOLUME_BINDING_BOUND and not volume.anonymous.optional
+    return is_needed and not nonlocal_data_reason(volume.spec)
+
+
+def keeps_tasks_waiting(volume: Volume) -> bool:
+    """Return whether the volume's tasks stop while its node is drained."""
+    return is_bound(volume) and not (follows_tasks(volume) or volume.anonymous.optional)
 
 
 def is_per_node(volume: Volume) -> bool:
-    """Return whether each node that uses the volume has its own copy."""
-    return volume.spec.scope == VOLUME_SCOPE_NODE and not follows_tasks(volume)
+    """Return whether each node that uses the volume has its own volume in its engine."""
+    return volume.spec.scope == VOLUME_SCOPE_NODE and volume.binding != VOLUME_BINDING_BOUND
+
+
+def is_derived(volume: Volume) -> bool:
+    """Return whether the row records a host path or an anonymous volume, and has no declaration."""
+    return volume.HasField("host_path") or volume.HasField("anonymous")
 
 
 def is_bound(volume: Volume) -> bool:
@@ -199,6 +229,43 @@ def names_of(volume: Volume) -> tuple[str, ...]:
     return (name, claim) if claim else (name,)
 
 
+def lookup_keys(volume: Volume) -> tuple[str, ...]:
+    """Return all keys under which a `VolumeLookup` finds the volume."""
+    if volume.HasField("host_path"):
+        users = volume.host_path.users[:]
+        return (volume.spec.name, *(path_key(one.workload, one.source) for one in users))
+    is_generated = GENERATED_NAME.fullmatch(volume.engine_name)
+    return (volume.spec.name, volume.engine_name) if is_generated else names_of(volume)
+
+
+def path_key(workload: str, source: str) -> str:
+    """Return the key of the copy that a workload uses at the host path of a mount."""
+    return f"{workload}:{source}"
+
+
+def workloads_using(volume: Volume) -> tuple[str, ...]:
+    """Return the names of the workloads that a host path or an anonymous volume is recorded for."""
+    if volume.HasField("anonymous"):
+        return (volume.anonymous.workload,)
+    return tuple(dict.fromkeys(user.workload for user in volume.host_path.users[:]))
+
+
+def workload_of(task: Task) -> str:
+    """Return the name of the service or cron job whose data a task uses."""
+    return task.workload or task.service_name
+
+
+def mount_sources(spec: TaskSpec) -> Iterator[str]:
+    """Yield the distinct names of a task's volumes, and then its host paths."""
+    yield from mounted_volumes(spec)
+    yield from dict.fromkeys(mount.source for mount in bind_mounts(spec))
+
+
+def may_have_data(task: Task) -> bool:
+    """Return whether `volume_uses` can find anything for a task."""
+    return any(mount_sources(task.spec)) or bool(task.anonymous_volumes)
+
+
 def mounted_volumes(spec: TaskSpec) -> Iterator[str]:
     """Yield the distinct names of the volumes that a task's containers mount."""
     seen: set[str] = set()
@@ -212,17 +279,32 @@ def mounted_volumes(spec: TaskSpec) -> Iterator[str]:
 
 
 def keeps_data_on_node(task: Task) -> bool:
-    """Return whether a task may have data on its node, in named or anonymous volumes."""
-    return task.status.has_anonymous_volumes or any(mounted_volumes(task.spec))
+    """Return whether a task may have data on its node, in a volume or at a host path."""
+    if task.status.has_anonymous_volumes or task.volumes or any(mounted_volumes(task.spec)):
+        return True
+    paths = () if task.spec.HasField("pod") else bind_mounts(task.spec)
+    return not all(mount.read_only or is_engine_socket(mount.source) for mount in paths)
 
 
 def volume_uses(task: Task, find: VolumeLookup) -> list[VolumeUse]:
-    """Return the declared volumes that a task uses. Only named tasks have slot volumes."""
+    """Return the recorded data that a task uses: volumes, host paths and anonymous volumes."""
+    found = _named_uses(task, find)
+    paths = (find(path_key(workload_of(task), source)) for source in mount_sources(task.spec))
+    for name, row in {row.spec.name: row for row in paths if row and is_single(row)}.items():
+        found.append(VolumeUse(name, row, name, row))
+    for _, name in sorted(task.anonymous_volumes.items()):
+        if name and (own := find(name)) is not None:
+            found.append(VolumeUse(name, own, own.spec.name, own, own.anonymous.optional))
+    return found
+
+
+def _named_uses(task: Task, find: VolumeLookup) -> list[VolumeUse]:
+    """Only named tasks have slot volumes."""
     found = []
     for source in mounted_volumes(task.spec):
         declared = find(source)
-        if declared is None:
-            continue
+        if declared is None or (declared.implicit and declared.binding == VOLUME_BINDING_SHARED):
+            continue  # the engine's volume of that name may have a driver
         if declared.spec.scope != VOLUME_SCOPE_SLOT or _is_replica_volume(task, declared):
             found.append(VolumeUse(source, declared, source, declared))
         elif task.name:
@@ -303,7 +385,7 @@ class VolumeAffinity:
     constraints: tuple[str, ...] = ()
     """Those of the other services that will have to run on the node that the task binds."""
     preferred_node_id: str = ""
-    """A node that has a copy of a per-node volume which no task of the service uses."""
+    """A node that has data which the task would use, but does not need."""
     needs_snapshots: bool = False
 
     def apply_to(self, task: Task) -> None:
@@ -313,8 +395,8 @@ class VolumeAffinity:
         task.volume_constraints[:] = self.constraints
         task.needs_snapshots = self.needs_snapshots
         task.resumes_on_node &= self.can_move and self.node_id in task.preferred_node_ids
-        if self.preferred_node_id:
-            task.preferred_node_ids.append(self.preferred_node_id)
+        if self.preferred_node_id and self.preferred_node_id not in task.preferred_node_ids:
+            task.preferred_node_ids.insert(0, self.preferred_node_id)
         if self.node_id:
             task.node_id, task.bound_by = self.node_id, self.bound_by
         task.volume_constraints.extend(self.node_affinity)
@@ -386,6 +468,8 @@ def _unavailable_reason(use: VolumeUse) -> str:
             f"volume {use.name} belongs to another service; rename volume {use.source} or this "
             "service"
         )
+    if use.is_optional and not is_held(use.declared):
+        return ""
     if use.volume is None and use.declared.claim.awaits_binding:
         return f"its claim from the template {use.source} is not bound yet (kubectl get pv)"
     return "" if use.volume is None else _data_unavailable_reason(use.name, use.volume)
@@ -408,7 +492,7 @@ def _data_unavailable_reason(name: str, volume: Volume) -> str:
         return missing_reason(name, volume.missing)
     if volume.candidate_node_ids and not volume.node_ids:
         return (
-            f"volume {name} has no node, but its data exists (swarmpy volume ls): "
+            f"{describe(volume)} has no node, but its data exists (swarmpy volume ls): "
             f"swarmpy volume reattach {name} NODE"
         )
     return ""
@@ -428,8 +512,42 @@ def invalid_slot_mounts(spec: ServiceSpec, find: VolumeLookup) -> list[str]:
     ]
 
 
-SHARED_MOUNT_TYPES = frozenset({"nfs", "nfs4", "cifs"})
-"""Mount types of the local driver whose data is the same on every node."""
+NETWORK_FILE_SYSTEMS: Final = frozenset({
+    "afs", "beegfs", "ceph", "ceph-fuse", "cifs", "davfs", "gcsfuse", "geesefs", "gfs2",
+    "glusterfs", "goofys", "gpfs", "juicefs", "lizardfs", "lustre", "mfs", "moosefs", "nfs", "nfs4",
+    "ocfs2", "rclone", "s3fs", "seaweedfs", "smb3", "smbfs", "sshfs",
+})  # fmt: skip
+"""Types of file systems, without the prefix "fuse.", whose files are the same on every node."""
+
+
+def is_network_volume(spec: VolumeSpec) -> bool:
+    """Return whether a volume has a driver, or options that mount a network file system."""
+    kind = spec.options.get("type", "").removeprefix("fuse.")
+    return spec.driver not in {"", "local"} or kind in NETWORK_FILE_SYSTEMS
+
+
+def bound_path(spec: VolumeSpec) -> str:
+    """Return the host path that a volume's options bind, or ""."""
+    if not spec.options or spec.driver not in {"", "local"}:
+        return ""
+    is_bind = not {"bind", "rbind"}.isdisjoint(
+        spec.options.get("o", "").replace(" ", "").split(",")
+    )
+    return spec.options.get("device", "") if is_bind else ""
+
+
+def scope_name(volume: Volume) -> str:
+    """Return the scope for a listing."""
+    if is_derived(volume):
+        return "anonymous" if volume.HasField("anonymous") else "host path"
+    return enum_value_name(VolumeScope.DESCRIPTOR, volume.spec.scope)
+
+
+def describe(volume: Volume) -> str:
+    """Return what to call a volume in a message."""
+    if volume.HasField("host_path"):
+        return f"host path {volume.host_path.path}"
+    return f"{'anonymous ' if volume.HasField('anonymous') else ''}volume {volume.spec.name}"
 
 
 def nonlocal_data_reason(spec: VolumeSpec) -> str:
@@ -456,6 +574,14 @@ def empty_copy_warning(
                 f"{volume.spec.name}; the existing data is on {names(volume.node_ids)}"
             )
             return task_event(task, "EmptyVolume", message, warning=True)
+    for use in used:
+        if use.is_optional and node_id not in use.declared.node_ids:
+            message = (
+                f"starts on {names([node_id])} without its {describe(use.declared)}, which stays "
+                f"on {names(use.declared.node_ids)}"
+            )
+            is_needed = not (use.declared.anonymous.empty or use.declared.anonymous.disposable)
+            return task_event(task, "EmptyVolume", message, warning=True) if is_needed else None
     has_unknown = not used or len(used) < sum(1 for _ in mounted_volumes(task.spec))
     if task.loopback_ports and not keeps_data_on_node(task):
         return None  # it prefers a node because of its ports
@@ -478,7 +604,10 @@ def local_data_warnings(
         f"{services} would start with an empty volume {name} on another node"
         for name, services in volumes_empty_elsewhere(remaining, tasks).items()
     ]
-    staying = (volume for volume in remaining if is_bound(volume) and not follows_tasks(volume))
+    staying = (
+        row for row in filter(keeps_tasks_waiting, remaining) if not row.HasField("host_path")
+    )
+    paths = sorted({*paths, *(row.host_path.path for row in remaining if row.host_path.users)})
     if names := sorted(volume.spec.name for volume in staying) + paths:
         warnings.insert(
             0, f"tasks that use {', '.join(names)} wait until this node is active again"
@@ -502,11 +631,16 @@ def volumes_empty_elsewhere(volumes: Iterable[Volume], tasks: Iterable[Task]) ->
             is_undeclared = source not in task.volumes
             if is_undeclared or (volume is not None and has_separate_copies(volume)):
                 users.setdefault(source, set()).add(task.service_name)
+        for volume in filter(None, map(by_id.get, task.volumes.values())):
+            if volume.anonymous.optional and not (
+                volume.anonymous.empty or volume.anonymous.disposable
+            ):
+                users.setdefault(volume.spec.name, set()).add(task.service_name)
     return {name: " and ".join(sorted(services)) for name, services in sorted(users.items())}
 
 
 def has_separate_copies(volume: Volume) -> bool:
     """Return whether a task that changes its node finds other data in the volume."""
     spec = volume.spec
-    is_shared = spec.driver not in {"", "local"} or spec.options.get("type") in SHARED_MOUNT_TYPES
-    return is_per_node(volume) and not is_shared
+    is_exempt = volume.binding in {VOLUME_BINDING_SHARED, VOLUME_BINDING_DISPOSABLE}
+    return is_per_node(volume) and not (is_exempt or is_network_volume(spec) or bound_path(spec))

@@ -60,6 +60,7 @@ from swarmpy.core.scheduler.taint import (
     taint_eviction,
     toleration_rules,
 )
+from swarmpy.core.storage.model import written_keys
 from swarmpy.core.update.update import deadline_ms
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
@@ -202,7 +203,7 @@ def _evict_within_budget(
     service: Service, slot: Slot, task: Task, budget: RemainingBudget, now_ms: int
 ) -> tuple[Action, ...]:
     """Return the actions that evict a serving task within the budget, or none if it must wait."""
-    if not budget.uses_surge or any(mounted_volumes(task.spec)):
+    if not budget.uses_surge or any(mounted_volumes(task.spec)) or written_keys(task.spec):
         return (_stop(task), _create_replacement(slot, task)) if budget.take_unavailable() else ()
     replacements = surge_replacements(slot, task)
     if not replacements:
@@ -247,7 +248,7 @@ def _stays_with_data(task: Task, node: Node | None, find_volume: VolumeById) -> 
     If its volumes are plain ones, their move takes it away (volumes/relocation.py).
     """
     rows = filter(None, map(find_volume, task.volumes.values()))
-    bound = [volume for volume in rows if is_bound(volume) and not volume.removing]
+    bound = [row for row in rows if is_bound(row) and not (row.removing or row.anonymous.optional)]
     return node is not None and bool(bound) and (is_down(node) or all(map(follows_tasks, bound)))
 
 

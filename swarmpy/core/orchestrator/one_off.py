@@ -105,7 +105,7 @@ def _replica(origin: Service, tasks: Iterable[Task], nodes: Mapping[str, Node]) 
         return is_up(task, nodes.get(task.node_id)), occupies_slot(task), oldest_first(task)
 
     best = max(filter(has_node, tasks), key=rank, default=Task(slot=slot))
-    replica = Task(slot=best.slot, node_id=best.node_id)
+    replica = Task(slot=best.slot, node_id=best.node_id, service_name=origin.spec.name)
     if is_stateful(origin):
         set_stateful_identity(replica, origin)
     return replica

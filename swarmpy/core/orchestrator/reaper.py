@@ -33,13 +33,12 @@ from swarmpy.core.model.file_versions import config_references, family_of, secre
 from swarmpy.core.model.job_status import failures_to_retain
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import (
-    desired_replicas,
     desired_slots,
     has_unfinished_update,
     is_one_off,
     is_stateful,
 )
-from swarmpy.core.model.slots import Slot, occupied_slots, slots_of
+from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.standby import standby_holder_ids
 from swarmpy.core.model.task import has_node, is_terminated, occupies_slot
 from swarmpy.core.model.volumes import is_slot_volume
@@ -74,7 +73,8 @@ def reap_volume(
     """
     if volume.removing:
         holders = (*volume.node_ids, *(copy.node_id for copy in volume.copies))
-        if any(node_id in nodes for node_id in (*holders, *standby_holder_ids(volume))):
+        is_stored = any(node_id in nodes for node_id in (*holders, *standby_holder_ids(volume)))
+        if is_stored and not volume.HasField("host_path"):
             return NO_ACTION
         return Decision((DeleteRow("volumes", volume.id),))
     if not is_slot_volume(volume):
@@ -96,22 +96,6 @@ def _is_scaled_away(volume: Volume, service: Service, tasks: Iterable[Task]) -> 
     if service.removing or not is_stateful(service) or volume.slot in desired_slots(service):
         return False
     return not any(task.slot == volume.slot for task in tasks)
-
-
-def is_slot_removed(number: int, service: Service | None, tasks: Collection[Task]) -> bool:
-    """Return whether a slot was scaled away or its service removed. `tasks` are the service's.
-
-    A slot without tasks still exists if it is about to be filled. Those of global services and jobs
-    last as long as the service.
-    """
-    if service is None or service.removing:
-        return True
-    replicas = desired_replicas(service)
-    if replicas is None or any(task.slot == number for task in tasks):
-        return False
-    if is_stateful(service):
-        return number not in desired_slots(service)
-    return number > replicas or len(occupied_slots(tasks)) >= replicas
 
 
 StackOwnedObject: TypeAlias = Network | Config | Secret | StackRevision | StackObject

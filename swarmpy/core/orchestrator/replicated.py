@@ -80,7 +80,8 @@ def _surplus(occupied: Iterable[Slot], number: int) -> list[Slot]:
     """Return the `number` slots to remove when scaling down.
 
     Unavailable slots go first, then those on the most crowded nodes, then the highest numbers,
-    because clients often know the first replica by name.
+    because clients often know the first replica by name. If the slots have anonymous volumes, only
+    the number counts, so that scaling up and down again returns to the same data.
     """
     if number <= 0:
         return []
@@ -90,5 +91,7 @@ def _surplus(occupied: Iterable[Slot], number: int) -> list[Slot]:
         node_id = next((task.node_id for task in slot.holders if task.node_id), "")
         on_node[node_id] += 1
         ranked.append((slot.is_available, -on_node[node_id], -slot.number, slot))
-    ranked.sort(key=lambda entry: entry[:3])
+    tasks = (task for *_, slot in ranked for task in slot.tasks)
+    has_data = any(task.status.has_anonymous_volumes or task.anonymous_volumes for task in tasks)
+    ranked.sort(key=lambda entry: entry[2:3] if has_data else entry[:3])
     return [slot for *_, slot in ranked[:number]]

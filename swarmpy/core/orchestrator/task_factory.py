@@ -20,7 +20,7 @@ from swarmpy.core.model.service import (
     set_stateful_identity,
 )
 from swarmpy.core.model.task import has_node
-from swarmpy.core.model.volumes import keeps_data_on_node, mounted_volumes
+from swarmpy.core.model.volumes import keeps_data_on_node, mount_sources
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_HOST,
@@ -138,8 +138,8 @@ def near_data_of(task: Task, predecessor: Task) -> Task:
 
 
 def _initial_state(task: Task) -> TaskState.ValueType:
-    """Return NEW if the task needs the allocator for networks or volumes, and PENDING otherwise."""
-    needs_allocation = bool(task.spec.networks) or any(mounted_volumes(task.spec))
+    """Return NEW if the task needs the allocator for networks or mounts, and PENDING otherwise."""
+    needs_allocation = bool(task.spec.networks) or any(mount_sources(task.spec))
     return TASK_STATE_NEW if needs_allocation else TASK_STATE_PENDING
 
 

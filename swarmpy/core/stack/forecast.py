@@ -6,9 +6,8 @@ It runs the real scheduler as if all new tasks were pending at once, next to the
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from itertools import count, islice
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
@@ -16,7 +15,7 @@ from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import desired_replicas, desired_slots, is_skipped, mode_of
 from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.task import occupies_slot
-from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, mounted_volumes, volume_uses
+from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.core.orchestrator.task_factory import is_current, near_data_of, new_task
@@ -24,7 +23,7 @@ from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
 from swarmpy.core.stack.port_forecast import PortState, loopback_notes, with_ports
-from swarmpy.core.storage.affinity import VolumeAffinityResolver
+from swarmpy.core.storage.affinity import AffinityState, VolumeAffinityResolver
 from swarmpy.pb.control_pb2 import TaskForecast
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
@@ -41,6 +40,9 @@ class ClusterSnapshot:
     find_volume: VolumeLookup = lambda _name: None
     """Looks up a volume as it will be after the change."""
     ports: PortState = field(default_factory=PortState)
+    users_of: Callable[[Volume], Iterable[Service]] = lambda _volume: ()
+    name_volumes: Callable[[Task], None] = lambda _task: None
+    """Gives a new task the anonymous volumes of its slot."""
 
 
 def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[TaskForecast]:
@@ -60,7 +62,7 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
     node_ids: dict[str, str] = {}
     reasons: dict[str, str] = {}
     created = [task for change in changes for task in change.created]
-    for placed in _placements(created, staying, services, node_infos, cluster):
+    for placed in _placements(created, staying, node_infos, cluster):
         match placed:
             case AssignTask(task_id, node_id):
                 assigned[task_id], node_ids[task_id] = names[node_id], node_id
@@ -80,7 +82,6 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
 def _placements(
     created: Iterable[Task],
     staying: Sequence[Task],
-    services: Sequence[Service],
     node_infos: Mapping[str, NodeInfo],
     cluster: ClusterSnapshot,
 ) -> Iterator[Placement]:
@@ -92,12 +93,13 @@ def _placements(
     pinned: dict[str, Volume] = {}
 
     def find(name: str) -> Volume | None:
-        return pinned.get(name) or cluster.find_volume(name)
+        row = cluster.find_volume(name)
+        return row and pinned.get(row.spec.name, row)
 
     waiting = {task.id: task for task in created}
     found: dict[str, VolumeAffinity] = {}
     while waiting:
-        resolver = VolumeAffinityResolver(staying, find, partial(_users, services))
+        resolver = VolumeAffinityResolver(AffinityState(staying, find, cluster.users_of))
         found = {task_id: resolver.resolve(task) for task_id, task in waiting.items()}
         ready = {
             task_id: waiting[task_id]
@@ -118,10 +120,6 @@ def _placements(
             break
     for task_id in waiting:
         yield SetPendingReason(task_id, found[task_id].conflict)
-
-
-def _users(services: Iterable[Service], name: str) -> Iterator[Service]:
-    return (row for row in services if name in mounted_volumes(row.spec.task))
 
 
 def _bound_to(volume: Volume, node_id: str) -> Volume:
@@ -152,6 +150,7 @@ class _Change:
         previous = {slot_key(task): task for task in stopped}
         created = [_pending_task(service, slot) for slot in sorted(slots - up_to_date)]
         for task in created:
+            cluster.name_volumes(task)
             if slot_key(task) in previous:
                 near_data_of(task, previous[slot_key(task)])
         return cls(name, stopped, created)

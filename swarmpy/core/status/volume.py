@@ -2,29 +2,83 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import is_per_node
+from swarmpy.core.model.volumes import is_per_node, is_single
 from swarmpy.core.status.backup import volume_backup_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.standby import standby_problems
+from swarmpy.core.storage.anonymous import is_left_behind, path_of
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Node, Volume
 
 
 def volume_problems(
-    volume: Volume, users: Sequence[str], nodes: Mapping[str, Node], now_ms: int
+    volume: Volume,
+    users: Sequence[str],
+    nodes: Mapping[str, Node],
+    now_ms: int,
+    *,
+    has_workload: bool = True,
 ) -> Iterator[Problem]:
-    """Yield a volume's problems. `users` names the services that need it now."""
+    """Yield a volume's problems. `users` names the services that need it now.
+
+    `has_workload`: the service or cron job of an anonymous volume still exists.
+    """
     if volume.removing:
         return
-    if not is_per_node(volume) and not volume.HasField("restore"):
+    if volume.anonymous.optional:
+        yield from _left_behind(volume, nodes, is_needed=has_workload)
+    elif volume.HasField("host_path"):
+        yield from _path_problems(volume, users, nodes) if users and is_single(volume) else ()
+    elif not is_per_node(volume) and not volume.HasField("restore"):
         yield from _data_problems(volume, users, nodes)
     yield from volume_backup_problems(volume, now_ms)
     yield from standby_problems(volume, nodes, now_ms)
+
+
+def _left_behind(
+    volume: Volume, nodes: Mapping[str, Node], *, is_needed: bool
+) -> Iterator[Problem]:
+    if is_left_behind(volume) and is_needed:
+        one, name, node_id = volume.anonymous, volume.spec.name, volume.node_ids[0]
+        where = node_name(nodes.get(node_id), node_id)
+        cause = (
+            f"{one.workload} has started on another node without its data at "
+            f"{path_of(one.target)}, which is on {where}"
+        )
+        remedy = (
+            f"to return to that data, scale {one.workload} to 0 and run: swarmpy volume reattach "
+            f"{name} {where}; or delete it: swarmpy volume rm {name}"
+        )
+        yield Problem(SEVERITY_WARNING, "DataLeftBehind", cause, remedy)
+
+
+def _path_problems(
+    volume: Volume, users: Sequence[str], nodes: Mapping[str, Node]
+) -> Iterator[Problem]:
+    name, owner_id = shlex.quote(volume.spec.name), next(iter(volume.node_ids), "")
+    owner, waiting = nodes.get(owner_id), f"; waiting for it: {', '.join(users)}"
+    where = node_name(owner, owner_id)
+    remedy = (
+        f"put the data at that path on another node, and run: swarmpy volume reattach {name} NODE"
+    )
+    if owner is not None and is_down(owner):
+        cause = f"its data is on {where}, which is down"
+        remedy = f"start {where} and wait; if it is lost, run {removal_commands(owner)}, {remedy}"
+    elif owner is None and owner_id:
+        cause, remedy = "its node was removed", f"join its host again; or {remedy}"
+    elif owner is None and volume.candidate_node_ids:
+        copies = ", ".join(node_name(nodes.get(key), key) for key in volume.candidate_node_ids)
+        cause = f"{copies} each have data at that path"
+        remedy = f"choose the copy to use: swarmpy volume reattach {name} NODE"
+    else:
+        return
+    yield Problem(SEVERITY_CRITICAL, "VolumeUnreachable", cause + waiting, remedy)
 
 
 def _data_problems(

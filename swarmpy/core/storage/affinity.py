@@ -1,14 +1,15 @@
-"""Resolves the volume node affinity of new tasks before they are scheduled.
+"""Decides where a new task may start, and whether it may yet: `may_start` of the model for data.
 
-A pinned or bound plain volume gets the node of its first task. Only one of its tasks is therefore
-scheduled at a time, and the others wait until that task has a node. Plain volumes that a service
-mounts together must end up on one node, so their first tasks also take turns, and prefer that node.
+A pinned or bound volume gets the node of its first task. Only one of its tasks is therefore
+scheduled at a time, and the others wait until that task has a node. All data of a group
+(`data_group`) must end up on one node, so their first tasks also take turns.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from itertools import islice
 
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import task_name
@@ -18,89 +19,102 @@ from swarmpy.core.model.volumes import (
     VolumeAffinity,
     VolumeLookup,
     VolumeUse,
-    follows_tasks,
     has_separate_copies,
-    mounted_volumes,
+    is_single,
+    may_have_data,
     volume_affinity_of,
     volume_uses,
+    workload_of,
 )
-from swarmpy.core.storage.volumes.reattach import can_be_reattached
-from swarmpy.pb.objects_pb2 import Service, Task, Volume
+from swarmpy.core.storage.model import DataGroup, data_group
+from swarmpy.core.storage.writers import DepartingWriters
+from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+
+
+@dataclass(frozen=True, slots=True)
+class AffinityState:
+    tasks: Iterable[Task]
+    find: VolumeLookup
+    users_of: Callable[[Volume], Iterable[Service]] = lambda _volume: ()
+    """Returns the services, and the cron jobs in that form, that use a volume."""
+    tasks_of: Callable[[str], Iterable[Task]] = lambda _service_id: ()
+    services: Mapping[str, Service] | None = None
+    """None for a forecast, in which no task departs."""
+    nodes: Mapping[str, Node] = field(default_factory=dict)
+
+
+def may_start(task: Task, used: list[VolumeUse], departing: DepartingWriters) -> VolumeAffinity:
+    """Return the node of a NEW task's data. A non-empty `conflict` is the reason it must wait."""
+    affinity = volume_affinity_of(task, used)
+    reason = affinity.conflict or departing.wait_reason(task, affinity.node_id)
+    return VolumeAffinity(conflict=reason) if reason else affinity
+
+
+def group_of(volumes: Iterable[Volume], state: AffinityState) -> DataGroup[Service]:
+    """Return the names of the volumes that must share a node with these, and their users."""
+
+    def users_of(name: str) -> Iterator[tuple[str, Service]]:
+        volume = state.find(name)
+        return ((user.spec.name, user) for user in (state.users_of(volume) if volume else ()))
+
+    def names(user: Service) -> Iterator[str]:
+        template = Task(spec=user.spec.task, service_name=user.spec.name)
+        tasks = (template, *islice(filter(occupies_slot, state.tasks_of(user.id)), 1))
+        uses = (use for task in tasks for use in volume_uses(task, state.find))
+        return (use.name for use in uses if is_single(use.declared) and not use.is_optional)
+
+    return data_group((volume.spec.name for volume in volumes), users_of, names)
 
 
 class VolumeAffinityResolver:
     """Tracks where volumes are bound, and which task will bind each that has no node."""
 
-    def __init__(
-        self,
-        tasks: Iterable[Task],
-        find: VolumeLookup,
-        users_of: Callable[[str], Iterable[Service]] = lambda _name: (),
-        tasks_of: Callable[[str], Iterable[Task]] = lambda _service_id: (),
-    ) -> None:
-        """`users_of` returns the services that mount a name, and `tasks_of` a service's tasks."""
-        self._tasks = tasks
-        self._find = find
-        self._users_of = users_of
-        self._tasks_of = tasks_of
+    def __init__(self, state: AffinityState) -> None:
+        self._state = state
+        self._departing = DepartingWriters(
+            state.tasks, state.services, state.nodes, state.find, state.tasks_of
+        )
         self._first: dict[str, Task] | None = None
-        """Volume id -> the task that will bind it. Computed on first use."""
+        """Volume name -> the task that will bind it. Computed on first use."""
         self._taken: dict[str, set[str]] = {}
         """Service id -> the nodes that its tasks are on or prefer. Computed on first use."""
 
     def resolve(self, task: Task) -> VolumeAffinity:
-        """Return a NEW task's affinity. A non-empty `conflict` is the reason it must wait."""
-        if not any(mounted_volumes(task.spec)):
+        """Return the result of `may_start`, completed for volumes that have no node yet."""
+        if not may_have_data(task):
             return NO_AFFINITY
-        used = volume_uses(task, self._find)
-        affinity = volume_affinity_of(task, used)
+        used = volume_uses(task, self._state.find)
+        affinity = may_start(task, used, self._departing)
         if affinity.conflict or affinity.node_id:
             return affinity
-        unbound = [use for use in used if use.awaits_first_task]
+        near = next((use.declared.node_ids[0] for use in used if use.is_optional), "")
+        unbound = [use.declared for use in used if use.awaits_first_task]
         if not unbound:
-            return replace(affinity, preferred_node_id=self._unused_copy(task, used))
-        binding = self._binding_tasks()
-        for use in unbound:
-            first = binding.get(use.declared.id)
-            if first is not None:
-                reason = f"volume {use.name} has no node until {task_name(first)} is scheduled"
+            return replace(affinity, preferred_node_id=near or self._unused_copy(task, used))
+        own, binding = [row.spec.name for row in unbound], self._binding_tasks()
+        group = group_of((row for row in unbound if row.binding), self._state)
+        for name in (*own, *group.keys):
+            first = binding.get(name)
+            if first is not None and (name in own or not is_unschedulable(first)):
+                reason = f"volume {name} has no node until {task_name(first)} is scheduled"
                 return VolumeAffinity(conflict=reason)
-        related = self._related_volumes(unbound)
-        for volume in related:
-            first = binding.get(volume.id)
-            if first is not None and not is_unschedulable(first):
-                reason = (
-                    f"volume {volume.spec.name} has no node until {task_name(first)} is scheduled"
-                )
-                return VolumeAffinity(conflict=reason)
-        binding.update((use.declared.id, task) for use in unbound)
+        binding.update(dict.fromkeys(own, task))
+        placed = [row for row in map(self._state.find, group.keys) if row and row.node_ids]
+        rules = {
+            rule
+            for row in unbound
+            for user in (self._state.users_of(row) if row.binding else ())
+            if user.spec.name != workload_of(task)
+            for rule in all_constraints(user.spec.task)
+        }
+        fixed = [row.node_ids[0] for row in placed if row.HasField("host_path")]
+        rules.update(f"node.id=={key}" for key in fixed[:1] if not all_constraints(task.spec))
         return replace(
             affinity,
-            constraints=self._shared_constraints(task, unbound),
-            preferred_node_id=next((row.node_ids[0] for row in related if row.node_ids), ""),
+            constraints=tuple(sorted(rules.difference(all_constraints(task.spec)))),
+            preferred_node_id=next((row.node_ids[0] for row in placed), near),
         )
-
-    def _related_volumes(self, unbound: Iterable[VolumeUse]) -> list[Volume]:
-        """Return the volumes that services mount together with these plain ones, transitively."""
-        names = [use.name for use in unbound if follows_tasks(use.declared)]
-        seen, related = set(names), []
-        while names:
-            for service in self._users_of(names.pop()):
-                for name in mounted_volumes(service.spec.task):
-                    if name not in seen and (row := self._find(name)) and can_be_reattached(row):
-                        seen.add(name)
-                        names.append(name)
-                        related.append(row)
-        return related
-
-    def _shared_constraints(self, task: Task, unbound: Iterable[VolumeUse]) -> tuple[str, ...]:
-        """Return the constraints of the other services that mount these plain volumes."""
-        names = (use.name for use in unbound if follows_tasks(use.declared))
-        users = (service for name in names for service in self._users_of(name))
-        others = (service for service in users if service.id != task.service_id)
-        found = {text for service in others for text in all_constraints(service.spec.task)}
-        return tuple(sorted(found.difference(all_constraints(task.spec))))
 
     def _unused_copy(self, task: Task, used: Iterable[VolumeUse]) -> str:
         """Return a node with a per-node volume of a task that has no predecessor, or ""."""
@@ -109,7 +123,7 @@ class VolumeAffinityResolver:
         if task.node_id or task.preferred_node_ids or not copies:
             return ""
         if task.service_id not in self._taken:
-            holders = filter(occupies_slot, self._tasks_of(task.service_id))
+            holders = filter(occupies_slot, self._state.tasks_of(task.service_id))
             self._taken[task.service_id] = {
                 node_id
                 for other in holders
@@ -124,13 +138,13 @@ class VolumeAffinityResolver:
         if self._first is None:
             pending = [
                 task
-                for task in self._tasks
+                for task in self._state.tasks
                 if task.status.state == TASK_STATE_PENDING and occupies_slot(task)
             ]
             self._first = {
-                use.declared.id: task
+                use.name: task
                 for task in pending
-                for use in volume_uses(task, self._find)
+                for use in volume_uses(task, self._state.find)
                 if use.awaits_first_task
             }
         return self._first

@@ -1,8 +1,9 @@
-"""Predicts where the plain volumes of a deployment will be, and explains that to the user."""
+"""Explains where the data of a deployment will be, or why that cannot be decided."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from swarmpy.core.model.events import node_name
@@ -12,96 +13,282 @@ from swarmpy.core.model.standby import (
     interval_s,
     is_subvolume,
 )
-from swarmpy.core.model.volumes import POLICY_FIELDS, follows_tasks, has_separate_copies
+from swarmpy.core.model.template_text import is_template
+from swarmpy.core.model.volumes import (
+    POLICY_FIELDS,
+    VolumeLookup,
+    describe,
+    has_separate_copies,
+    is_bound,
+    path_key,
+)
+from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.backups.repositories import repository_for
-from swarmpy.core.storage.volumes.binding import VolumeUsers, choose, decided, is_plain
+from swarmpy.core.storage.host_paths import PathState, PathUse, keeps_own_model, running_tasks
+from swarmpy.core.storage.model import Location, data_of, overlaps
+from swarmpy.core.storage.standby.choice import failover_obstacle
+from swarmpy.core.storage.survey import Survey
+from swarmpy.core.storage.volumes.binding import (
+    BINDINGS,
+    BindingState,
+    VolumeUsers,
+    choose,
+    concurrency,
+    is_plain,
+    sharing_obstacle,
+)
 from swarmpy.core.storage.volumes.reattach import owner_id
-from swarmpy.core.storage.volumes.relocation import delays_update
-from swarmpy.errors import NotFound
+from swarmpy.errors import NotFound, WrongState
 from swarmpy.pb.backups_pb2 import Repository
-from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE, Node, Volume
+from swarmpy.pb.objects_pb2 import (
+    VOLUME_BINDING_BOUND,
+    VOLUME_BINDING_PER_NODE,
+    VOLUME_BINDING_SHARED,
+    Node,
+    Service,
+    Volume,
+)
 
 
-class VolumeNote(NamedTuple):
-    volume: Volume
-    """The volume as the scheduler will see it. It has no node if it is going to move."""
-    text: str = ""
+class Note(NamedTuple):
+    text: str
     is_warning: bool = False
-    """A service with one replica can start on an empty copy, and the user has not asked for it."""
 
 
-def unknown_volume_warning(name: str) -> str:
-    """Return the warning for an external volume that the swarm has no record of."""
-    return (
-        f"the swarm does not know the external volume {name}: a task uses the engine's volume of "
-        "that name on its node, and creates it empty if there is none; check the name, and "
-        "constrain the service to the node that has the data"
+class PlannedVolume(NamedTuple):
+    before: Volume
+    after: Volume
+    """With the binding that it will get."""
+    users: VolumeUsers
+    state: BindingState
+
+
+def _names(nodes: Mapping[str, Node], node_ids: Iterable[str]) -> str:
+    return ", ".join(sorted(node_name(nodes.get(key), key) for key in node_ids))
+
+
+def _choose_copy(what: str, name: str, row: Volume, nodes: Mapping[str, Node]) -> WrongState:
+    return WrongState(
+        f"{what} has different data on {_names(nodes, row.candidate_node_ids)}",
+        remedy=f"choose the copy to use: swarmpy volume reattach {shlex.quote(name)} NODE; the "
+        "others are kept",
     )
 
 
-def volume_note(
-    volume: Volume, users: VolumeUsers, nodes: Mapping[str, Node], *, is_enabled: bool
-) -> VolumeNote:
-    """Return what a deployment means for a volume. `is_enabled` is as in `binding.decided`."""
-    planned = decided(volume, users, nodes.values(), 0, is_enabled=is_enabled)
-    if not users.services:
-        return VolumeNote(planned)
-    name = volume.spec.name
+def volume_errors(one: PlannedVolume) -> Iterator[WrongState]:
+    row = one.after
+    if row.candidate_node_ids and not (
+        row.node_ids or one.before.node_ids or one.before.candidate_node_ids
+    ):
+        yield _choose_copy(f"volume {row.spec.name}", row.spec.name, row, one.state.nodes)
+
+
+def path_errors(
+    rows: Iterable[Volume],
+    state: PathState,
+    changed: Mapping[str, Service],
+    nodes: Mapping[str, Node],
+) -> Iterator[WrongState]:
+    """Yield why the `changed` workloads could not start on the planned rows."""
+    stored = [user for row in state.rows for user in row.host_path.users]
+    for row in rows:
+        path, node = row.host_path.path, nodes.get(owner_id(row))
+        new = [one for one in row.host_path.users if one.workload in changed and one not in stored]
+        if new and row.candidate_node_ids and not row.node_ids:
+            error = _choose_copy(describe(row), path, row, nodes)
+            other = "; or mount it with :ro, or mark it as shared or disposable in x-swarmpy.data"
+            yield WrongState(error.message, remedy=error.remedy + other)
+        for user in new if node is not None else ():
+            if not matches(user.constraints, node or Node()):
+                yield WrongState(
+                    f"the data in {path} is on {_names(nodes, row.node_ids)}, where the "
+                    f"constraints of {user.workload} do not allow it to run",
+                    remedy=f"change the constraints; or stop it, copy {shlex.quote(path)} to an "
+                    "eligible node, and deploy again",
+                )
+
+
+def raise_any(errors: Sequence[WrongState]) -> None:
+    if len(errors) == 1:
+        raise errors[0]
+    if errors:
+        lines = "".join(f"\n  {error.message}; {error.remedy}" for error in errors)
+        raise WrongState(f"{len(errors)} mounts have no usable data:{lines}")
+
+
+def volume_notes(one: PlannedVolume, *, will_move: bool) -> Iterator[Note]:
+    """Yield what a deployment means for a named volume."""
+    planned, users, state = one.after, one.users, one.state
+    name, nodes = planned.spec.name, state.nodes
     services = ", ".join(sorted(service.spec.name for service in users.services))
-    if follows_tasks(planned):
-        node = nodes.get(owner_id(planned))
-        where = node_name(node, owner_id(planned)) or "the node of its first task"
-        if any(delays_update(service, planned, node) for service in users.services):
-            moved = Volume(id=planned.id, spec=planned.spec, binding=planned.binding)
-            return VolumeNote(moved, f"volume {name} moves away from {where}, with {services}")
-        return VolumeNote(planned, f"volume {name} is bound to {where}; {services} will run there")
-    if not has_separate_copies(planned):
-        return VolumeNote(planned)
-    text = f"volume {name} has a separate copy on each node that runs {services}"
-    if not (is_enabled and is_plain(planned.spec)):
-        return VolumeNote(planned, text)
-    reason = choose(users, nodes.values()).reason
-    text += f", because {reason}" if reason else ""
-    text += "; set its x-swarmpy.scope to pinned for a single copy, or to node to confirm this"
-    return VolumeNote(planned, text, is_warning=bool(users.single_writers()))
+    is_new = not (one.before.node_ids or one.before.binding)
+    if is_new and name in state.survey.facts:
+        yield from _silent_nodes(f"volume {name}", state.survey.of(name, nodes), nodes)
+    if (
+        not planned.id
+        and planned.implicit
+        and not (planned.node_ids or planned.binding in BINDINGS.values())
+    ):
+        text = f"no node has the external volume {name}, so it starts empty; check its name"
+        yield Note(text, is_warning=True)
+    where = _names(nodes, planned.node_ids) or "the node of its first task"
+    if will_move:
+        yield Note(f"volume {name} moves away from {where}, with {services}")
+    elif planned.binding == VOLUME_BINDING_BOUND or (is_new and is_bound(planned)):
+        found = ", which already has its data" if is_new and planned.node_ids else ""
+        text = f"volume {name} is bound to {where}{found}; {services} will run there"
+        if any((concurrency(service) or 0) > 1 for service in users.services):
+            text += (
+                ", with all replicas; for a copy on each node, set its x-swarmpy to {scope: node}"
+            )
+        yield Note(text)
+    elif has_separate_copies(planned):
+        text = f"volume {name} has a separate copy on each node that runs {services}"
+        if not (state.is_enabled and is_plain(planned.spec)):
+            yield Note(text)
+            return
+        reason = choose(users, nodes.values(), len(planned.node_ids)).reason
+        text += f", because {reason}" if reason else ""
+        text += "; set its x-swarmpy.scope to pinned for a single copy, or to node to confirm this"
+        is_split = any(concurrency(service) is not None for service in users.deciding())
+        yield Note(text, is_warning=is_split and bool(users.writers()))
+
+
+def _silent_nodes(what: str, facts: Collection[str], nodes: Mapping[str, Node]) -> Iterator[Note]:
+    if facts and (silent := nodes.keys() - facts):
+        where = _names(nodes, silent)
+        text = f"cannot tell whether {where} already has data of {what}; any there is not used"
+        yield Note(text, is_warning=True)
+
+
+def path_notes(
+    uses: Iterable[PathUse], find: VolumeLookup, survey: Survey, nodes: Mapping[str, Node]
+) -> Iterator[Note]:
+    """Yield where the host paths of these mounts are, and who sees another copy."""
+    by_row: dict[str, tuple[Volume, list[PathUse]]] = {}
+    for use in uses:
+        if (row := find(path_key(*use.key))) is not None:
+            by_row.setdefault(row.spec.name, (row, []))[1].append(use)
+    for row, own in by_row.values():
+        path, users = row.host_path.path, ", ".join(sorted({use.key[0] for use in own}))
+        what = " and ".join(
+            dict.fromkeys((path, *(f"volume {use.key[1]}" for use in own if use.key[1][0] != "/")))
+        )
+        if row.binding == VOLUME_BINDING_SHARED:
+            yield Note(f"{what} is the same on every node, so {users} can run anywhere")
+        elif row.binding == VOLUME_BINDING_PER_NODE:
+            reason = (
+                sharing_obstacle([own[0].workload.service], ()) or "they already run on several"
+            )
+            text = (
+                f"{what} has a separate copy on each node that runs {users}, because {reason}; "
+                "a task that changes its node finds other data; to accept that, mark it as "
+                "disposable in x-swarmpy.data"
+            )
+            yield Note(text, is_warning=True)
+        elif row.binding == VOLUME_BINDING_BOUND:
+            yield from _bound_path_notes(what, row, own, by_row.values(), nodes)
+            if not row.id and not any(use.data.mount.node_ids for use in own):
+                yield from _silent_nodes(path, survey.of(path, nodes), nodes)
+
+
+def _bound_path_notes(
+    what: str,
+    row: Volume,
+    own: Sequence[PathUse],
+    others: Iterable[tuple[Volume, Sequence[PathUse]]],
+    nodes: Mapping[str, Node],
+) -> Iterator[Note]:
+    users = ", ".join(sorted({use.key[0] for use in own}))
+    where = _names(nodes, row.node_ids) or "the node of its first task"
+    if not all(len(use.data.mount.node_ids) == 1 for use in own):  # else the plan for binds says it
+        yield Note(f"{what} is kept on {where}; {users} will run there, and wait for that node")
+    apart = {
+        use.key[0]
+        for other, uses in others
+        if other is not row and overlaps(row.host_path.path, other.host_path.path)
+        if not (row.node_ids and other.node_ids == row.node_ids)
+        for use in uses
+    }
+    elsewhere = {
+        use.key[0] for use in own for task in running_tasks(use) if task.node_id not in row.node_ids
+    }
+    if apart and any(use.data.is_written for use in own):
+        text = (
+            f"{users} and {', '.join(sorted(apart))} each see a separate copy of {what}, because "
+            "they are not on one node; to share it, constrain them to the node that has the data"
+        )
+        yield Note(text, is_warning=True)
+    for name in sorted(elsewhere) if row.node_ids else ():
+        text = (
+            f"{name} sees a separate copy of {what} until it restarts on {where}; if this "
+            f"deployment does not change it: swarmpy service update --force {name}"
+        )
+        yield Note(text, is_warning=True)
+
+
+def unrecorded_path_notes(
+    services: Iterable[Service], find: VolumeLookup, is_recorded: bool
+) -> Iterator[Note]:
+    """Yield a warning for each written host path that cannot keep its tasks on a node."""
+    for service in services:
+        for data in () if keeps_own_model(service) else data_of(service.spec.task, find):
+            if not (data.path and data.is_written and data.location is Location.NODE):
+                continue
+            reason = "its path is a template" if is_template(data.path) else ""
+            if not (is_recorded or data.mount.node_ids):
+                reason = "a manager is not connected or runs an older version"
+            if reason:
+                text = (
+                    f"{service.spec.name} can start on another node and find other data in "
+                    f"{data.path}, because {reason}; constrain it to one node"
+                )
+                yield Note(text, is_warning=True)
 
 
 def policy_notes(
-    volume: Volume, nodes: Collection[Node], repositories: Iterable[Repository]
-) -> Iterator[VolumeNote]:
-    """Yield what the backup and standby settings of a planned volume mean."""
-    spec = volume.spec
+    one: PlannedVolume,
+    group: Iterable[Volume],
+    nodes: Collection[Node],
+    repositories: Iterable[Repository],
+) -> Iterator[Note]:
+    """Yield what a volume's backup and standby settings mean. `group` is its `data_group`."""
+    volume, spec = one.after, one.after.spec
     fields = " and ".join(field for field in POLICY_FIELDS if spec.HasField(field))
     if fields and volume.binding == VOLUME_BINDING_PER_NODE:
         text = (
             f"volume {spec.name} gets no {fields}, because each node has its own copy; set its "
             "x-swarmpy.scope to pinned"
         )
-        yield VolumeNote(volume, text, is_warning=True)
+        yield Note(text, is_warning=True)
         return
     if spec.HasField("backup"):
         yield _backup_note(volume, repositories)
     if volume.node_ids and spec.HasField("standby") != is_subvolume(volume):
-        text = f"volume {spec.name} is copied to its new storage, and its tasks restart once"
-        yield VolumeNote(volume, text)
-    if spec.HasField("standby") and len(nodes) < 2:
+        yield Note(f"volume {spec.name} is copied to its new storage, and its tasks restart once")
+    if not spec.HasField("standby"):
+        return
+    if len(nodes) < 2:
         text = f"volume {spec.name} gets no standby copy until a second node joins"
-        yield VolumeNote(volume, text, is_warning=True)
-    elif spec.HasField("standby"):
-        yield VolumeNote(volume, _standby_text(volume))
+        yield Note(text, is_warning=True)
+    elif problem := failover_obstacle(group):
+        text = f"volume {spec.name} gets a standby copy, but {problem.error}; {problem.remedy}"
+        yield Note(text, is_warning=True)
+    else:
+        yield Note(_standby_text(volume))
 
 
-def _backup_note(volume: Volume, repositories: Iterable[Repository]) -> VolumeNote:
+def _backup_note(volume: Volume, repositories: Iterable[Repository]) -> Note:
     name, policy = volume.spec.name, volume.spec.backup
     try:
         repository = repository_for(volume, repositories)
     except NotFound as error:
         text = f"volume {name} is not backed up: {error.message}; {error.remedy}"
-        return VolumeNote(volume, text, is_warning=True)
+        return Note(text, is_warning=True)
     what = f"the output of {policy.command.args[0]} for " if policy.command.args else ""
     kept = "" if policy.HasField("keep") else "; without backup.keep, no snapshot is ever removed"
     text = f"{what}volume {name} is backed up to {repository.name} ({policy.schedule}){kept}"
-    return VolumeNote(volume, text)
+    return Note(text)
 
 
 def _standby_text(volume: Volume) -> str:

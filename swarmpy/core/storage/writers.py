@@ -1,18 +1,24 @@
-"""Decides whether a task must wait for another container of its slot that uses the same data.
+"""Keeps a task from starting while a departing task may still write to its data.
 
-Managers stop waiting for a task when its node is down, so a node that comes back can hold both
-the old container and its replacement. Only the node can keep them from writing at the same time.
+The leader waits for the tasks that it knows of, in any service and on any node. It stops waiting
+when their node is down, so a node that comes back can hold both an old container and its
+replacement. That node keeps them apart itself, with `wait_reason`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
-from pathlib import PurePosixPath
+from functools import cached_property
 
 from swarmpy.core.container.docker_socket import is_engine_socket
+from swarmpy.core.model.events import task_name
+from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import all_containers
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.core.model.task import has_node, is_live, should_run, since_ms
+from swarmpy.core.model.volumes import GENERATED_NAME, VolumeLookup, has_separate_copies
+from swarmpy.core.storage.model import Location, data_of, overlaps, written_keys
+from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME, Mount
 
@@ -27,6 +33,76 @@ class MountConflict:
     container_id: str
     source: str
     """The name of the volume, or the absolute host path."""
+
+
+class DepartingWriters:
+    """The tasks that write to data which their service no longer has, or that are stopping."""
+
+    def __init__(
+        self,
+        tasks: Iterable[Task],
+        services: Mapping[str, Service] | None,
+        nodes: Mapping[str, Node],
+        find: VolumeLookup,
+        tasks_of: Callable[[str], Iterable[Task]],
+    ) -> None:
+        self._tasks, self._services, self._nodes = tasks, services, nodes
+        self._find, self._tasks_of = find, tasks_of
+
+    @cached_property
+    def _writers(self) -> list[tuple[Task, set[str], set[str]]]:
+        """Each candidate, the data that it writes, and the part which its service gives up."""
+        found = []
+        for task in () if self._services is None else self._tasks:
+            service = (self._services or {}).get(task.service_id)
+            is_gone = service is None or service.removing
+            is_settled = service and should_run(task) and task.spec_version == service.spec_version
+            if (is_settled and not is_gone) or not (has_node(task) and is_live(task)):
+                continue
+            if written := written_keys(task.spec, self._find) | self._anonymous(task):
+                kept = set() if service is None or is_gone else self._mounted(service.spec.task)
+                given_up = {key for key in written if not shared_source([key], kept)}
+                found.append((task, written, set() if task.workload and not is_gone else given_up))
+        return found
+
+    def wait_reason(self, task: Task, node_id: str) -> str:
+        """Return why a task has to wait, or "". `node_id` is the node that it is bound to."""
+        mounted = self._mounted(task.spec) if self._writers else set()
+        for other, written, given_up in self._writers if mounted else ():
+            node = self._nodes.get(other.node_id)
+            if node is None or (is_down(node) and node.id != node_id):
+                continue
+            if other.service_id == task.service_id:
+                # Stop-first, and the agent of a node that gets both tasks, keep them apart.
+                is_guarded = task.stop_first or task.name or node_id or not task.slot
+                is_early = other.slot == task.slot and not (should_run(other) or is_guarded)
+                key = shared_source(written, mounted) if is_early else ""
+                volume = self._find(key)
+                key = "" if volume is not None and has_separate_copies(volume) else key
+            else:
+                key = shared_source(given_up, mounted)
+                key = "" if should_run(other) and self._has_shared(task, other, key) else key
+            if key:
+                return f"waiting for {task_name(other)} to stop, because it still writes to {key}"
+        return ""
+
+    def _has_shared(self, task: Task, other: Task, key: str) -> bool:
+        """Return whether a task's workload has used the data beside the other task all along."""
+        return bool(task.workload) or any(
+            one.status.started_at_ms
+            and (is_live(one) or since_ms(one) > other.status.started_at_ms)
+            and shared_source([key], self._mounted(one.spec))
+            for one in self._tasks_of(task.service_id)
+        )
+
+    def _mounted(self, spec: TaskSpec) -> set[str]:
+        mounts = data_of(spec, self._find)
+        return {data.key for data in mounts if data.key and data.location is not Location.NOWHERE}
+
+    def _anonymous(self, task: Task) -> set[str]:
+        """Return the names of a task's anonymous volumes, which another service may mount."""
+        rows = (self._find(name) for name in task.volumes if GENERATED_NAME.fullmatch(name))
+        return {row.spec.name for row in rows if row is not None}
 
 
 def persistent_sources(spec: TaskSpec) -> set[str]:
@@ -55,7 +131,7 @@ def shared_source(sources: Iterable[str], others: Collection[str]) -> str:
     parent directories and everything below it.
     """
     return next(
-        (source for source in sorted(sources) if any(_overlap(source, other) for other in others)),
+        (source for source in sorted(sources) if any(overlaps(source, other) for other in others)),
         "",
     )
 
@@ -107,10 +183,3 @@ def wait_reason(
                 f"in this swarm; run `docker stop {conflict.container_id[:12]}` on this node"
             )
     return ""
-
-
-def _overlap(source: str, other: str) -> bool:
-    if not (source.startswith("/") and other.startswith("/")):
-        return source == other
-    first, second = PurePosixPath(source), PurePosixPath(other)
-    return first.is_relative_to(second) or second.is_relative_to(first)

@@ -6,8 +6,13 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from swarmpy.core.model.enums import enum_value_name
-from swarmpy.core.model.volumes import follows_tasks, mounted_volumes
+from swarmpy.core.model.volumes import (
+    follows_tasks,
+    is_derived,
+    mounted_volumes,
+    scope_name,
+    workloads_using,
+)
 from swarmpy.core.status.backup import volume_backup_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.standby import standby_problems
@@ -17,7 +22,6 @@ from swarmpy.pb.control_pb2 import RouteSummary
 from swarmpy.pb.http_pb2 import PATH_MATCH_REGEX, HttpMatch
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL
 from swarmpy.pb.objects_pb2 import Network, Route, Service, Volume
-from swarmpy.pb.specs_pb2 import VolumeScope
 
 USERS_MAX = 20
 ROUTES_REFRESH_S = 5.0
@@ -86,11 +90,13 @@ async def volumes(ctx: ViewContext) -> Json:
 
     def row_of(volume: Volume) -> Json:
         owner = state.services.get(volume.service_id)
-        scope = enum_value_name(VolumeScope.DESCRIPTOR, volume.spec.scope)
+        names = [owner.spec.name] if owner else users[volume.spec.name]
         return {
             **_common(ctx, volume),
-            **used_by([owner.spec.name] if owner else users[volume.spec.name]),
-            "scope": "bound" if follows_tasks(volume) else scope,
+            **used_by([*names, *workloads_using(volume)]),
+            "scope": "bound"
+            if follows_tasks(volume) and not is_derived(volume)
+            else scope_name(volume),
             "driver": volume.spec.driver or "local",
             "nodes": sorted(map(state.hostname, volume.node_ids)),
             "removing": volume.removing,

@@ -199,7 +199,9 @@ async def roll_back(client: Client, params: Params) -> Json:
 async def remove(client: Client, params: Params) -> Json:
     name = params.reference("name")
     response = await client.remove_stack(name, volumes=params.flag("volumes"))
-    return {"message": "; ".join([f"Removing {name}", *response.bind_notes])}
+    return {
+        "message": "; ".join([f"Removing {name}", *response.volume_notes, *response.bind_notes])
+    }
 
 
 VIEWS = {

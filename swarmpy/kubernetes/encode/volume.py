@@ -13,7 +13,7 @@ from swarmpy.core.model.claims import (
     is_retained,
     persistent_volume_name,
 )
-from swarmpy.core.model.volumes import names_of
+from swarmpy.core.model.volumes import is_derived, names_of
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text
 from swarmpy.kubernetes.encode.kind import Column
@@ -45,7 +45,7 @@ def _class_name(volume: Volume) -> str:
 
 def claims(swarm: ClusterView) -> Iterator[Object]:
     for volume in swarm.sources("volumes"):
-        if not _is_template(volume) and not volume.claim.released:
+        if not (_is_template(volume) or volume.claim.released or is_derived(volume)):
             yield _claim(swarm, volume)
 
 
@@ -76,7 +76,9 @@ def _claim(swarm: ClusterView, volume: Volume) -> Object:
 def volumes(swarm: ClusterView) -> Iterator[Object]:
     for volume in swarm.sources("volumes"):
         is_unbound = volume.removing and BOUND_LABEL in volume.spec.labels
-        if persistent_volume_name(volume) and not _is_template(volume) and not is_unbound:
+        if persistent_volume_name(volume) and not (
+            _is_template(volume) or is_unbound or is_derived(volume)
+        ):
             yield _volume(swarm, volume)
 
 

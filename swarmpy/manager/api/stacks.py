@@ -9,6 +9,7 @@ from typing import Any
 
 from swarmpy.core.container.images import NO_DIGESTS, validate_digests
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.model.volumes import is_derived, mount_sources
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.migrations import with_migrations
@@ -17,7 +18,8 @@ from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.port_forecast import PortState
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.binds.plan import BindPlan, without_node_ids
-from swarmpy.core.storage.notes import VolumeNote
+from swarmpy.core.storage.binds.sources import workloads_of
+from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InUse, NotFound, StateConflict
 from swarmpy.manager.api import cron_jobs
@@ -37,7 +39,7 @@ from swarmpy.manager.api.volumes import (
 )
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
+from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.route_status import validate_route_certificates
@@ -50,6 +52,7 @@ from swarmpy.manager.queries.stack_state import (
     current_state,
     deployment_pruning,
 )
+from swarmpy.manager.storage.anonymous import kept_notes
 from swarmpy.manager.storage.binds import (
     create_paths,
     inspect_and_plan,
@@ -57,7 +60,7 @@ from swarmpy.manager.storage.binds import (
     record_directories,
     removal_notes,
 )
-from swarmpy.manager.storage.volumes.plain import planned_volumes
+from swarmpy.manager.storage.preview import Preview
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -186,7 +189,7 @@ class StackChanges:
         """Remove a stack and the volumes that are not retained, like a Kubernetes namespace."""
         self.remove(stack, volumes=False)
         for row in self.tx.view.volumes.by("stack_id", stack.id):
-            if not row.removing:
+            if not (row.removing or is_derived(row)):
                 reclaim_volume(self.tx, row)
 
     def _plan(self, spec: StackSpec, stack_id: str, pruning: Pruning) -> StackPlan:
@@ -351,7 +354,8 @@ class Stacks:
         Raises:
             StateConflict: the stack has changed since the index of the request's plan.
         """
-        binds, check_index = await self._plan_binds(request)
+        survey = Survey()
+        binds, check_index = await self._plan_storage(request, survey)
 
         def decide(tx: Transaction) -> DeployStackResponse:
             spec, digests = _requested(tx.view, request)
@@ -377,17 +381,18 @@ class Stacks:
             record_directories(tx, spec.name, binds, planned.remove_services)
             for text in () if binds is None else binds.warnings:
                 warn(text)
-            notes = planned_volumes(tx, spec)
+            preview = _preview(tx, spec, survey)
+            notes = list(dict.fromkeys(preview.notes()))
             for note in notes:
-                if note.is_warning and not request.dry_run:
+                if note.is_warning:
                     warn(note.text)
-            forecasts = self._forecast(tx, planned, notes) if request.dry_run else []
+            forecasts = self._forecast(tx, planned, preview) if request.dry_run else []
             return DeployStackResponse(
                 stack=stack,
                 changes=planned.changes,
                 index=index,
                 forecasts=forecasts,
-                volume_notes=[note.text for note in notes if note.text and request.dry_run],
+                volume_notes=[note.text for note in notes] if request.dry_run else (),
                 kept_content=bool(request.keep_content),
                 bind_notes=() if binds is None else binds.notes,
                 planned_binds=True,
@@ -411,27 +416,40 @@ class Stacks:
         )
         return response
 
-    async def _plan_binds(self, request: DeployStackRequest) -> tuple[BindPlan | None, int]:
-        """Return the plan for a stack's bind mounts if it has any, and the index to check."""
-        if self._broker is None or not (
-            request.revision or needs_plan(request.spec, request.bind_sources)
-        ):
+    async def _plan_storage(
+        self, request: DeployStackRequest, survey: Survey
+    ) -> tuple[BindPlan | None, int]:
+        """Fill `survey`. Return the plan for the bind mounts, if any, and the index to check."""
+        if self._broker is None:
             return None, request.check_index
         view = await self._ctx.read()
         spec, _ = _requested(view, request)
-        if not needs_plan(spec, request.bind_sources):
+        broker, has_binds = self._broker(), needs_plan(spec, request.bind_sources)
+        if not (
+            has_binds or any(any(mount_sources(one.task)) for one in workloads_of(spec).values())
+        ):
             return None, request.check_index
         validate_stack(spec)
+
+        async def surveyed(planned: StackSpec) -> Preview:
+            preview = Preview(view, planned, survey)
+            if not survey.unasked:
+                return preview
+            await broker.complete(survey)
+            return Preview(view, planned, survey)
+
+        preview = await surveyed(spec)
+        if not has_binds:
+            return None, request.check_index
         stack = next(iter(view.stacks.by("name", spec.name)), Stack())
         index = stack_revisions.index(view, stack.id)
-        binds = await inspect_and_plan(
-            self._ctx, self._broker(), spec, request.bind_sources, volume_finder(view)
-        )
+        binds = await inspect_and_plan(self._ctx, broker, spec, request.bind_sources, preview.find)
+        await surveyed(binds.spec)
         # A concurrent deployment may have created the same directories on another node.
         return binds, request.check_index or (index if binds.create else 0)
 
     def _forecast(
-        self, tx: Transaction, planned: StackPlan, notes: Sequence[VolumeNote]
+        self, tx: Transaction, planned: StackPlan, preview: Preview
     ) -> list[TaskForecast]:
         """Predict the effect on tasks of a plan that is written to `tx` but will not be
         committed.
@@ -440,14 +458,14 @@ class Stacks:
         ids += [row_id for row_id, _ in planned.update_services]
         rows = [tx.services.find(row_id) for row_id in (*ids, *planned.remove_services)]
         view = tx.view
-        volumes = {note.volume.spec.name: note.volume for note in notes}
-        find = volume_finder(view)
         swarm = ClusterSnapshot(
             list(view.nodes),
             list(view.tasks),
             scheduling_context(view),
             self._ctx.now_ms,
-            lambda name: volumes.get(name) or find(name),
+            preview.find_for_forecast,
+            users_of=preview.users_of,
+            name_volumes=preview.name_volumes,
             ports=PortState(
                 list(view.services),
                 list(view.load_balancers),
@@ -496,10 +514,22 @@ class Stacks:
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
             return RemoveStackResponse(
-                namespace_kept=is_kept, bind_notes=removal_notes(tx.view, directories)
+                namespace_kept=is_kept,
+                bind_notes=removal_notes(tx.view, directories),
+                volume_notes=() if request.volumes else kept_notes(tx.view, found.name),
             )
 
         return await self._ctx.write(decide)
+
+
+def _preview(tx: Transaction, spec: StackSpec, survey: Survey) -> Preview:
+    """Return where the data of a stack that is written to `tx` will be. Raises as `check`."""
+    preview = Preview(tx.view, spec, survey, (row for _, row in tx.volumes.written()))
+    preview.check()
+    for row in preview.adopted():
+        with tx.volumes.edit(row.id) as volume:
+            volume.CopyFrom(row)
+    return preview
 
 
 def _check_index(name: str, index: int, expected: int) -> None:

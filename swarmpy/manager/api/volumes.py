@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable
 
+from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.claims import outlives_claim, release
-from swarmpy.core.model.events import task_name
+from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.service import desired_slots
-from swarmpy.core.model.task import is_live
+from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.model.volumes import (
-    follows_tasks,
     is_before_switch,
+    is_derived,
     is_slot_volume,
     mounted_volumes,
     with_template_changes,
 )
 from swarmpy.core.stack.volumes import reject_immutable_change
+from swarmpy.core.storage.anonymous import may_mount
 from swarmpy.core.storage.standby.leftovers import prune_diverged
+from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.binding import redeclared
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.storage.volumes.identity import accept_found, replacement_for
@@ -29,10 +32,13 @@ from swarmpy.core.storage.volumes.reattach import (
 )
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import AlreadyExists, InUse, WrongState
-from swarmpy.manager.api.lookup import assign_namespace, find_node
+from swarmpy.manager.api.lookup import assign_namespace, caller_may, find_node
+from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
-from swarmpy.manager.queries.volume_users import volume_users
+from swarmpy.manager.storage.choices import choose_copy, return_to_anonymous
+from swarmpy.manager.storage.users import volume_users, workloads_mounting
+from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_PRESENT
 from swarmpy.pb.control_pb2 import (
     CreateVolumeRequest,
     GetVolumeRequest,
@@ -43,9 +49,10 @@ from swarmpy.pb.control_pb2 import (
     RemoveVolumeResponse,
     VolumeSummary,
 )
-from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, CronJob, Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.pb.standby_pb2 import PruneDivergedCopiesRequest, PruneDivergedCopiesResponse
+from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_READY,
     TASK_STATE_NEW,
@@ -59,8 +66,12 @@ _WAITING = (TASK_STATE_NEW, TASK_STATE_PENDING)
 
 
 class Volumes:
-    def __init__(self, ctx: ManagerContext) -> None:
+    def __init__(
+        self, ctx: ManagerContext, broker: Callable[[], StorageBroker] | None = None
+    ) -> None:
+        """Without the leader's `broker`, only the copies that nodes have reported are known."""
         self._ctx = ctx
+        self._broker = broker
 
     async def create_volume(self, request: CreateVolumeRequest) -> Volume:
         validate_volume(request.spec)
@@ -85,7 +96,7 @@ class Volumes:
     async def list_volumes(self, request: ListVolumesRequest) -> ListVolumesResponse:
         """Return the volumes that match every filter, with their users."""
         view = await self._ctx.read()
-        rows: Iterable[Volume] = view.volumes
+        rows = [row for row in view.volumes if request.host_paths or not row.HasField("host_path")]
         if request.stack:
             stack_id = view.stacks.resolve(request.stack).id
             rows = [row for row in rows if row.stack_id == stack_id]
@@ -113,7 +124,7 @@ class Volumes:
             elif summary.users or summary.tasks:
                 _raise_in_use(summary)
             mark_volume_removing(tx, row)
-            if summary.users and not is_slot_volume(row):
+            if summary.users and not (is_slot_volume(row) or is_derived(row)):
                 tx.volumes.create(replacement_for(row, self._ctx.ids.new_id()))
 
         await self._ctx.write(decide)
@@ -141,15 +152,19 @@ class Volumes:
     async def reattach_volume(self, request: ReattachVolumeRequest) -> Volume:
         """Bind a volume to another node that holds its data. Repeating the call changes nothing.
 
-        For a missing volume, the node can be its own, if that has another volume of its name.
+        For a missing volume, the node can be its own, if that has another volume of its name. For a
+        superseded anonymous volume it is its own. A host path or a name need not be recorded yet.
 
         Raises:
             WrongState: the volume is not on a single node, or the node does not report its data.
             InUse: a task may still write the volume on its current node.
         """
+        found = await self._ask_for_copy(request)
 
         def decide(tx: Transaction) -> str:
             view = tx.view
+            if found is not None:
+                return choose_copy(tx, request.volume, found, self._ctx)
             row = find_volume(view, request.volume)
             if not can_be_reattached(row):
                 raise WrongState(
@@ -158,7 +173,9 @@ class Volumes:
                     remedy="choose one that has a NODE in swarmpy volume ls",
                 )
             node, owner = _find_holder(view, row, request.node), owner_id(row)
-            if node.id == owner and row.missing:
+            if node.id == owner and row.anonymous.superseded:
+                return_to_anonymous(tx, row)
+            elif node.id == owner and row.missing:
                 apply_actions(tx, accept_found(row, node), self._ctx.ids, self._ctx.now_ms)
             elif node.id != owner:
                 if is_before_switch(row.move) or row.HasField("hold"):
@@ -177,6 +194,28 @@ class Volumes:
 
         volume_id = await self._ctx.write(decide)
         return self._ctx.store.view.volumes.get(volume_id)
+
+    async def _ask_for_copy(self, request: ReattachVolumeRequest) -> Node | None:
+        """Return the node if it has data of a host path or a name that no inventory reports.
+
+        Raises:
+            WrongState: it does not have the host path.
+        """
+        view, survey = await self._ctx.read(), Survey()
+        row = volume_finder(view)(request.volume) or view.volumes.find(request.volume)
+        key = request.volume if row is None else row.host_path.path
+        if self._broker is None or not key or not caller_may(view, EVERYTHING):
+            return None
+        node = _find_holder(view, row or Volume(), request.node)
+        survey.unasked.add(key)
+        await self._broker().complete(survey)
+        state = survey.of(key, [node.id]).get(node.id, DataFacts()).state
+        if key.startswith("/") and state not in {PATH_STATE_EMPTY, PATH_STATE_PRESENT}:
+            raise WrongState(
+                f"node {node_display_name(node)} does not have {key}, or cannot tell",
+                remedy="copy the data to that path, or start and upgrade the node",
+            )
+        return node if key.startswith("/") or state == PATH_STATE_PRESENT else None
 
 
 def _find_holder(view: View, row: Volume, reference: str) -> Node:
@@ -221,7 +260,9 @@ def mark_volume_removing(tx: Transaction, row: Volume) -> None:
     """Mark a volume for removal, and replace the pending tasks that wait for its node."""
     with tx.volumes.edit(row.id) as volume:
         volume.removing = True
-        if follows_tasks(row):  # a later volume of this name must not find an unused copy
+        if (
+            row.binding == VOLUME_BINDING_BOUND
+        ):  # a later volume of this name must not find an unused copy
             volume.node_ids.extend(row.candidate_node_ids)
             del volume.candidate_node_ids[:]
     for node_id in row.node_ids:
@@ -242,8 +283,10 @@ def reclaim_volume(tx: Transaction, row: Volume) -> None:
 
 
 def remove_service_volumes(tx: Transaction, service_id: str) -> None:
-    """Mark a service's per-slot volumes for removal."""
-    for row in tx.view.volumes.by("service_id", service_id):
+    """Mark a service's slot volumes and anonymous volumes for removal."""
+    name = tx.view.services.get(service_id).spec.name if service_id in tx.view.services else ""
+    anonymous = (row for row in tx.view.volumes.by("workload", name) if row.anonymous.workload)
+    for row in (*tx.view.volumes.by("service_id", service_id), *anonymous):
         if service_id and not row.removing:
             mark_volume_removing(tx, row)
 
@@ -261,8 +304,15 @@ def remove_stack_volumes(tx: Transaction, stack_id: str, *, keep_standalone: boo
         for row in workloads
         if not row.removing and (row.stack_id != stack_id or (keep_standalone and row.standalone))
     }
-    for row in view.volumes.by("stack_id", stack_id):
-        if row.removing or (keep_standalone and row.standalone):
+    name = view.stacks.get(stack_id).name
+    # Those of an earlier stack of this name have another id until a task uses them.
+    anonymous = [row for row in view.volumes.by("kind", "anonymous") if row.anonymous.stack == name]
+    for row in (*view.volumes.by("stack_id", stack_id), *anonymous):
+        if (
+            row.removing
+            or (keep_standalone and row.standalone)
+            or row.anonymous.workload in remaining
+        ):
             continue
         if users := users_of(view, row) & remaining:
             raise InUse(
@@ -281,6 +331,10 @@ def _summary(view: View, row: Volume) -> VolumeSummary:
 
 def users_of(view: View, row: Volume) -> set[str]:
     """Return the names of the services and cron jobs that mount a volume."""
+    if is_derived(row):
+        one = row.anonymous
+        users = () if one.superseded else workloads_mounting(view, row)
+        return {user.spec.name for user in users if not one.slot or _has_slot(view, user, row)}
     if is_slot_volume(row):
         service = view.services.find(row.service_id)
         if service is None or row.slot not in desired_slots(service):
@@ -291,6 +345,15 @@ def users_of(view: View, row: Volume) -> set[str]:
         for user in (*view.services, *view.cron_jobs)
         if row.spec.name in mounted_volumes(task_spec(user))
     }
+
+
+def _has_slot(view: View, user: Service, row: Volume) -> bool:
+    """Return whether a workload still has the slot and the mount of an anonymous volume."""
+    slots = {task.slot for task in view.tasks.by("service_id", user.id) if occupies_slot(task)}
+    is_cron_job = user.id not in view.services
+    return (is_cron_job or row.anonymous.slot in slots) and may_mount(
+        user.spec.task, row.anonymous.target
+    )
 
 
 def _tasks(view: View, row: Volume) -> list[Task]:

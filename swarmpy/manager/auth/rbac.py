@@ -190,6 +190,15 @@ def _on_volume(verb: str) -> PermissionRule:
     ]
 
 
+def _for_reattach(view: View, request: Any) -> Iterable[AccessQuestion]:
+    """A host path, or a name that no volume has yet, belongs to no namespace."""
+    try:
+        row = find_volume(view, request.volume)
+    except NotFound:
+        return [EVERYTHING]
+    return [EVERYTHING] if row.HasField("host_path") else _on_volume("patch")(view, request)
+
+
 def _on_volume_data(part: str) -> PermissionRule:
     """As for exec, the verb is `create`, so that no read-only role includes a volume's data."""
 
@@ -582,7 +591,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "RemoveSecret": _on_versions("delete", "secrets", "secret"),
     "RelabelFile": _for_relabel,
     "RemoveLoadBalancer": _on_object("delete", "load_balancers", "load_balancer"),
-    "ReattachVolume": _on_volume("patch"),
+    "ReattachVolume": _for_reattach,
     "BackupVolume": _on_volume_data("backup"),
     "RestoreSnapshot": _for_restore_snapshot,
     "CancelVolumeRestore": _on_volume_data("restore"),

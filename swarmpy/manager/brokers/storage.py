@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, has_capability
 from swarmpy.core.container.cleanup import (
     Workloads,
     expired_images,
@@ -17,14 +18,16 @@ from swarmpy.core.container.cleanup import (
 )
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.task import is_terminated
+from swarmpy.core.storage.survey import Survey
 from swarmpy.manager.brokers.fan_out import FanOut
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
-from swarmpy.pb.binds_pb2 import NewPath, PathState
+from swarmpy.pb.binds_pb2 import PATH_STATE_MISSING, PATH_STATE_PRESENT, NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.storage_pb2 import (
+    DataFacts,
     NodeDiskUsage,
     NodeStorage,
     PrunedNode,
@@ -40,6 +43,7 @@ TIMEOUT_S = 13.0
 """A prune takes two rounds, which must fit into a client's deadline of 30 s."""
 PATHS_TIMEOUT_S = 8.0
 """A deployment takes two rounds and a write, which must fit into the same deadline."""
+SURVEY_TIMEOUT_S = 4.0
 CLEANUP_INTERVAL_S = 60.0
 CLEANUP_TIMEOUT_S = 120.0
 """No client waits for the periodic clean-up. The more images an engine has, the longer it takes to
@@ -53,6 +57,7 @@ class StorageBroker:
 
     def __init__(self, ctx: ManagerContext, sessions: SessionRegistry) -> None:
         self._ctx = ctx
+        self._sessions = sessions
         self._fan_out: FanOut[StorageReport] = FanOut(ctx, sessions, TIMEOUT_S)
 
     def on_report(self, node_id: str, report: StorageReport) -> None:
@@ -110,6 +115,37 @@ class StorageBroker:
         wanted = {node.id: request for node in nodes if node.status.state != NODE_STATE_DOWN}
         reports = await self._send(wanted, PATHS_TIMEOUT_S)
         return {key: dict(report.paths) for key, report in reports.items() if not report.errors}
+
+    async def complete(self, survey: Survey) -> None:
+        """Ask the nodes about the `unasked` keys. For a node of 0.3, its inventory answers."""
+        keys, survey.unasked = sorted(survey.unasked), set()
+        nodes = [
+            node for node in self._ctx.store.view.nodes if node.status.state != NODE_STATE_DOWN
+        ]
+        able = (node.id for node in nodes if has_capability(node, DATA_LOCATIONS))
+        reports = await self._send(
+            dict.fromkeys(able, StorageRequest(survey=keys)), SURVEY_TIMEOUT_S
+        )
+        for key in keys:
+            found = {
+                node.id: reports[node.id].survey[key]
+                if node.id in reports and key in reports[node.id].survey
+                else self._from_inventory(node.id, key)
+                for node in nodes
+            }
+            survey.facts[key] = {node_id: one for node_id, one in found.items() if one is not None}
+
+    def _from_inventory(self, node_id: str, name: str) -> DataFacts | None:
+        inventory = self._sessions.inventory_of(node_id)
+        if inventory is None or name.startswith("/"):
+            return None
+        identity = inventory.identities.get(name, "")
+        return DataFacts(
+            state=PATH_STATE_PRESENT if identity else PATH_STATE_MISSING,
+            shared=name in inventory.external_storage,
+            fingerprint=identity,
+            identity=identity,
+        )
 
     async def create_paths(
         self, paths: Mapping[str, Sequence[NewPath]]

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cache, partial
-from itertools import chain
+from functools import partial
+from itertools import chain, filterfalse
 from typing import ClassVar, TypeVar
 
 from swarmpy.core.allocator.addresses import HeldAddresses
@@ -21,14 +21,15 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import is_terminated, occupies_slot
-from swarmpy.core.model.volumes import mounted_volumes, needs_snapshots, volume_uses
+from swarmpy.core.model.volumes import may_have_data, needs_snapshots, volume_uses
 from swarmpy.core.scheduler.place import is_pending
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import reserved_ports
-from swarmpy.manager.storage.volumes.plain import binding_actions
+from swarmpy.manager.storage.locator import awaits_location
+from swarmpy.manager.storage.users import workloads_mounting
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, NodeSubnet, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_NEW, TASK_STATE_PENDING
 from swarmpy.store.store import Store
@@ -75,7 +76,13 @@ class Allocator(Controller):
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
         if change.table == "nodes":
-            return () if _subnets(change.old) == _subnets(change.new) else (KEY,)
+            is_same = _subnets(change.old) == _subnets(change.new)
+            # A task may be waiting for a writer on that node, or for a manager's capabilities.
+            return (
+                ()
+                if is_same and not self.store.view.tasks.among("to_allocate", ["yes"])
+                else (KEY,)
+            )
         if change.table == "networks":
             self._network_changed(change.new or change.old)
         elif change.table == "volumes":
@@ -119,7 +126,8 @@ class Allocator(Controller):
             nodes=view.nodes,
             pools=tuple(pools),
             find_volume=volume_finder(view),
-            users_of=partial(view.services.by, "volume"),
+            users_of=partial(workloads_mounting, view),
+            all_services=view.services.by_id(),
             tasks_of=partial(view.tasks.by, "service_id"),
             stranded_tasks=_stranded_tasks(view),
             holdings=self._holdings,
@@ -154,10 +162,8 @@ class Allocator(Controller):
 
 
 def _allocatable_tasks(view: View, now_ms: int) -> list[Task]:
-    """Return the new tasks, except those whose volume is about to be bound or unbound."""
-    is_undecided = cache(lambda name: bool(binding_actions(view, name, now_ms)))
-    tasks = view.tasks.by("to_allocate", "yes")
-    return [task for task in tasks if not any(map(is_undecided, mounted_volumes(task.spec)))]
+    """Return the new tasks, except those whose data is about to be located."""
+    return list(filterfalse(awaits_location(view, now_ms), view.tasks.by("to_allocate", "yes")))
 
 
 def _awaits_btrfs(volume: Volume | None) -> bool:
@@ -196,10 +202,10 @@ def _releases_allocation(old: Task | None, new: Task | None) -> bool:
         return False
     if new is None or is_terminated(new):
         return not is_terminated(old) and (
-            bool(old.addresses) or old.status.state == TASK_STATE_PENDING
+            bool(old.addresses) or old.status.state == TASK_STATE_PENDING or may_have_data(old)
         )
     # Other tasks may be waiting to learn which node this task binds a volume to.
-    if new.pending_reason and not old.pending_reason and any(mounted_volumes(new.spec)):
+    if new.pending_reason and not old.pending_reason and may_have_data(new):
         return True
     return not occupies_slot(new) and occupies_slot(old) and old.status.state == TASK_STATE_PENDING
 

@@ -79,9 +79,11 @@ from swarmpy.core.model.volumes import (
 )
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
+from swarmpy.core.storage.anonymous import assign_volumes, give_to
 from swarmpy.core.storage.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
 from swarmpy.manager.queries.service_revisions import revert_to_revision
+from swarmpy.manager.storage.users import records_locations, tasks_of, workload_name
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
@@ -109,9 +111,12 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
 
     `task` is the object being written, and the ids of its volumes are recorded in it.
     """
-    used = volume_uses(task, volume_finder(tx.view)) if tx.view.volumes else ()
-    if not used:
-        return True
+    used = volume_uses(task, volume_finder(tx.view)) if tx.view.volumes else []
+    used = [
+        use
+        for use in used
+        if not use.is_optional or (node_id in use.declared.node_ids and not use.declared.missing)
+    ]
     if any(map(_must_wait, used)):
         return False
     if not set(node_affinity_of(used)) <= set(task.volume_constraints):
@@ -139,6 +144,12 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
         _bind_volume(tx, row, use.source, task, node_id)
         claimed[use.source] = row.id
     task.volumes.update(claimed)
+    for target, name in sorted(task.anonymous_volumes.items()):
+        task.anonymous_volumes[target] = name if name in claimed else ""
+        if name in claimed and tx.view.volumes.get(claimed[name]).HasField("anonymous"):
+            with tx.volumes.edit(claimed[name]) as volume:
+                give_to(volume, task)
+                volume.stack_id = tx.view.services.get(task.service_id).stack_id
     return True
 
 
@@ -281,6 +292,7 @@ def _create_task(tx: Transaction, task: Task, ids: TaskIds) -> None:
     _mark_one_off(tx, task)
     _copy_service_labels(tx, task)
     _set_pod_identity(tx, task)
+    _name_data(tx, task)
     tx.tasks.create(task)
     if task.service_id:
         tx.services.check(task.service_id)
@@ -317,6 +329,20 @@ def _copy_stack_name(tx: Transaction, task: Task) -> None:
     service = tx.view.services.find(task.service_id)
     stack = None if service is None else tx.view.stacks.find(service.stack_id)
     task.stack_name = "" if stack is None else stack.name
+
+
+def _name_data(tx: Transaction, task: Task) -> None:
+    """Give a new task the name of its workload, and the anonymous volumes of its slot."""
+    view = tx.view
+    if (service := view.services.find(task.service_id)) is None:
+        return
+    name = workload_name(view, service)
+    if name != task.service_name and records_locations(view):
+        task.workload = name
+    if view.volumes.among("workload", [name]):
+        others = (tx.tasks.find(one.id) for one in tasks_of(view, name) if one.slot == task.slot)
+        rows = view.volumes.by("anonymous_slot", f"{name}.{task.slot}")
+        assign_volumes(task, rows, filter(None, others))
 
 
 def _mark_one_off(tx: Transaction, task: Task) -> None:
@@ -428,7 +454,7 @@ def _store_binding(tx: Transaction, action: BindVolume, ids: IdSource) -> None:
         tx.volumes.create(volume)
     for task_id in action.task_ids:
         with tx.tasks.edit(task_id) as task:
-            task.volumes[volume.spec.name] = volume.id
+            task.volumes[action.source or volume.spec.name] = volume.id
 
 
 def _edit_other(

@@ -11,7 +11,7 @@ import heapq
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from itertools import islice
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 import structlog
 
@@ -26,6 +26,9 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange, Watch
 from swarmpy.task_group import TaskGroup
+
+if TYPE_CHECKING:
+    from swarmpy.manager.brokers.storage import StorageBroker
 
 log = structlog.get_logger()
 
@@ -101,7 +104,8 @@ class Controller(ABC):
     tables: ClassVar[tuple[str, ...]]
     """The tables that the controller watches."""
     kubernetes: KubernetesBackend | None = None
-    """Set by the leader before `run`."""
+    storage: StorageBroker | None = None
+    """The leader sets both before `run`."""
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         self.store = store
@@ -139,6 +143,10 @@ class Controller(ABC):
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         """Return the actions that reconcile `key`, whose object may have been deleted. Pure."""
 
+    async def gather(self) -> Iterable[str]:
+        """Collect what the last pass lacked besides the store. Return the keys to decide again."""
+        return ()
+
     async def run(self) -> None:
         """Reconcile keys until cancelled."""
         with self.store.watching(self.tables) as watch:
@@ -150,6 +158,7 @@ class Controller(ABC):
                 self._collect(watch)
                 if self._has_work:
                     await self._reconcile_due()
+                    self._due.update(dict.fromkeys(await self.gather()))
                 if self._has_work:
                     await asyncio.sleep(0)  # a pass without actions has not yielded
 

@@ -29,7 +29,6 @@ from swarmpy.core.model.task import (
     is_being_stopped,
     is_terminated,
 )
-from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.orchestrator.cron import reconcile as reconcile_cron
 from swarmpy.core.orchestrator.eviction import orphan_tasks
 from swarmpy.core.orchestrator.global_mode import reconcile as reconcile_global_mode
@@ -57,6 +56,7 @@ from swarmpy.manager.controllers.service_base import (
     tasks_of,
 )
 from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.storage.users import volumes_of
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
@@ -265,7 +265,7 @@ class RolloutController(ServiceController):
         if has_orphaned_pods(service):
             return NO_ACTION
         tasks = tasks_of(view, service)
-        volumes = filter(None, map(volume_finder(view), mounted_volumes(service.spec.task)))
+        volumes = volumes_of(view, service)
         is_delayed = awaits_dependencies(service) or any(
             delays_update(service, volume, view.nodes.find(owner_id(volume))) for volume in volumes
         )

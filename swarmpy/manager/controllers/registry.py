@@ -29,13 +29,14 @@ from swarmpy.manager.controllers.reaper import StackReaper, TaskReaper, VolumeCo
 from swarmpy.manager.controllers.routes import RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
+from swarmpy.manager.storage.anonymous import AnonymousVolumeController
+from swarmpy.manager.storage.locator import DataLocator
 from swarmpy.manager.storage.volumes.controllers import (
     VolumeConversionController,
     VolumeHoldController,
     VolumeMoveController,
 )
-from swarmpy.manager.storage.volumes.plain import (
-    VolumeBindingController,
+from swarmpy.manager.storage.volumes.relocation import (
     VolumeRelocationController,
 )
 
@@ -59,7 +60,8 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     StackReaper,
     StackOutcomeController,
     VolumeController,
-    VolumeBindingController,
+    DataLocator,
+    AnonymousVolumeController,
     VolumeRelocationController,
     VolumeConversionController,
     VolumeHoldController,

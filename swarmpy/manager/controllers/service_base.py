@@ -21,7 +21,7 @@ from swarmpy.core.orchestrator.standalone import reconcile_orphaned
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
-from swarmpy.manager.queries.volume_users import services_mounting
+from swarmpy.manager.storage.users import services_mounting
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.store.store import Store
 from swarmpy.store.view import View

@@ -11,7 +11,6 @@ import structlog
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.events import node_display_name, port_name
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY, subnet_conflicts
-from swarmpy.core.orchestrator.reaper import is_slot_removed
 from swarmpy.errors import Conflict, InvalidInput, StorageFull, TimedOut
 from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.permission import require_node
@@ -38,6 +37,7 @@ from swarmpy.pb.objects_pb2 import ClosedPort, Node, NodeDescription
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 log = structlog.get_logger()
 
@@ -61,19 +61,14 @@ class SessionHandler:
         log.info("session_ended", node=peer.node_id)
 
     async def list_removed_slots(
-        self, peer: Peer, request: ListRemovedSlotsRequest
+        self, peer: Peer, _request: ListRemovedSlotsRequest
     ) -> ListRemovedSlotsResponse:
-        """Read after a barrier, because the node deletes data based on the answer."""
+        """Return none, so that a node of 0.3 keeps its anonymous volumes."""
         self._leader_state()
         view = await self._ctx.read()
         require_node(view, peer)
         require_valid(view, peer.certificate)
-        response = ListRemovedSlotsResponse()
-        for asked in request.slots:
-            tasks = view.tasks.by("service_id", asked.service_id)
-            if is_slot_removed(asked.slot, view.services.find(asked.service_id), tasks):
-                response.slots.append(asked)
-        return response
+        return ListRemovedSlotsResponse()
 
     async def _serve(
         self,
@@ -171,6 +166,7 @@ class SessionHandler:
             case "description":
                 await self._update_description(session.node_id, message.description)
             case "volumes_removed":
+                _forget_removed(self._ctx.store.view, session, message.volumes_removed)
                 await self._volumes_removed(session.node_id, message.volumes_removed)
             case "closed_ports":
                 await self._update_closed_ports(session.node_id, message.closed_ports.ports)
@@ -287,6 +283,14 @@ class SessionHandler:
                 node.status.closed_ports.extend(ports)
 
         await self._ctx.write(decide)
+
+
+def _forget_removed(view: View, session: Session, removed: VolumesRemoved) -> None:
+    """Keep the last inventory from recording an anonymous volume again that was just removed."""
+    names = {row.engine_name for row in map(view.volumes.find, removed.volume_ids) if row}
+    if (inventory := session.inventory) is not None:
+        for report in [one for one in inventory.anonymous if one.name in names]:
+            inventory.anonymous.remove(report)
 
 
 def _record_source(message: AgentMessage, source: str) -> None:

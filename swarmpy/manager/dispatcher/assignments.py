@@ -92,7 +92,7 @@ def assignments_for(
         if task.status.state <= TASK_STATE_RUNNING:
             assignments.update(_dependencies_of(task, view))
     for volume in view.volumes.by("node_id", node_id):
-        if volume.removing or has_identity(volume):
+        if (volume.removing and not volume.HasField("host_path")) or has_identity(volume):
             assignments.update(_volume(volume, node_id, view))
     assignments.update(_reachable_endpoints(assignments, balancers))
     assignments.update(_policies_for(assignments, balancers))
@@ -124,7 +124,7 @@ def _task_with_identity(
 
 def _as_assigned(task: Task, view: View) -> Task:
     """Return a task with the fields that only its agent gets. Most tasks need no copy for that."""
-    assigned = with_pushed_images(task, view)
+    assigned = _without_host_paths(with_pushed_images(task, view))
     if task.status.state > TASK_STATE_RUNNING:
         return assigned
     service = view.services.find(task.service_id)
@@ -136,6 +136,17 @@ def _as_assigned(task: Task, view: View) -> Task:
     banned.CopyFrom(assigned)
     banned.offline_restart_ban = ban
     return banned
+
+
+def _without_host_paths(task: Task) -> Task:
+    """The rows of host paths concern only the leader. To an agent, they would be volumes."""
+    if not (paths := [source for source in task.volumes if source.startswith("/")]):
+        return task
+    assigned = Task()
+    assigned.CopyFrom(task)
+    for path in paths:
+        del assigned.volumes[path]
+    return assigned
 
 
 def _policies_for(
@@ -264,7 +275,7 @@ def image_assignments(task: Task, view: View) -> AssignmentSet:
 
 def _volumes_of(task: Task, view: View) -> Iterator[tuple[tuple[str, str], Item]]:
     for volume_id in task.volumes.values():
-        if (volume := view.volumes.find(volume_id)) is not None:
+        if (volume := view.volumes.find(volume_id)) and not volume.HasField("host_path"):
             yield from _volume(volume, task.node_id, view)
 
 

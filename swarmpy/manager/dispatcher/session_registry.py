@@ -13,7 +13,7 @@ from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker, newly_stopping
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
-from swarmpy.pb.dispatcher_pb2 import ManagerMessage
+from swarmpy.pb.dispatcher_pb2 import ManagerMessage, VolumeInventory
 from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
@@ -74,6 +74,10 @@ class SessionRegistry:
             if self._sessions.get(peer.node_id) is session:
                 del self._sessions[peer.node_id]
                 self._set_traffic(peer.node_id, ())
+
+    def inventory_of(self, node_id: str) -> VolumeInventory | None:
+        """Return the volumes that a connected node has last reported."""
+        return self._sessions[node_id].inventory if node_id in self._sessions else None
 
     def send_request(self, node_id: str, request: ManagerMessage) -> None:
         """Send a request, such as for logs or exec, to a node's agent.

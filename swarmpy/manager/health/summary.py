@@ -23,7 +23,7 @@ from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.manager.queries.service_status import service_statuses
-from swarmpy.manager.queries.volume_users import services_mounting
+from swarmpy.manager.storage.users import services_mounting, workloads_mounting
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import (
     SEVERITY_CRITICAL,
@@ -119,7 +119,11 @@ class _Summary:
                 if row.id in wanted
                 and (row.id != volume.service_id or volume.slot in desired_slots(row))
             ]
-            problems = list(volume_problems(volume, sorted(users), nodes, self._snapshot.now_ms))
+            exists = not volume.anonymous.stranded or bool(workloads_mounting(view, volume))
+            now_ms = self._snapshot.now_ms
+            problems = list(
+                volume_problems(volume, sorted(users), nodes, now_ms, has_workload=exists)
+            )
             if problems and self._may_read("persistentvolumeclaims", volume):
                 self._add_for_row(problems, "volume", volume)
 

@@ -97,7 +97,7 @@ def current_state(
         cron_jobs=list(view.cron_jobs),
         networks=[*view.networks, *created],
         nodes=list(view.nodes) if spec.networks else [],
-        volumes=[row for row in view.volumes if not row.removing],
+        volumes=[row for row in view.volumes if not (row.removing or row.HasField("host_path"))],
         stacks=view.stacks,
         configs=files["configs"],
         secrets=files["secrets"],

@@ -21,7 +21,6 @@ from swarmpy.core.container.cleanup import pressure_threshold_bytes
 from swarmpy.core.container.devices import plugin_name
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import SANDBOX
-from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.writers import MountConflict
@@ -29,9 +28,16 @@ from swarmpy.errors import EngineUnavailable, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
 from swarmpy.interfaces.volume_snapshots import VolumeSnapshots
 from swarmpy.pb.binds_pb2 import NewPath, PathState
-from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions, TerminalSize
+from swarmpy.pb.dispatcher_pb2 import (
+    AnonymousVolumeReport,
+    ExecInput,
+    ExecOutput,
+    LogLine,
+    LogOptions,
+    TerminalSize,
+)
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
-from swarmpy.pb.storage_pb2 import NodeStorage
+from swarmpy.pb.storage_pb2 import DataFacts, NodeStorage
 from swarmpy.pb.types_pb2 import Platform, Resources
 from swarmpy.runtime.architecture import go_architecture
 from swarmpy.runtime.docker.client import Engine
@@ -53,6 +59,7 @@ from swarmpy.runtime.docker.volumes import (
     remove_volume,
     stopped_tasks_using,
     stored_volumes,
+    survey_volumes,
     volume_identity,
 )
 from swarmpy.runtime.host_resources import host_generic_resources
@@ -60,6 +67,7 @@ from swarmpy.runtime.pause.docker import DockerHold
 from swarmpy.runtime.pause.pauses import Pauses
 from swarmpy.runtime.storage.btrfs.lazy import LazyPools
 from swarmpy.runtime.storage.host_paths import PathInspector, create_path
+from swarmpy.runtime.storage.survey import PathSurveyor
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
 
 POLL_INTERVAL_S = 60.0
@@ -93,6 +101,7 @@ class DockerRuntime:
         self._events = EventWatch(self._engine, node_id, clock)
         self._sampler = UsageSampler(self._engine, self._containers)
         self._paths = PathInspector()
+        self._surveyor = PathSurveyor()
         self._exits = ExitCauses(self._engine, clock)
         self._hold = DockerHold(self._engine, directory / "paused", clock)
         self._pauses = Pauses(self._hold.hold, self._volumes_of)
@@ -307,11 +316,16 @@ class DockerRuntime:
         self._exits.forget(task_id)
         self._events.wake(task_id)
 
-    async def anonymous_volume_slots(self) -> frozenset[SlotId]:
-        return await self._containers.anonymous_volumes.slots()
+    async def anonymous_volumes(
+        self, names: Collection[str] = ()
+    ) -> list[tuple[AnonymousVolumeReport, str]]:
+        return await self._containers.anonymous_volumes.reports(names)
 
-    async def remove_anonymous_volumes(self, slot: SlotId) -> None:
-        await self._containers.anonymous_volumes.remove_slot(slot)
+    async def survey(self, keys: Sequence[str]) -> Mapping[str, DataFacts]:
+        paths = {key: key for key in keys if key.startswith("/")}
+        names = [key for key in keys if key not in paths]
+        found = await survey_volumes(self._engine, names) if names else {}
+        return found | (await self._surveyor.survey(paths) if self._engine.is_local else {})
 
     def remove_files(self, task_id: str) -> None:
         self._containers.remove_files(task_id)

@@ -18,6 +18,7 @@ from requests.exceptions import Timeout
 
 from swarmpy.core.container.cleanup import image_key
 from swarmpy.core.container.images import canonical_repository
+from swarmpy.core.model.volumes import GENERATED_NAME
 from swarmpy.errors import WrongState
 from swarmpy.interfaces import Clock, DiskSpace
 from swarmpy.pb.storage_pb2 import (
@@ -28,7 +29,6 @@ from swarmpy.pb.storage_pb2 import (
     UsageTotal,
 )
 from swarmpy.runtime.disk_space import disk_space
-from swarmpy.runtime.docker.anonymous_volumes.records import GENERATED_NAME
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, Json
 from swarmpy.runtime.docker.images.pull import engine_url, error_text

@@ -6,8 +6,9 @@ it changes with the volume's content.
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -15,13 +16,21 @@ from typing import Any
 from docker import APIClient
 from docker.errors import NotFound
 
-from swarmpy.core.model.volumes import EXTERNAL_IDENTITY, engine_name
+from swarmpy.core.model.volumes import (
+    EXTERNAL_IDENTITY,
+    GENERATED_NAME,
+    engine_name,
+    is_network_volume,
+    nonlocal_data_reason,
+)
 from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.errors import WrongState
 from swarmpy.interfaces import StoredVolume
 from swarmpy.linux import birth_time_ns
+from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_MISSING, PATH_STATE_PRESENT
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.runtime.docker.anonymous_volumes.records import GENERATED_NAME
+from swarmpy.pb.specs_pb2 import VolumeSpec
+from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, TASK_LABEL, Json
 from swarmpy.runtime.storage.btrfs.support import POOLS_DIRECTORY
@@ -117,6 +126,32 @@ async def stored_volumes(engine: Engine, node_id: str, is_present: IsPresent) ->
 
     found = await engine.call("list its volumes", find)
     return [stored for item, stored in found if not stored.is_subvolume or await is_present(item)]
+
+
+async def survey_volumes(engine: Engine, names: Collection[str]) -> dict[str, DataFacts]:
+    """Return what the engine has under each name."""
+
+    def survey(client: APIClient) -> dict[str, DataFacts]:
+        items = {item["Name"]: item for item in client.volumes()["Volumes"] or ()}
+        missing = DataFacts(state=PATH_STATE_MISSING)
+        return {name: volume_facts(items[name]) if name in items else missing for name in names}
+
+    return await engine.call("list its volumes", survey)
+
+
+def volume_facts(item: Json) -> DataFacts:
+    """A volume whose directory cannot be read counts as having data. This blocks."""
+    spec = VolumeSpec(driver=item["Driver"], options=item["Options"])
+    identity, is_empty = _identity(item), False
+    if not nonlocal_data_reason(spec):
+        with suppress(OSError), os.scandir(item["Mountpoint"]) as entries:
+            is_empty = next(entries, None) is None
+    return DataFacts(
+        state=PATH_STATE_EMPTY if is_empty else PATH_STATE_PRESENT,
+        shared=is_network_volume(spec),
+        fingerprint="" if identity == f"{EXTERNAL_IDENTITY}0" else identity,
+        identity=identity,
+    )
 
 
 async def inspect_volume(engine: Engine, name: str) -> Json | None:

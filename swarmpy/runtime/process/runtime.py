@@ -15,7 +15,7 @@ import shutil
 import signal
 import socket
 import sys
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import psutil
@@ -24,7 +24,6 @@ import structlog
 from swarmpy import __version__
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import is_pod
-from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name, mounted_volumes
 from swarmpy.core.storage.volumes.identity import is_removed_with
@@ -32,9 +31,16 @@ from swarmpy.core.storage.writers import MountConflict, conflicting_source
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
 from swarmpy.pb.binds_pb2 import NewPath, PathState
-from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, LogLine, LogOptions, TerminalSize
+from swarmpy.pb.dispatcher_pb2 import (
+    AnonymousVolumeReport,
+    ExecInput,
+    ExecOutput,
+    LogLine,
+    LogOptions,
+    TerminalSize,
+)
 from swarmpy.pb.objects_pb2 import NodeDescription, Task, Volume
-from swarmpy.pb.storage_pb2 import FileSystemUsage, NodeStorage
+from swarmpy.pb.storage_pb2 import DataFacts, FileSystemUsage, NodeStorage
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Platform, Resources
 from swarmpy.runtime import task_files
 from swarmpy.runtime.architecture import go_architecture
@@ -383,11 +389,14 @@ class ProcessRuntime:
         task_files.remove_trees(self._ephemeral(task_id))
         self._pauses.forget(task_id)
 
-    async def anonymous_volume_slots(self) -> frozenset[SlotId]:
-        return frozenset()
+    async def anonymous_volumes(
+        self, names: Collection[str] = ()
+    ) -> list[tuple[AnonymousVolumeReport, str]]:
+        return []
 
-    async def remove_anonymous_volumes(self, slot: SlotId) -> None:
-        """Do nothing, because a process has none."""
+    async def survey(self, keys: Sequence[str]) -> Mapping[str, DataFacts]:
+        """Return nothing. The inventory tells which volumes exist."""
+        return {}
 
     def remove_files(self, task_id: str) -> None:
         for directory in directories_of(self._root, task_id):

@@ -1,13 +1,11 @@
-"""Passes anonymous volumes from task to task of a slot, and removes them with the slot.
+"""Records which slot each anonymous volume of a node belongs to, and mounts it in later tasks.
 
 As under Compose, the engine creates such a volume with the first container, and later containers
-mount it by its generated name. The agent starts them only after the earlier one has stopped.
+mount it by its generated name. The leader names that volume in each task, and removes it
+(core/storage/anonymous.py). Where a task names none, as with a leader of 0.3, it gets the one that
+its slot used last on this node, unless a task that keeps running has that.
 
-A task that is to run beside its predecessor (start-first) gets new volumes. The slot then has
-several volumes for one target. The one that was in use last is the slot's, whichever way the update
-ended; each of the others is removed with the container that used it last.
-
-Kubernetes pods take no part: their containers' volumes are removed with the containers.
+The volumes of Kubernetes pods and one-off tasks are removed with their containers.
 
 The Docker runtime and the fake runtime both use this module, each with its own `VolumeEngine` and
 `RecordStore`.
@@ -25,10 +23,17 @@ import structlog
 
 from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.interfaces import Clock
+from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_MISSING
+from swarmpy.pb.dispatcher_pb2 import AnonymousVolumeReport
 from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.storage_pb2 import DataFacts
 
 log = structlog.get_logger()
 
+OVERLAP = (
+    "the previous task still uses its own during a start-first update; "
+    "to keep the data, use the order stop-first or a named volume"
+)
 FindTargets: TypeAlias = Callable[[], Awaitable[Iterable[str]]]
 """Returns the paths at which the engine would create anonymous volumes for a new container."""
 
@@ -53,9 +58,9 @@ class VolumeRecord:
         return SlotId(self.service_id, self.slot)
 
     @property
-    def place(self) -> tuple[SlotId, str, str]:
-        """Where it is mounted. Start-first updates leave several volumes with the same place."""
-        return self.slot_id, self.container, self.target
+    def place(self) -> str:
+        """As `AnonymousVolume.target`."""
+        return _place(self.container, self.target)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +100,11 @@ class VolumeEngine(Protocol):
     async def inspect(self, task_id: str, name: str) -> ContainerVolumes | None:
         """Return None if the container does not exist or has no anonymous volumes."""
 
-    async def has_volume(self, name: str) -> bool: ...
+    async def survey(self, names: Collection[str]) -> Mapping[str, DataFacts]:
+        """Return what the engine has under each name."""
+
+    async def mounted(self) -> Collection[str]:
+        """Return the volumes of the containers that run, or have yet to start."""
 
     async def remove_volume(self, name: str) -> bool:
         """Return whether the volume is gone. It stays while any container mounts it."""
@@ -124,10 +133,26 @@ class AnonymousVolumes:
         """Containers with unrecorded volumes that may be a Kubernetes pod's, or have no service id.
         The next task of their slot claims them."""
 
-    async def slots(self) -> frozenset[SlotId]:
+    async def reports(self, names: Collection[str]) -> list[tuple[AnonymousVolumeReport, str]]:
+        """Implement `Runtime.anonymous_volumes`. The records of removed volumes are dropped."""
         async with self._lock:
             await self._scan()
-            return frozenset(record.slot_id for record in self._records.values())
+            if not (wanted := sorted({*self._records, *names})):
+                return []
+            mounted = await self._engine.mounted()  # first, so that an empty one stays empty
+            facts, found = await self._engine.survey(wanted), []
+            gone = {name for name in wanted if facts[name].state == PATH_STATE_MISSING}
+            for name in (name for name in wanted if name not in gone):
+                is_empty = facts[name].state == PATH_STATE_EMPTY
+                report = AnonymousVolumeReport(name=name, empty=is_empty, mounted=name in mounted)
+                if (record := self._records.get(name)) is not None:
+                    report.service_id, report.slot = record.service_id, record.slot
+                    report.target, report.task_id = record.place, record.task_id
+                found.append((report, facts[name].identity))
+            if not gone.isdisjoint(self._records):
+                self._records = {k: one for k, one in self._records.items() if k not in gone}
+                await self._save()
+            return found
 
     @asynccontextmanager
     async def creating(
@@ -137,7 +162,7 @@ class AnonymousVolumes:
 
         `concurrent_ids` are the slot's tasks that keep running beside this one.
         """
-        if task.spec.HasField("pod"):
+        if task.spec.HasField("pod") or task.HasField("one_off"):
             yield Inheritance()
             return
         inheritance = await self._inherit(task, container, find_targets, concurrent_ids)
@@ -153,20 +178,13 @@ class AnonymousVolumes:
     @asynccontextmanager
     async def removing(self, container: ContainerVolumes | None) -> AsyncIterator[bool]:
         """Yield whether a container's volumes must stay. The block removes the container."""
-        keep_volumes = container is not None and await self._release(container)
-        yield keep_volumes
-        if keep_volumes:
-            await self._remove_superseded()
-
-    async def remove_slot(self, slot: SlotId) -> None:
-        """Remove a slot's volumes, except those that a container mounts."""
-        async with self._lock:
-            await self._remove([one for one in self._records.values() if one.slot_id == slot])
+        yield container is not None and await self._release(container)
 
     async def remove_all(self) -> None:
-        """Remove the volumes of every slot, except those that a container mounts."""
-        for slot in sorted(await self.slots()):
-            await self.remove_slot(slot)
+        """Remove the empty volumes that no container mounts. Those with data stay in the engine."""
+        for report, _ in await self.reports(()):
+            if report.empty and await self._engine.remove_volume(report.name):
+                log.info("anonymous_volume_removed", volume=report.name)
 
     async def _inherit(
         self, task: Task, container: str, find_targets: FindTargets, concurrent_ids: Collection[str]
@@ -176,13 +194,23 @@ class AnonymousVolumes:
             await self._add(self._claim(task))
             inheritance = Inheritance()
             of_slot = [one for one in self._records.values() if one.slot_id == slot_id(task)]
-            if not of_slot:
+            if not (of_slot or task.anonymous_volumes):
                 return inheritance
             for target in await find_targets():
-                found = [one for one in of_slot if one.place[1:] == (container, target)]
-                if found and (why := await self._pass_on(task, inheritance, found, concurrent_ids)):
-                    warning = f"the anonymous volume at {target} starts empty: {why}"
-                    inheritance.warnings.append(warning)
+                place, why = _place(container, target), ""
+                found = [one for one in of_slot if one.place == place]
+                if name := task.anonymous_volumes.get(place):
+                    fields = (task.service_id, task.slot, container, target, task.id)
+                    self._records[name] = VolumeRecord(name, *fields, self._clock.now())
+                    inheritance.volumes[target] = name
+                elif place in task.anonymous_volumes:
+                    why = OVERLAP if any(one.task_id in concurrent_ids for one in found) else ""
+                elif found:
+                    why = await self._pass_on(task, inheritance, found, concurrent_ids)
+                if why:
+                    inheritance.warnings.append(
+                        f"the anonymous volume at {target} starts empty: {why}"
+                    )
             await self._save()
             return inheritance
 
@@ -201,17 +229,6 @@ class AnonymousVolumes:
                 await self._save()
             return bool(kept)
 
-    async def _remove_superseded(self) -> None:
-        """Remove the volumes that a later one has replaced and that no container mounts."""
-        async with self._lock:
-            by_place: dict[tuple[SlotId, str, str], list[VolumeRecord]] = {}
-            for record in self._records.values():
-                by_place.setdefault(record.place, []).append(record)
-            for found in by_place.values():
-                if len(found) > 1:
-                    latest = await self._latest(found)
-                    await self._remove(record for record in found if record is not latest)
-
     # --- the caller holds the lock
 
     async def _pass_on(
@@ -225,17 +242,17 @@ class AnonymousVolumes:
         free = [record for record in found if record.task_id not in concurrent_ids]
         own = [record for record in free if record.task_id in {task.id, task.previous.task_id}]
         if not own and len(free) < len(found):
-            return (
-                "the previous task still uses its own during a start-first update; "
-                "to keep the data, use the order stop-first or a named volume"
-            )
+            return OVERLAP
         chosen = await self._latest(own or free)
-        if not await self._engine.has_volume(chosen.name):
+        if not await self._exists(chosen.name):
             del self._records[chosen.name]
             return f"volume {chosen.name} was removed from the node"
         self._records[chosen.name] = replace(chosen, task_id=task.id, used_at_s=self._clock.now())
         inheritance.volumes[chosen.target] = chosen.name
         return ""
+
+    async def _exists(self, name: str) -> bool:
+        return (await self._engine.survey([name]))[name].state != PATH_STATE_MISSING
 
     async def _latest(self, records: list[VolumeRecord]) -> VolumeRecord:
         last_use_s = {
@@ -270,15 +287,12 @@ class AnonymousVolumes:
         if len(self._records) > count:
             await self._save()
 
-    async def _remove(self, records: Iterable[VolumeRecord]) -> None:
-        for record in records:
-            if await self._engine.remove_volume(record.name):
-                log.info("anonymous_volume_removed", volume=record.name, service=record.service_id)
-                del self._records[record.name]
-                await self._save()
-
     async def _save(self) -> None:
         await self._store.save(list(self._records.values()))
+
+
+def _place(container: str, target: str) -> str:
+    return f"{container}:{target}" if container else target
 
 
 def _records_of(container: ContainerVolumes, service_id: str) -> list[VolumeRecord]:

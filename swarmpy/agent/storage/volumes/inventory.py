@@ -8,7 +8,7 @@ from contextlib import suppress
 import structlog
 
 from swarmpy.agent.tasks.dependencies import DependencyCache
-from swarmpy.core.model.volumes import has_identity
+from swarmpy.core.model.volumes import GENERATED_NAME, has_identity
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory, VolumesRemoved
@@ -88,11 +88,17 @@ class VolumeSync:
     async def _list(self) -> VolumeInventory:
         self._listed_for = expected = self._expected()
         stored = sorted(await self._runtime.stored_volumes(), key=lambda volume: volume.name)
+        names = (volume.engine_name for volume in self._dependencies.volumes.values())
+        anonymous = await self._runtime.anonymous_volumes(
+            list(filter(GENERATED_NAME.fullmatch, names))
+        )
+        identities = {volume.name: volume.identity for volume in stored}
         return VolumeInventory(
+            anonymous=[report for report, _ in anonymous],
             volume_ids=sorted(
                 {v.volume_id for v in stored if v.volume_id and not v.used_elsewhere}
             ),
-            identities={volume.name: volume.identity for volume in stored},
+            identities=identities | {report.name: identity for report, identity in anonymous},
             used_elsewhere=[volume.name for volume in stored if volume.used_elsewhere],
             expected=expected,
             subvolumes=[volume.name for volume in stored if volume.is_subvolume],

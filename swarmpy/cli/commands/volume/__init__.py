@@ -15,11 +15,11 @@ from swarmpy.cli.flags.base import InspectFlags, ListFlags, parse_choice, with_f
 from swarmpy.cli.flags.parse import pairs
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.serialize import enum_value_name, plain
+from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.volumes import report_removed
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy, is_before_switch
+from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy, is_before_switch, scope_name
 from swarmpy.pb.control_pb2 import VolumeSummary
 from swarmpy.pb.specs_pb2 import (
     VOLUME_RETENTION_DELETE,
@@ -27,7 +27,6 @@ from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_NODE,
     VOLUME_SCOPE_PINNED,
     VOLUME_SCOPE_SLOT,
-    VolumeScope,
     VolumeSpec,
 )
 from swarmpy.pb.volume_move_pb2 import COPY_STATE_KEPT, COPY_STATE_OBSOLETE, MOVE_KIND_CONVERSION
@@ -90,7 +89,9 @@ class _Row:
     def used_by(self) -> str:
         if self.summary.volume.removing:
             return "(removing)"
-        return ", ".join(self.summary.tasks or self.summary.users)
+        one = self.summary.volume.anonymous
+        kept = f"({'outdated' if one.superseded else 'kept'}: {one.workload} {one.target})"
+        return ", ".join(self.summary.tasks or self.summary.users) or (kept if one.target else "")
 
 
 def _copy_age(at_ms: int, error: str, *, is_expected: bool) -> str:
@@ -101,7 +102,7 @@ def _copy_age(at_ms: int, error: str, *, is_expected: bool) -> str:
 _COLUMNS: Columns[_Row] = {
     "ID": lambda row: row.summary.volume.id,
     "NAME": lambda row: row.summary.volume.spec.name,
-    "SCOPE": lambda row: enum_value_name(VolumeScope.DESCRIPTOR, row.summary.volume.spec.scope),
+    "SCOPE": lambda row: scope_name(row.summary.volume),
     "DRIVER": lambda row: row.summary.volume.spec.driver or "local",
     "NODE": lambda row: row.nodes,
     "ALSO ON": lambda row: row.candidates,
@@ -214,12 +215,15 @@ def ls(
     stack: Annotated[
         str, typer.Option(help="List only the volumes of this stack.", show_default=False)
     ] = "",
+    host_paths: Annotated[
+        bool, typer.Option("--host-paths", help="Also list the host paths that tasks write to.")
+    ] = False,
     *,
     flags: ListFlags,
 ) -> None:
-    """List volumes with their nodes and users."""
+    """List volumes with their nodes and users, including the anonymous volumes that are kept."""
     with SyncClient.connect() as client:
-        volumes = client.volumes(node=node, stack=stack)
+        volumes = client.volumes(node=node, stack=stack, host_paths=host_paths)
         hostnames = {item.id: item.description.hostname for item in client.visible_nodes()}
     rows = [
         _Row(item, hostnames) for item in sorted(volumes, key=lambda item: item.volume.spec.name)

@@ -132,7 +132,7 @@ def move_off_nodes(client: SyncClient, nodes: Sequence[str], *, force: bool) -> 
             for item in client.volumes(node=node)
             if is_bound(item.volume)
             and not item.volume.removing
-            and not has_external_storage(item.volume)
+            and not (has_external_storage(item.volume) or item.volume.anonymous.disposable)
         ]:
             volume = min(remaining, key=lambda volume: volume.spec.name)
             try:

@@ -9,13 +9,13 @@ from pathlib import PurePosixPath
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.binds import bind_locations, bind_mounts
 from swarmpy.core.model.task import has_node, occupies_slot
-from swarmpy.core.model.volumes import is_bound, mounted_volumes
+from swarmpy.core.model.volumes import is_bound, mount_sources, mounted_volumes, path_key
 from swarmpy.core.orchestrator.task_factory import new_task
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import place
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.storage.binds.state import BindState
-from swarmpy.core.storage.writers import writable_mounts
+from swarmpy.core.storage.model import data_group, written_keys
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
@@ -30,7 +30,7 @@ class NodeChooser:
         self._workloads = workloads
         self._state = state
         self._cluster = cluster
-        written = {one.source for spec in workloads.values() for one in writable_mounts(spec.task)}
+        written = {key for spec in workloads.values() for key in written_keys(spec.task)}
         self._data = {name: _data_of(spec.task, written) for name, spec in workloads.items()}
         self._users: dict[str, list[str]] = {}
         for name, data in self._data.items():
@@ -43,7 +43,7 @@ class NodeChooser:
         for other in self._related(name):
             if len(found) <= 1:
                 break
-            for allowed in self._restrictions(self._workloads[other]):
+            for allowed in self._restrictions(other):
                 found = found.intersection(allowed) or found
         return found
 
@@ -71,22 +71,25 @@ class NodeChooser:
         placed = (task for task in tasks if has_node(task) and occupies_slot(task))
         return {task.service_name: [task.node_id] for task in placed}
 
-    def _restrictions(self, spec: ServiceSpec) -> Iterable[Collection[str]]:
+    def _restrictions(self, name: str) -> Iterable[Collection[str]]:
+        spec = self._workloads[name]
         yield self._state.eligible(spec)
         yield from (location.node_ids for location in bind_locations(spec.task))
-        volumes = map(self._cluster.find_volume, mounted_volumes(spec.task))
+        keys = (
+            *mounted_volumes(spec.task),
+            *(path_key(name, one) for one in mount_sources(spec.task)),
+        )
+        volumes = map(self._cluster.find_volume, keys)
         yield from (one.node_ids[:1] for one in volumes if one is not None and is_bound(one))
 
     def _related(self, name: str) -> list[str]:
         """Return the workload, and then those that share data with it, directly or not."""
-        found, seen = {name: None}, set[str]()
-        waiting = [name]
-        for current in waiting:
-            for key in sorted(self._data[current] - seen):
-                seen.add(key)
-                waiting += (other for other in self._users[key] if other not in found)
-                found.update(dict.fromkeys(self._users[key]))
-        return waiting
+        group = data_group(
+            sorted(self._data[name]),
+            lambda key: ((user, user) for user in self._users[key]),
+            lambda user: sorted(self._data[user]),
+        )
+        return list(dict.fromkeys((name, *group.users)))
 
 
 def _data_of(spec: TaskSpec, written: Collection[str]) -> set[str]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from swarmpy.core.model.volumes import (
-    SHARED_MOUNT_TYPES,
+    is_derived,
+    is_network_volume,
     is_per_node,
     is_slot_volume,
     nonlocal_data_reason,
@@ -38,7 +39,9 @@ def recover(volume: Volume, restore: VolumeRestore) -> None:
     is_template = volume.spec.scope == VOLUME_SCOPE_SLOT and not is_slot_volume(volume)
     if volume.removing or is_template or is_per_node(volume):
         return
-    if volume.spec.options.get("type") in SHARED_MOUNT_TYPES:
+    if is_derived(volume) and not volume.backup.snapshot_id:
+        return  # its tasks start without an anonymous volume, and wait for a host path
+    if is_network_volume(volume.spec) and volume.spec.driver in {"", "local"}:
         del volume.node_ids[:]  # any node can mount it
         volume.identity = ""
     elif reason := nonlocal_data_reason(volume.spec):

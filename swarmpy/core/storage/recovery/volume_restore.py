@@ -7,11 +7,14 @@ from typing import Final
 
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.task import occupies_slot
-from swarmpy.core.model.volumes import is_per_node, volume_uses
+from swarmpy.core.model.volumes import is_per_node
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, SHORT_ID_LENGTH, Snapshot
 from swarmpy.core.storage.volumes.archive_node import restore_node
-from swarmpy.core.storage.volumes.move_plan import ClusterState, GroupPlacement, mounts
+from swarmpy.core.storage.volumes.move_plan import (
+    ClusterState,
+    GroupPlacement,
+    volumes_with,
+)
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import Ambiguous, CannotBePlaced, NotFound, SwarmPyError, Unavailable
 from swarmpy.pb.backups_pb2 import VolumeRestore
@@ -100,13 +103,7 @@ def choose_node(volume: Volume, requested: Node | None, state: ClusterState) -> 
 
 def _related_nodes(volume: Volume, state: ClusterState) -> Iterator[Node]:
     """Yield the nodes that have, or are about to get, a volume that must be on the same node."""
-    group = GroupPlacement(volume, state).volumes
-    related = list(group)
-    for task in filter(occupies_slot, state.tasks):
-        if any(mounts(task, member, state) for member in group):
-            uses = volume_uses(task, state.find_volume)
-            related += (use.volume for use in uses if use.volume is not None and use.node_id)
-    for other in related:
+    for other in volumes_with(volume, state, on_any_node=True):
         if other.id != volume.id:
             yield from filter(None, map(state.nodes.get, (owner_id(other), other.restore.node_id)))
 

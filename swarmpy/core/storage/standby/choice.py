@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from swarmpy.core.model.node import is_down, is_drained, is_ready
 from swarmpy.core.model.standby import interval_s, snapshots_error
+from swarmpy.core.model.volumes import describe
 from swarmpy.core.storage.standby.leftovers import is_former_source
 from swarmpy.core.storage.standby.status import (
     NO_PROBLEM,
@@ -105,15 +106,25 @@ def _source_problem(volumes: Sequence[Volume], state: ClusterState) -> Problem |
     )
 
 
+def failover_obstacle(group: Iterable[Volume]) -> Problem | None:
+    """Return which other data of a volume's tasks would keep them on a lost node."""
+    for volume in group:
+        if not (volume.spec.HasField("standby") or volume.HasField("anonymous")):
+            fix = f"add x-swarmpy.standby to volume {volume.spec.name}"
+            if volume.HasField("host_path"):
+                fix = f"keep {volume.host_path.path} in a named volume with a standby"
+            return Problem(
+                f"it cannot fail over: its tasks also use {describe(volume)}, which has no standby "
+                "copy",
+                f"{fix}, or mark that mount as disposable in x-swarmpy.data",
+            )
+    return None
+
+
 def _group_problem(placement: GroupPlacement) -> Problem:
     """Return why the tasks could not follow a complete standby copy."""
-    for volume in placement.volumes:
-        if not volume.spec.HasField("standby"):
-            return Problem(
-                f"it cannot fail over: its tasks also use volume {volume.spec.name}, which has no "
-                "standby copy",
-                f"add x-swarmpy.standby to volume {volume.spec.name}",
-            )
+    if problem := failover_obstacle(placement.volumes):
+        return problem
     try:
         placement.check_users()
     except WrongState as error:

@@ -14,7 +14,12 @@ from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import is_before_switch
-from swarmpy.core.storage.standby.status import has_healthy_source, node_of, wants_standby
+from swarmpy.core.storage.model import may_delete
+from swarmpy.core.storage.standby.status import (
+    has_settled_data,
+    node_of,
+    wants_standby,
+)
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import WrongState
 from swarmpy.pb.objects_pb2 import Node, Volume
@@ -55,23 +60,26 @@ def prune_diverged(volume: Volume, nodes: Mapping[str, Node]) -> None:
 
 def may_remove_diverged(volume: Volume, copy: DivergedCopy, nodes: Mapping[str, Node]) -> bool:
     node = node_of(copy, nodes)
-    if not copy.path or node is None or not is_ready(node):
-        return False
-    return volume.removing or (copy.obsolete and has_healthy_source(volume, nodes))
+    is_due = volume.removing or (copy.obsolete and has_settled_data(volume))
+    return (
+        bool(copy.path and is_due) and node is not None and may_delete(volume, node.id, nodes.get)
+    )
 
 
 def may_release(volume: Volume, node_id: str, nodes: Mapping[str, Node]) -> bool:
     """Return whether a node is to remove its snapshots of the volume, and an unused pool."""
     status, node = volume.standby, nodes.get(node_id)
-    if node is None or not is_ready(node) or node_id not in status.pool_node_ids:
+    if (
+        node is None
+        or node_id not in status.pool_node_ids
+        or not may_delete(volume, node_id, nodes.get)
+    ):
         return False
     in_use = (status.node_id, status.next_node_id, *(copy.node_id for copy in volume.copies))
     if node_id in in_use or is_former_source(volume, node, nodes):
         return False
     if volume.removing:
         return node_id not in volume.node_ids
-    if not has_healthy_source(volume, nodes) or (
-        is_subvolume(volume) and node_id == owner_id(volume)
-    ):
+    if not has_settled_data(volume) or (is_subvolume(volume) and node_id == owner_id(volume)):
         return False
     return not wants_standby(volume) or (status.HasField("snapshot") and not status.next_node_id)

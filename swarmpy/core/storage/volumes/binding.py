@@ -2,45 +2,53 @@
 
 A plain volume is a local one of scope node that is not `per_node`.
 
-    undecided ── a service with one replica writes to it, and its users can share a node ── BOUND
-        └─────── its users need several nodes, or already use it on several ──────────── PER_NODE
+    undecided ── its users can share a node ─────────────────────────────── BOUND
+        ├─────── they need several nodes, or already use it on several ──── PER_NODE
+        └─────── the file or the nodes say that it needs no node ────────── SHARED, DISPOSABLE
 
-Both decisions are final, so that scaling neither separates tasks from their data nor gathers a
-service on one node. Only the volume's scope or the cluster setting `per_node_volumes` changes them.
+The first two decisions are final, so that scaling neither separates tasks from their data nor
+gathers a service on one node. Only the volume's scope, a data policy or the cluster setting
+`per_node_volumes` changes them. A new volume is bound to the node that already has one of its name.
 Binding copies and removes nothing: the other nodes that have a copy become the volume's candidates.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from itertools import product
+from typing import Final, NamedTuple
 
 from swarmpy.core.model.actions import Action, BindVolume
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import node_name, volume_event
-from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import REPLICATED_JOB, desired_replicas, mode_of
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.volumes import (
     ANY_IDENTITY,
+    EXTERNAL_IDENTITY,
     engine_name,
-    follows_tasks,
+    is_derived,
     is_moving,
     is_per_node,
     mounted_volumes,
     nonlocal_data_reason,
 )
+from swarmpy.core.scheduler.affinity import required_anti_terms, skew_rules
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.scheduler.node_info import host_ports
+from swarmpy.core.storage.model import Data, Location, classify, data_of
+from swarmpy.core.storage.survey import Survey, copies_in
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.errors import StateConflict
 from swarmpy.pb.objects_pb2 import (
     VOLUME_BINDING_BOUND,
+    VOLUME_BINDING_DISPOSABLE,
     VOLUME_BINDING_PER_NODE,
+    VOLUME_BINDING_SHARED,
     VOLUME_BINDING_UNSPECIFIED,
     Node,
     Service,
@@ -49,7 +57,8 @@ from swarmpy.pb.objects_pb2 import (
     VolumeBinding,
 )
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_PINNED, VolumeSpec
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, TASK_STATE_PENDING
+from swarmpy.pb.storage_pb2 import DataFacts
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, Mount
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,21 +80,38 @@ class VolumeUsers:
         live = (task for task in self.tasks() if is_live(task) and occupies_slot(task))
         return sorted({task.node_id for task in live if has_node(task)})
 
-    def single_writers(self) -> list[Service]:
-        """Return the services with one replica that write to it. The Docker API's do not count."""
-        return [item for item in self._writers() if _concurrency(item) == 1]
+    def deciding(self) -> list[Service]:
+        """Return the services that can bind it. Those of the Docker API keep Swarm's model."""
+        services = (item for item in self.services if not item.spec.HasField("docker"))
+        return [item for item in services if concurrency(item) != 0]
 
-    def replicated_writers(self) -> list[Service]:
-        return [item for item in self._writers() if (_concurrency(item) or 0) > 1]
+    def writers(self) -> list[Service]:
+        return [item for item in self.deciding() if any(self._written(item))]
 
-    def _writers(self) -> Iterator[Service]:
-        for service in self.services:
-            mounts = (mount for one in all_containers(service.spec.task) for mount in one.mounts)
-            if not service.spec.HasField("docker") and any(
-                (mount.type, mount.source, mount.read_only) == (MOUNT_TYPE_VOLUME, self.name, False)
-                for mount in mounts
-            ):
-                yield service
+    def stated_location(self) -> Location:
+        """Return SHARED if any mount says so, and NOWHERE if all that write to it say so."""
+        mounts = [data for item in self.services for data in self._mounts(item)]
+        if any(data.location is Location.SHARED for data in mounts):
+            return Location.SHARED
+        deciding = [data for data in mounts if not data.mount.read_only] or mounts
+        return (
+            Location.NOWHERE
+            if {x.location for x in deciding} == {Location.NOWHERE}
+            else Location.NODE
+        )
+
+    def _mounts(self, service: Service) -> Iterator[Data]:
+        return (data for data in data_of(service.spec.task) if data.key == self.name)
+
+    def _written(self, service: Service) -> Iterator[bool]:
+        return (data.is_written for data in self._mounts(service))
+
+
+BINDINGS: Final = {
+    Location.SHARED: VOLUME_BINDING_SHARED,
+    Location.NOWHERE: VOLUME_BINDING_DISPOSABLE,
+}
+"""The bindings of data that ties no task to a node."""
 
 
 class Choice(NamedTuple):
@@ -96,89 +122,147 @@ class Choice(NamedTuple):
 
 def is_plain(spec: VolumeSpec) -> bool:
     """Return whether the leader decides if a volume is bound."""
-    return spec.scope == VOLUME_SCOPE_NODE and not spec.per_node and not nonlocal_data_reason(spec)
-
-
-def is_open(volume: Volume, *, is_enabled: bool) -> bool:
-    """Return whether a volume is undecided, or has to be unbound. This is a cheap test."""
-    if volume.removing or is_moving(volume) or volume.HasField("hold"):
+    if spec.scope != VOLUME_SCOPE_NODE or spec.per_node:
         return False
-    if volume.binding and is_subvolume(volume):
-        return False  # only a bound volume can be converted back
-    return not volume.binding if is_enabled and is_plain(volume.spec) else follows_tasks(volume)
+    data = classify(Mount(type=MOUNT_TYPE_VOLUME, source=spec.name), declared=spec)
+    return data.location is Location.NODE and not data.path  # else see host_paths.py
 
 
-def choose(users: VolumeUsers, nodes: Collection[Node]) -> Choice:
-    """Return the binding for a plain volume that has none yet."""
-    for service in users.services:
-        if _concurrency(service) is None and not service.spec.HasField("docker"):
-            return Choice(VOLUME_BINDING_PER_NODE, f"{service.spec.name} is a global service")
-    if not users.single_writers():
-        for service in users.replicated_writers():
-            return Choice(VOLUME_BINDING_PER_NODE, f"{service.spec.name} has several replicas")
+def _is_busy(volume: Volume) -> bool:
+    is_subvolume_bound = volume.binding and is_subvolume(volume)  # only that can be converted back
+    is_held = volume.HasField("hold") or (volume.HasField("restore") and not volume.node_ids)
+    return bool(volume.removing or is_moving(volume) or is_held or is_subvolume_bound)
+
+
+def choose(users: VolumeUsers, nodes: Collection[Node], copies: int = 0) -> Choice:
+    """Return the binding for a local volume that has none yet, and has this many copies."""
+    if not (deciding := users.deciding()):
         return Choice(VOLUME_BINDING_UNSPECIFIED)
+    for service in deciding:
+        if concurrency(service) is None:
+            return Choice(VOLUME_BINDING_PER_NODE, f"{service.spec.name} is a global service")
     if reason := sharing_obstacle(users.services, nodes):
         return Choice(VOLUME_BINDING_PER_NODE, reason)
-    if len(users.node_ids()) > 1:
+    if len(users.node_ids()) > 1 or (copies > 1 and not users.writers()):
         return Choice(VOLUME_BINDING_PER_NODE, "its tasks already use it on several nodes")
     return Choice(VOLUME_BINDING_BOUND)
 
 
-def decided(
-    volume: Volume, users: VolumeUsers, nodes: Collection[Node], now_ms: int, *, is_enabled: bool
-) -> Volume:
-    """Return the volume with the binding that it should have. It is the same object if unchanged.
+@dataclass(frozen=True, slots=True)
+class BindingState:
+    nodes: Mapping[str, Node]
+    survey: Survey
+    now_ms: int = 0
+    is_enabled: bool = True
+    """False if the cluster setting `per_node_volumes` is on."""
+    can_exempt: Callable[[], bool] = lambda: True
+    """Whether all managers know the bindings SHARED and DISPOSABLE."""
+    discarded: Collection[str] = ()
+    """The ids of the volumes that are being removed, whose data a new volume must not adopt."""
 
-    `is_enabled` is false if the cluster setting `per_node_volumes` is on.
+
+def undeclared_volume(name: str) -> Volume:
+    """Return the row, without an id, for a name that is mounted and that no volume declares."""
+    return Volume(spec=VolumeSpec(name=name), implicit=True, has_sub_paths=True)
+
+
+def decided(volume: Volume, users: VolumeUsers, state: BindingState) -> Volume:
+    """Return the volume with the binding that it should have, or the same object if unchanged."""
+    if _is_busy(volume) or is_derived(volume) or volume.spec.scope != VOLUME_SCOPE_NODE:
+        return volume
+    if not (state.is_enabled and is_plain(volume.spec)):
+        is_bound = volume.binding == VOLUME_BINDING_BOUND
+        if not (is_bound or (volume.implicit and not volume.id)):
+            return volume
+        return _unbound(volume) if is_bound else _with_existing_data(volume, users, state)
+    stated = BINDINGS.get(users.stated_location())
+    is_final = volume.binding in {VOLUME_BINDING_BOUND, VOLUME_BINDING_PER_NODE}
+    is_of_driver = volume.implicit and volume.binding == VOLUME_BINDING_SHARED
+    if not users.services or (stated == volume.binding if stated else is_final or is_of_driver):
+        return volume
+    changed = _unbound(volume)
+    if stated:
+        changed.binding = stated
+        return changed
+    is_new = not (changed.node_ids or any(map(has_node, users.tasks())))
+    if (not volume.id and volume.implicit) or (is_new and users.deciding()):
+        changed = _with_existing_data(changed, users, state)
+    if not changed.binding:
+        changed.binding = choose(users, state.nodes.values(), len(changed.node_ids)).binding
+    if changed.binding == VOLUME_BINDING_BOUND:
+        _keep_one_node(changed, users, state.now_ms)
+        changed.identity = ANY_IDENTITY if is_new and changed.node_ids else changed.identity
+    return volume if volume.id and changed == volume else changed
+
+
+def _with_existing_data(volume: Volume, users: VolumeUsers, state: BindingState) -> Volume:
+    """Return a new volume with one node for each copy that the nodes have under its name.
+
+    Constraints choose among several copies. A driver's volume makes an undeclared name SHARED.
     """
-    if not is_open(volume, is_enabled=is_enabled):
-        return volume
-    if follows_tasks(volume):
-        return _unbound(volume)
-    if not (binding := choose(users, nodes).binding):
-        return volume
     changed = _copy(volume)
-    changed.binding = binding
-    if binding == VOLUME_BINDING_BOUND:
-        _keep_one_node(changed, users, now_ms)
+    facts = {
+        node_id: one
+        for node_id, one in state.survey.of(engine_name(volume), state.nodes).items()
+        if one.identity.partition(":")[0] not in state.discarded
+    }
+    mount = Mount(type=MOUNT_TYPE_VOLUME, source=volume.spec.name)
+    if volume.implicit and classify(mount, facts=facts.values()).location is Location.SHARED:
+        changed.binding = VOLUME_BINDING_SHARED
+        return changed
+    used = sorted({task.node_id for task in users.tasks() if has_node(task)})
+    changed.node_ids[:] = used or existing_copies(facts, users, state.nodes)
     return changed
 
 
-def reconcile(
-    volume: Volume, users: VolumeUsers, nodes: Mapping[str, Node], now_ms: int, *, is_enabled: bool
-) -> tuple[Action, ...]:
+def existing_copies(
+    facts: Mapping[str, DataFacts], users: VolumeUsers, nodes: Mapping[str, Node]
+) -> list[str]:
+    """Return a node for each copy of a volume: of those that its users can reach, if any."""
+    rules = [rule for item in users.services for rule in all_constraints(item.spec.task)]
+    eligible = {key: one for key, one in facts.items() if matches(rules, nodes[key])}
+    return [copy[0] for copy in copies_in(eligible) or copies_in(facts)]
+
+
+def with_compose_data(volume: Volume, users: VolumeUsers, state: BindingState) -> Volume:
+    """Return a new pinned volume that uses what the engines have under its plain name, if any."""
+    is_new = not (volume.node_ids or volume.candidate_node_ids or volume.engine_name)
+    if not is_new or volume.spec.scope != VOLUME_SCOPE_PINNED or nonlocal_data_reason(volume.spec):
+        return volume
+    facts = state.survey.of(volume.spec.name, state.nodes).items()
+    external = {
+        key: one
+        for key, one in facts
+        if one.identity.startswith(EXTERNAL_IDENTITY) and not one.shared
+    }
+    if _is_busy(volume) or not (node_ids := existing_copies(external, users, state.nodes)):
+        return volume
+    changed = _copy(volume)
+    changed.engine_name, changed.node_ids[:] = volume.spec.name, node_ids
+    _keep_one_node(changed, users, state.now_ms)
+    changed.identity = ANY_IDENTITY
+    return changed
+
+
+def reconcile(volume: Volume, users: VolumeUsers, state: BindingState) -> tuple[Action, ...]:
     """Return the actions that store a volume's binding. A volume without an id is created."""
-    changed = decided(volume, users, nodes.values(), now_ms, is_enabled=is_enabled)
-    if changed is volume:
+    changed, nodes = decided(volume, users, state), state.nodes
+    if changed is volume or (changed.binding in BINDINGS.values() and not state.can_exempt()):
         return ()
     tasks = users.tasks()
-    if any(map(_is_being_scheduled, tasks)):
-        return ()  # the scheduler may be about to choose another node
     written = {task.node_id for task in tasks if task.status.started_at_ms}
     if written.intersection(changed.candidate_node_ids) and written.isdisjoint(changed.node_ids):
         return ()  # a task waits to start on an empty copy, and may never do so
-    running = (task for task in tasks if is_live(task) and has_node(task))
-    action = BindVolume(
-        changed, tuple(task.id for task in running if users.name not in task.volumes)
-    )
-    if not (volume.id and follows_tasks(changed) and changed.candidate_node_ids):
+    running = [task for task in tasks if is_live(task) and has_node(task)]
+    is_of_driver = changed.implicit and changed.binding == VOLUME_BINDING_SHARED
+    unaware = (task.id for task in running if users.name not in task.volumes and not is_of_driver)
+    action = BindVolume(changed, tuple(unaware))
+    if not (volume.id and changed.binding == VOLUME_BINDING_BOUND and changed.candidate_node_ids):
         return (action,)
     names = ", ".join(node_name(nodes.get(key), key) for key in changed.candidate_node_ids)
     where = "".join(f" to {node_name(nodes.get(key), key)}" for key in changed.node_ids)
     message = f"bound{where}; the copies on {names} are not used, and are kept"
     return (action, volume_event(changed, "VolumeBound", message))
-
-
-def undeclared_volume(users: VolumeUsers) -> Volume | None:
-    """Return a new row for a name that no volume declares, once a node has found it to be local.
-
-    Until then it may be a volume of a driver that someone has created on the hosts.
-    """
-    tasks = [task for task in users.tasks() if has_node(task)]
-    if not any(users.name in task.local_volumes for task in tasks):
-        return None
-    node_ids = sorted({task.node_id for task in tasks})
-    return Volume(spec=VolumeSpec(name=users.name), implicit=True, node_ids=node_ids)
 
 
 def redeclared(volume: Volume, spec: VolumeSpec, users: VolumeUsers, now_ms: int) -> Volume:
@@ -264,12 +348,7 @@ def _copy(volume: Volume) -> Volume:
     return copy
 
 
-def _is_being_scheduled(task: Task) -> bool:
-    is_pending = task.status.state == TASK_STATE_PENDING and occupies_slot(task)
-    return is_pending and not task.pending_reason
-
-
-def _concurrency(service: Service) -> int | None:
+def concurrency(service: Service) -> int | None:
     """Return how many tasks of a service run at a time, or None for one on each node."""
     if mode_of(service) != REPLICATED_JOB:
         return desired_replicas(service)
@@ -282,9 +361,15 @@ def sharing_obstacle(services: Sequence[Service], nodes: Collection[Node]) -> st
     ports: Counter[tuple[int, int]] = Counter()
     allowed: set[str] | None = None
     for service in services:
-        count, placement = _concurrency(service), service.spec.task.placement
+        count, placement = concurrency(service), service.spec.task.placement
         if count is None or 0 < placement.max_replicas_per_node < count:
             return f"{service.spec.name} needs several nodes"
+        if count > 1 and any(rule.is_required for rule in skew_rules(placement)):
+            return f"{service.spec.name} must spread its replicas"
+        others = (item for item in services if item is not service or count > 1)
+        for term, other in product(required_anti_terms(placement), others):
+            if term.selects(other):
+                return f"{service.spec.name} must not share a node with {other.spec.name}"
         ports.update(dict.fromkeys(host_ports(service.spec.endpoint.ports), count))
         # A service that matches no node is waiting for one, which may suit the others too.
         if (constraints := all_constraints(service.spec.task)) and (

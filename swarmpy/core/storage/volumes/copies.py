@@ -15,7 +15,7 @@ from typing import Final
 
 from swarmpy.core.model.actions import Decision, SetVolumeCopies
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.standby import has_standby_on, is_subvolume
+from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.task import (
     has_completed,
     is_serving,
@@ -24,6 +24,7 @@ from swarmpy.core.model.task import (
     should_run,
 )
 from swarmpy.core.model.volumes import engine_name, is_before_switch
+from swarmpy.core.storage.model import may_delete
 from swarmpy.core.storage.volumes.move_plan import ClusterState
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.transfers import as_copy
@@ -60,18 +61,10 @@ def is_authoritative(volume: Volume, copy: VolumeCopy) -> bool:
 
 
 def may_remove(volume: Volume, copy: VolumeCopy, find_node: Callable[[str], Node | None]) -> bool:
-    """Return whether a node may now remove an obsolete copy.
-
-    While the volume's own node is away or has lost it, even an outdated or partial copy may be all
-    that is left, unless its node also has the standby copy, which is at least as new.
-    """
-    has_snapshot = has_standby_on(volume, copy.node_id) and bool(volume.standby.snapshot.id)
-    is_dispensable = volume.removing or has_snapshot
-    if volume.missing and not is_dispensable:
-        return False
-    needed = [copy.node_id] if is_dispensable else [copy.node_id, owner_id(volume)]
-    nodes = map(find_node, needed)
-    return copy in volume.copies and all(node is not None and is_ready(node) for node in nodes)
+    """Return whether a node may now remove an obsolete copy."""
+    return copy in volume.copies and may_delete(
+        volume, copy.node_id, find_node, is_standby_newer=True
+    )
 
 
 def reconcile(volume: Volume, state: ClusterState) -> Decision:

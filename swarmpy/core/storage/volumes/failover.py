@@ -18,7 +18,7 @@ from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.standby import has_standby_on, is_fenced
-from swarmpy.core.model.volumes import is_before_switch
+from swarmpy.core.model.volumes import describe, is_before_switch
 from swarmpy.core.storage.volumes import move as moves
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.storage.volumes.move_plan import (
@@ -74,11 +74,12 @@ def plan_unplanned(volume: Volume, state: ClusterState) -> MovePlan:
     """Return the failover that does without the source. Raises as `begin_failover`."""
     standby, group = _standby_node(volume, state), GroupPlacement(volume, state)
     name, where = volume.spec.name, state.name_of(standby.id)
-    for row in group.volumes:
+    volumes = tuple(row for row in group.volumes if not row.HasField("anonymous"))
+    for row in volumes:
         if row.id != volume.id and not has_standby_on(row, standby.id):
             raise WrongState(
-                f"volume {name!r} cannot fail over without its source: its tasks also need volume "
-                f"{row.spec.name!r}, which has no standby copy on {where}",
+                f"volume {name!r} cannot fail over without its source: its tasks also need "
+                f"{describe(row)}, which has no standby copy on {where}",
                 remedy="give that volume a standby too; if its node is lost, remove the mount, or "
                 f"lose its data and start empty: swarmpy volume rm --force {row.spec.name}",
             )
@@ -93,7 +94,7 @@ def plan_unplanned(volume: Volume, state: ClusterState) -> MovePlan:
             raise existing_data(row, where)
     group.check_users()
     group.check_node(standby)
-    return MovePlan(group.volumes, owner_id(volume), standby.id, MOVE_KIND_FAILOVER)
+    return MovePlan(volumes, owner_id(volume), standby.id, MOVE_KIND_FAILOVER)
 
 
 def check_not_last_copy(node: Node, volumes: Iterable[Volume], nodes: Mapping[str, Node]) -> None:

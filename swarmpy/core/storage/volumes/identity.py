@@ -28,6 +28,7 @@ from swarmpy.core.model.task import should_run
 from swarmpy.core.model.volumes import (
     ANY_IDENTITY,
     EXTERNAL_IDENTITY,
+    GENERATED_NAME,
     has_plain_name,
     is_per_node,
     missing_reason,
@@ -114,7 +115,7 @@ def is_removed_with(volume: Volume, found: str, creator_id: str | None) -> bool:
     records that. A plain name may by now hold the data of a later volume.
     """
     if found.startswith(EXTERNAL_IDENTITY):
-        return False
+        return bool(GENERATED_NAME.fullmatch(volume.engine_name))
     if is_per_node(volume) or not has_plain_name(volume) or creator_id == volume.id:
         return True
     return found == volume.identity if is_known(volume.identity) else creator_id is None

@@ -7,9 +7,12 @@ job would create.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import TypeAlias
 
+from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, require_capability
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready, is_schedulable
@@ -23,10 +26,12 @@ from swarmpy.core.model.standby import has_standby_on, is_subvolume, snapshots_e
 from swarmpy.core.model.task import has_node, is_live, should_run
 from swarmpy.core.model.volumes import (
     VolumeLookup,
+    describe,
     engine_name,
     has_external_storage,
+    is_derived,
     is_kept,
-    mounted_volumes,
+    mount_sources,
     volume_uses,
     volumes_empty_elsewhere,
 )
@@ -37,6 +42,7 @@ from swarmpy.core.scheduler.filters.pipeline import FILTERS, NODE_FILTERS, appli
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import place
 from swarmpy.core.scheduler.topology import TopologyIndex
+from swarmpy.core.storage.model import data_group
 from swarmpy.core.storage.volumes.hold import TaskLookup, check_available
 from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id
 from swarmpy.errors import AlreadyExists, CannotBePlaced, SwarmPyError, WrongState
@@ -81,6 +87,9 @@ class _Group:
     """The tasks that run or wait to run."""
     templates: tuple[Task, ...]
     """Examples of the tasks that services and cron jobs would create."""
+
+
+_User: TypeAlias = tuple[Task, list[Volume]]
 
 
 def plan_move(
@@ -184,9 +193,11 @@ def check_can_store(volume: Volume, node: Node, state: ClusterState) -> None:
         )
 
 
-def volumes_with(volume: Volume, state: ClusterState) -> tuple[Volume, ...]:
+def volumes_with(
+    volume: Volume, state: ClusterState, *, on_any_node: bool = False
+) -> tuple[Volume, ...]:
     """Return a bound volume and those that have to be on the same node."""
-    return _group_of(volume, state).volumes
+    return _group_of(volume, state, on_any_node=on_any_node).volumes
 
 
 def tasks_with(volumes: Sequence[Volume], state: ClusterState) -> Sequence[Task]:
@@ -215,6 +226,12 @@ def check_movable(volume: Volume) -> None:
             f"volume {name!r} cannot be moved: {volume.missing}",
             remedy="first use swarmpy volume restore, or swarmpy volume reattach",
         )
+    if volume.HasField("host_path"):
+        raise WrongState(
+            f"{describe(volume)} cannot be moved by the swarm",
+            remedy="stop its services, copy it to the same path on the other node, then: "
+            f"swarmpy volume reattach {shlex.quote(name)} NODE",
+        )
     if has_external_storage(volume):
         storage = f"device {spec.options['device']}" if "device" in spec.options else "its driver"
         raise WrongState(
@@ -234,7 +251,7 @@ def check_unchanged(
     """
     group = _group_of(volumes[0], state, also=volumes)
     for volume in group.volumes:
-        if volume.id not in move.volume_ids:
+        if volume.id not in move.volume_ids and not (move.snapshot_at_ms and is_derived(volume)):
             raise WrongState(f"its tasks now also use volume {volume.spec.name}")
     _check_users(group, state, force=True)
     infos = _node_infos(group, state)
@@ -251,38 +268,36 @@ def _volumes_of(task: Task, state: ClusterState) -> list[Volume]:
     return [use.volume for use in volume_uses(task, state.find_volume) if use.volume is not None]
 
 
-def _group_of(volume: Volume, state: ClusterState, also: Iterable[Volume] = ()) -> _Group:
-    source_id = owner_id(volume)
-    users = [service for service in state.services.values() if _mounts_volumes(service)]
+def _group_of(
+    volume: Volume, state: ClusterState, also: Sequence[Volume] = (), *, on_any_node: bool = False
+) -> _Group:
+    services = [service for service in state.services.values() if _mounts_volumes(service)]
     tasks = (task for service in state.services for task in state.tasks_of(service))
-    candidates = (*(task for task in tasks if _is_wanted(task)), *_templates(users, state))
-    remaining = [
-        (task, on_source)
-        for task in candidates
-        if (
-            on_source := {
-                row.id: row
-                for row in _volumes_of(task, state)
-                if can_be_reattached(row) and owner_id(row) == source_id
-            }
-        )
-    ]
-    volumes = {row.id: row for row in (volume, *also)}
-    members: list[Task] = []
-    while joining := [entry for entry in remaining if entry[1].keys() & volumes.keys()]:
-        remaining = [entry for entry in remaining if not entry[1].keys() & volumes.keys()]
-        for task, on_source in joining:
-            members.append(task)
-            volumes.update(on_source)
+    rows = {row.id: row for row in (volume, *also)}
+    users: dict[str, list[tuple[str, _User]]] = {}
+    for number, task in enumerate((*filter(_is_wanted, tasks), *_templates(services, state))):
+        on_source = [
+            row
+            for row in _volumes_of(task, state)
+            if can_be_reattached(row) and (on_any_node or owner_id(row) == owner_id(volume))
+            if row.id in rows or not row.anonymous.optional
+        ]
+        for row in on_source:
+            rows.setdefault(row.id, row)
+            users.setdefault(row.id, []).append((str(number), (task, on_source)))
+    seeds = (row.id for row in (volume, *also))
+    group = data_group(
+        seeds, lambda key: users.get(key, ()), lambda one: (row.id for row in one[1])
+    )
     return _Group(
-        tuple(volumes.values()),
-        tuple(task for task in members if task.id),
-        tuple(task for task in members if not task.id),
+        tuple(rows[key] for key in group.keys),
+        tuple(task for task, _ in group.users if task.id),
+        tuple(task for task, _ in group.users if not task.id),
     )
 
 
 def _mounts_volumes(service: Service) -> bool:
-    return not service.removing and any(mounted_volumes(service.spec.task))
+    return not service.removing and any(mount_sources(service.spec.task))
 
 
 def _is_wanted(task: Task) -> bool:
@@ -314,7 +329,8 @@ def _check_users(group: _Group, state: ClusterState, *, force: bool) -> None:
                 remedy=f"remove {task.service_name} or its mount first",
             )
     assigned = [task for task in group.tasks if has_node(task)]
-    for local, services in volumes_empty_elsewhere(state.volumes, assigned).items():
+    named = (row for row in state.volumes if not is_derived(row))
+    for local, services in volumes_empty_elsewhere(named, assigned).items():
         if not force:
             raise WrongState(
                 f"{services} would start with an empty volume {local} after the move of {name!r}: "
@@ -327,6 +343,8 @@ def _check_no_data(group: _Group, target: Node, state: ClusterState) -> None:
     where = state.name_of(target.id)
     for volume in group.volumes:
         name = volume.spec.name
+        if volume.HasField("anonymous"):
+            require_capability([target], DATA_LOCATIONS, f"move {describe(volume)}")
         if is_kept(volume, target.id):
             raise AlreadyExists(
                 f"node {where} keeps the previous copy of volume {name!r} until its task is "

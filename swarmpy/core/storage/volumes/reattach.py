@@ -34,22 +34,20 @@ from swarmpy.core.model.standby import has_standby_on
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.volumes import (
     ANY_IDENTITY,
-    follows_tasks,
     has_plain_name,
     is_kept,
+    is_single,
     is_slot_volume,
 )
 from swarmpy.errors import InUse, WrongState
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
 from swarmpy.pb.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_SHUTDOWN
 from swarmpy.pb.volume_move_pb2 import COPY_STATE_KEPT, COPY_STATE_OBSOLETE, VolumeCopy
 
 
 def can_be_reattached(volume: Volume) -> bool:
     """Return whether the volume's data is on a single node and is to be kept."""
-    is_shared = volume.spec.scope == VOLUME_SCOPE_PINNED or follows_tasks(volume)
-    return (is_shared or is_slot_volume(volume)) and not volume.removing
+    return (is_single(volume) or is_slot_volume(volume)) and not volume.removing
 
 
 def owner_id(volume: Volume) -> str:
@@ -78,7 +76,7 @@ def reconcile(
     """
     if not can_be_reattached(volume) or not volume.candidate_node_ids:
         return
-    if volume.HasField("copy_check") or volume.HasField("restore"):
+    if volume.HasField("copy_check") or volume.HasField("restore") or volume.HasField("host_path"):
         return
     owner = nodes.get(owner_id(volume))
     holders = [nodes[candidate] for candidate in volume.candidate_node_ids if candidate in nodes]

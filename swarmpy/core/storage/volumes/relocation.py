@@ -35,7 +35,13 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.orchestrator.eviction import eviction_reason, is_eligible_node
 from swarmpy.core.scheduler.taint import taint_eviction, toleration_rules
 from swarmpy.core.storage.volumes.move import begin
-from swarmpy.core.storage.volumes.move_plan import ClusterState, MovePlan, fits_on_source, plan_move
+from swarmpy.core.storage.volumes.move_plan import (
+    ClusterState,
+    MovePlan,
+    fits_on_source,
+    mounts,
+    plan_move,
+)
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import InUse, SwarmPyError, WrongState
 from swarmpy.pb.objects_pb2 import Node, Service, Volume
@@ -133,7 +139,7 @@ def _needed_with(volume: Volume, users: Iterable[Service], state: ClusterState) 
     return [
         use.volume
         for task in waiting
-        if volume.spec.name in mounted_volumes(task.spec)
+        if mounts(task, volume, state)
         for use in volume_uses(task, state.find_volume)
         if use.volume is not None and use.node_id not in {"", owner_id(volume)}
     ]

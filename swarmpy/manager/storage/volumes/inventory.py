@@ -6,12 +6,11 @@ from collections.abc import Iterator
 from functools import partial
 
 from swarmpy.core.model.actions import Action, SetDesiredState, SetVolumeIdentity
-from swarmpy.core.model.task import has_node
 from swarmpy.core.model.volumes import (
     engine_name,
     has_identity,
+    is_derived,
     is_moving,
-    mounted_volumes,
 )
 from swarmpy.core.storage.standby.leftovers import is_former_source
 from swarmpy.core.storage.volumes import copy_check
@@ -20,6 +19,7 @@ from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id, r
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
+from swarmpy.manager.storage.anonymous import reported_changes
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory
 from swarmpy.pb.objects_pb2 import Task, TaskStatus, Volume
 from swarmpy.store.transaction import Transaction
@@ -36,9 +36,7 @@ async def record_inventory(
 
     def decide(tx: Transaction) -> None:
         apply_actions(tx, _checks(tx.view, node_id, inventory), ctx.ids, ctx.now_ms)
-        for task_id, name in _undeclared_mounts(tx.view, node_id, inventory):
-            with tx.tasks.edit(task_id) as task:
-                task.local_volumes.append(name)
+        apply_actions(tx, reported_changes(tx.view, node_id, inventory), ctx.ids, ctx.now_ms)
         for row, identity in _candidate_changes(tx.view, node_id, inventory):
             with tx.volumes.edit(row.id) as volume:
                 volume.found_identities.pop(node_id, None)
@@ -58,7 +56,7 @@ async def record_inventory(
             volume.confirmed_at_ms = ctx.now_ms
 
     view = ctx.store.view
-    searches = (_checks, _candidate_changes, _name_changes, _undeclared_mounts, _due_copy_checks)
+    searches = (_checks, _candidate_changes, _name_changes, reported_changes, _due_copy_checks)
     if any(any(search(view, node_id, inventory)) for search in searches):
         await ctx.write(decide)
 
@@ -109,24 +107,13 @@ def _advance_copy_checks(tx: Transaction, node_id: str, inventory: VolumeInvento
                 copy_check.finish(volume)
 
 
-def _undeclared_mounts(
-    view: View, node_id: str, inventory: VolumeInventory
-) -> Iterator[tuple[str, str]]:
-    """Yield (task id, name) for the mounts that are newly known to be plain local volumes."""
-    for name in sorted(set(inventory.identities).difference(inventory.external_storage)):
-        if view.services.by("volume", name) and not view.volumes.by("name", name):
-            for task in filter(has_node, view.tasks.by("node_id", node_id)):
-                if name not in task.local_volumes and name in mounted_volumes(task.spec):
-                    yield task.id, name
-
-
 def _candidate_changes(
     view: View, node_id: str, inventory: VolumeInventory
 ) -> Iterator[tuple[Volume, str | None]]:
     """Yield a volume with the identity that the node now has, or with None if it has no data."""
     held = {row.id: row for row in _held(view, inventory)}
     for row in view.volumes.by("candidate_node_id", node_id):
-        if row.id not in held:
+        if row.id not in held and not row.HasField("host_path"):
             yield row, None
     for row in held.values():
         left_by_moves = (copy.node_id for copy in row.copies if copy.has_volume)
@@ -158,7 +145,7 @@ def _name_changes(
     """
     names = {value.partition(":")[0]: name for name, value in sorted(inventory.identities.items())}
     indexes = (view.volumes.by(index, node_id) for index in ("node_id", "candidate_node_id"))
-    for row in (row for rows in indexes for row in rows):
+    for row in (row for rows in indexes for row in rows if not is_derived(row)):
         is_other = engine_name(row) not in inventory.identities and not is_moving(row)
         is_recorded = any(copy.node_id == node_id and copy.has_volume for copy in row.copies)
         name = names.get(row.id, "") if is_other and not is_recorded else ""

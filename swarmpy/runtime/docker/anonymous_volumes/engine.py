@@ -5,15 +5,16 @@ from __future__ import annotations
 import contextlib
 import math
 import posixpath
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 from typing import TypeAlias
 
 from docker import APIClient
 from docker.errors import APIError, NotFound
 
+from swarmpy.core.model.volumes import GENERATED_NAME
+from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.runtime.docker.anonymous_volumes.records import (
-    GENERATED_NAME,
     INHERITED_LABEL,
     anonymous_mounts,
 )
@@ -28,6 +29,7 @@ from swarmpy.runtime.docker.config import (
 )
 from swarmpy.runtime.docker.exits import parse_time_s
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
+from swarmpy.runtime.docker.volumes import survey_volumes
 from swarmpy.runtime.storage.anonymous_volumes import ContainerVolumes
 
 Inspect: TypeAlias = Callable[[str, str], Awaitable[Json | None]]
@@ -49,8 +51,13 @@ class DockerVolumeEngine:
     async def inspect(self, task_id: str, name: str) -> ContainerVolumes | None:
         return volumes_of(await self._inspect(task_id, name))
 
-    async def has_volume(self, name: str) -> bool:
-        return await self._engine.call("inspect a volume", partial(_exists, name=name))
+    async def survey(self, names: Collection[str]) -> Mapping[str, DataFacts]:
+        return await survey_volumes(self._engine, names)
+
+    async def mounted(self) -> Collection[str]:
+        listed = await self._engine.call("list containers", lambda one: one.containers(all=True))
+        live = (item for item in listed if item["State"] not in {"exited", "dead"})
+        return {mount.get("Name", "") for item in live for mount in item["Mounts"] or ()}
 
     async def remove_volume(self, name: str) -> bool:
         return await self._engine.call("remove a volume", partial(_remove, name=name))
@@ -105,20 +112,13 @@ def _targets(client: APIClient, body: Json) -> list[str]:
     image: Json = client.inspect_image(body["Image"])  # type: ignore[no-untyped-call]
     targets = set(map(posixpath.normpath, image["Config"].get("Volumes") or ()))
     targets -= {posixpath.normpath(bind.split(":")[1]) for bind in body["HostConfig"]["Binds"]}
+    targets -= set(body["HostConfig"].get("Tmpfs", ()))
     for mount in body["HostConfig"]["Mounts"]:
         if mount["Type"] == "volume" and not mount["Source"]:
             targets.add(posixpath.normpath(mount["Target"]))
         else:
             targets.discard(posixpath.normpath(mount["Target"]))
     return sorted(targets)
-
-
-def _exists(client: APIClient, name: str) -> bool:
-    try:
-        client.inspect_volume(name)
-    except NotFound:
-        return False
-    return True
 
 
 def _remove(client: APIClient, name: str) -> bool:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import structlog
 
+from swarmpy.core.model.volumes import GENERATED_NAME
 from swarmpy.runtime.docker.config import Json
 from swarmpy.runtime.docker.images.records import replace_json
 from swarmpy.runtime.storage.anonymous_volumes import VolumeRecord
@@ -20,7 +20,6 @@ log = structlog.get_logger()
 FORMAT = 1
 INHERITED_LABEL = "swarmpy.inherited-volumes"
 """On a container: the comma-separated anonymous volumes that it mounts by name."""
-GENERATED_NAME = re.compile(r"[0-9a-f]{64}")
 
 
 @dataclass(frozen=True, slots=True)

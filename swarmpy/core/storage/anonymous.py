@@ -1,0 +1,238 @@
+"""Decides which anonymous volume a slot uses, whether it must wait for it, and when it is deleted.
+
+An engine creates such a volume with a container, and its node reports it. The leader records it as
+a bound `Volume` with `anonymous`, and from then on names it in each new task of the slot.
+
+    current ── its slot has started on another one at that path ── superseded
+    either ─── empty or disposable, and its last task is gone ──── deleted
+
+A single replica needs its volume, which therefore moves on a drain. It is `optional` while its node
+is down, and for a service with several replicas. A task that runs beside its predecessor, as in a
+start-first update, starts empty. Kubernetes pods and one-off tasks take no part.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+
+from swarmpy.core.model.actions import Action, BindVolume, DeleteRow, RemoveVolume
+from swarmpy.core.model.events import node_name, volume_event
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.task import is_live, should_run
+from swarmpy.core.model.volumes import is_moving, workload_of
+from swarmpy.core.storage.volumes.binding import concurrency
+from swarmpy.core.storage.volumes.reattach import owner_id, stop_waiting
+from swarmpy.pb.dispatcher_pb2 import AnonymousVolumeReport
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Service, Task, Volume
+from swarmpy.pb.specs_pb2 import DATA_POLICY_DISPOSABLE, ContainerSpec, TaskSpec
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, TASK_STATE_NEW
+
+TaskById = Callable[[str], Task | None]
+
+
+def path_of(target: str) -> str:
+    """Return the mount path in an `AnonymousVolume.target`."""
+    return target[target.find("/") :]
+
+
+def _container(spec: TaskSpec, target: str) -> ContainerSpec | None:
+    name = target[: target.find("/")].removesuffix(":")
+    containers = list(all_containers(spec))
+    return next((one for one in containers if one.name == name or not name), None)
+
+
+def may_mount(spec: TaskSpec, target: str) -> bool:
+    """Return whether a task has no other mount at that path. Only its node knows its VOLUMEs."""
+    container = _container(spec, target)
+    return container is not None and all(
+        mount.type == MOUNT_TYPE_VOLUME and not mount.source
+        for mount in container.mounts
+        if posixpath.normpath(mount.target) == path_of(target)
+    )
+
+
+def is_disposable(spec: TaskSpec, target: str) -> bool:
+    container = _container(spec, target)
+    return container is not None and container.data.get(path_of(target)) == DATA_POLICY_DISPOSABLE
+
+
+def _place(row: Volume) -> tuple[str, int, str, str]:
+    one = row.anonymous
+    return one.stack, one.slot, "" if one.slot else owner_id(row), one.target
+
+
+def assign_volumes(task: Task, rows: Iterable[Volume], others: Iterable[Task]) -> None:
+    """Name its slot's volumes in a new task. `rows` and `others` are those of its workload."""
+    if task.spec.HasField("pod") or task.HasField("one_off"):
+        return
+    slot = (task.stack_name, task.slot, "" if task.slot else task.node_id)
+    own = [row for row in rows if _place(row)[:3] == slot and not row.removing]
+    if not own:
+        return
+    wanted = [one for one in others if one.slot == task.slot and is_live(one) and should_run(one)]
+    in_use = {name for one in wanted for name in (one.id, *one.anonymous_volumes.values())}
+    for row in sorted(own, key=lambda row: row.anonymous.task_sequence):
+        target = row.anonymous.target
+        if may_mount(task.spec, target):
+            is_free = in_use.isdisjoint((row.engine_name, row.anonymous.task_id))
+            earlier = task.anonymous_volumes.get(target, "")
+            is_current = is_free and not row.anonymous.superseded
+            task.anonymous_volumes[target] = row.engine_name if is_current else earlier
+    if any(task.anonymous_volumes.values()):
+        task.status.state = TASK_STATE_NEW
+
+
+def give_to(volume: Volume, task: Task) -> None:
+    """Record in a mutable row that a task mounts it."""
+    one = volume.anonymous
+    one.task_id, one.task_sequence = task.id, task.sequence
+    one.superseded, one.mounted = False, True
+    one.disposable = is_disposable(task.spec, one.target)
+
+
+def observe(
+    report: AnonymousVolumeReport,
+    identity: str,
+    node_id: str,
+    row: Volume | None,
+    find_task: TaskById,
+    owner: Task,
+) -> Iterator[BindVolume]:
+    """Yield the action that records a node's report. `row` has its engine name.
+
+    `owner` has the workload and the stack of the report's service, if they are known.
+    """
+    if row is None and not report.target:
+        return  # a move has left it here
+    if row is not None and (
+        row.removing or owner_id(row) != node_id or not row.HasField("anonymous")
+    ):
+        return
+    changed = _copy(row) if row else _new_row(report, identity, node_id, owner)
+    task, last = find_task(report.task_id), find_task(changed.anonymous.task_id)
+    is_older = last is not None and (task is None or task.sequence < last.sequence)
+    if last is not None and is_older and is_live(last):
+        return  # the report is older than that task's assignment
+    is_new_user = task is not None and (not row or task.sequence > row.anonymous.task_sequence)
+    if task is not None and is_new_user:
+        give_to(changed, task)
+    one = changed.anonymous
+    # A volume in use could change with every report, so it only stops being empty.
+    one.empty = report.empty and (one.empty or row is None or not report.mounted)
+    one.mounted = report.mounted
+    if changed != row:
+        users = (task.id,) if task is not None and is_new_user and is_live(task) else ()
+        yield BindVolume(changed, users, report.name)
+
+
+def _new_row(report: AnonymousVolumeReport, identity: str, node_id: str, owner: Task) -> Volume:
+    workload = workload_of(owner)
+    path = re.sub("[^a-zA-Z0-9]+", "-", path_of(report.target)).strip("-")[-24:]
+    name = f"{workload[:48] or 'anonymous'}.{report.slot}.{path}-{report.name[:8]}"
+    row = Volume(
+        node_ids=[node_id],
+        engine_name=report.name,
+        identity=identity,
+        binding=VOLUME_BINDING_BOUND,
+        has_sub_paths=True,
+    )
+    row.spec.name = name
+    one = row.anonymous
+    one.stack, one.workload = owner.stack_name, workload
+    one.slot, one.target = report.slot, report.target
+    return row
+
+
+def reconcile(
+    rows: Sequence[Volume],
+    workload: Service | None,
+    tasks: Iterable[Task],
+    nodes: Mapping[str, Node],
+    mounted_by_name: Collection[str],
+) -> Iterator[tuple[Action, ...]]:
+    """Yield a step for each volume of one workload that has to change."""
+    by_id = {task.id: task for task in tasks}
+    named = {
+        name for one in by_id.values() if is_live(one) for name in one.anonymous_volumes.values()
+    }
+    superseded = set(_superseded(rows, by_id.get))
+    for row in rows:
+        one, task = row.anonymous, by_id.get(row.anonymous.task_id)
+        node, changed = nodes.get(owner_id(row)), _copy(row)
+        is_unused = task is None and row.engine_name not in named and not is_moving(row)
+        if row.spec.name in mounted_by_name:
+            changed.ClearField("anonymous")  # from now on, it is an ordinary volume
+        elif is_unused and row.missing and (one.superseded or workload is None):
+            yield (DeleteRow("volumes", row.id),)
+            continue
+        elif is_unused and (one.disposable or (one.empty and not one.mounted and not row.missing)):
+            yield (RemoveVolume(row.id),)
+            continue
+        else:
+            _update(changed, workload, node, task, is_superseded=row.id in superseded)
+        if changed != row:
+            is_released = changed.anonymous.optional and not one.optional
+            stops = stop_waiting(row, by_id.values()) if is_released else ()
+            yield BindVolume(changed, ()), *stops, *_stranded_events(row, changed, node)
+
+
+def _update(
+    row: Volume,
+    workload: Service | None,
+    node: Node | None,
+    task: Task | None,
+    *,
+    is_superseded: bool,
+) -> None:
+    one, is_lost = row.anonymous, node is None or is_down(node)
+    if not one.superseded:
+        is_back = task is not None and is_live(task) and should_run(task)
+        one.stranded = bool(one.slot) and (is_lost or (one.stranded and not is_back))
+    one.superseded |= is_superseded
+    count = 1 if workload is None else concurrency(workload)
+    is_single = count is not None and count <= 1 and bool(one.slot)
+    one.optional = is_lost or one.superseded or one.disposable or not is_single
+
+
+def _superseded(rows: Iterable[Volume], find_task: TaskById) -> Iterator[str]:
+    """Yield the ids of the volumes whose slot has gone on with another one.
+
+    While two tasks overlap, that is open. The older volume stays if its task outlasts the other.
+    """
+    places: dict[tuple[str, int, str, str], list[Volume]] = {}
+    for row in sorted(rows, key=lambda row: row.anonymous.task_sequence):
+        if not row.anonymous.superseded:
+            places.setdefault(_place(row), []).append(row)
+    for older, newer in (found[:2] for found in places.values() if len(found) > 1):
+        old, new = (find_task(row.anonymous.task_id) for row in (older, newer))
+        is_over = new is None or not (is_live(new) and should_run(new))
+        if old is not None and is_live(old) and should_run(old):
+            yield from [newer.id] if is_over else ()
+        elif new is None or new.status.started_at_ms:
+            yield older.id
+        elif is_over:
+            yield newer.id
+
+
+def is_left_behind(row: Volume) -> bool:
+    """Return whether a slot has started without its data, because the node was unavailable."""
+    one = row.anonymous
+    return one.superseded and one.stranded and not (one.empty or one.disposable)
+
+
+def _stranded_events(old: Volume, new: Volume, node: Node | None) -> Iterator[Action]:
+    if is_left_behind(new) and not is_left_behind(old):
+        one, where = new.anonymous, node_name(node, owner_id(new))
+        message = (
+            f"{one.workload} has started without its data at {path_of(one.target)}, on {where}"
+        )
+        yield volume_event(new, "DataLeftBehind", message, warning=True)
+
+
+def _copy(volume: Volume) -> Volume:
+    copy = Volume()
+    copy.CopyFrom(volume)
+    return copy

@@ -1,0 +1,252 @@
+"""Warns when a deployment makes a mount start empty, or on other data than before."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.volumes import VolumeLookup, is_derived, path_key
+from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
+from swarmpy.core.storage.model import Data, Location, data_of, overlaps
+from swarmpy.core.storage.volumes.binding import concurrency
+from swarmpy.core.update.strategies import budgets, has_budgets
+from swarmpy.pb.objects_pb2 import Node, Service, Volume
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
+from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
+
+
+@dataclass(frozen=True, slots=True)
+class DataChange:
+    """The workloads of one stack, or one service, before and after a change. Both are by name."""
+
+    before: Mapping[str, Service]
+    after: Mapping[str, Service]
+    find_before: VolumeLookup
+    find_after: VolumeLookup
+    kept: Sequence[Volume]
+    """The anonymous volumes of these workloads and of earlier ones, and the stack's unused data."""
+    nodes: Mapping[str, Node]
+
+    def where(self, volume: Volume) -> str:
+        names = [node_name(self.nodes.get(key), key) for key in volume.node_ids[:5]]
+        return f" on {', '.join(names)}" if names else ""
+
+
+class _Mounted(NamedTuple):
+    data: Data
+    row: Volume | None
+    identity: tuple[str, ...]
+    """Equal for two mounts only if they show the same files."""
+
+
+def _mounts(service: Service, find: VolumeLookup) -> dict[str, _Mounted]:
+    """Return a workload's named volumes and host paths by mount path."""
+    name, found = service.spec.name, {}
+    for data in data_of(service.spec.task, find):
+        if data.key and data.location is not Location.NOWHERE:
+            row = find(path_key(name, data.mount.source) if data.path else data.key)
+            owner = name if row is not None and row.spec.scope == VOLUME_SCOPE_SLOT else ""
+            node_ids = row.node_ids if row is not None and data.path else ()
+            identity = (data.key, data.mount.sub_path, owner, *node_ids)
+            found[posixpath.normpath(data.mount.target)] = _Mounted(data, row, identity)
+    return found
+
+
+def data_warnings(change: DataChange) -> Iterator[str]:
+    """Yield each warning with the path, where the old data is, and how to keep it."""
+    after = {name: _mounts(service, change.find_after) for name, service in change.after.items()}
+    new = [name for name in after if name not in change.before]
+    reported = set()
+    for name, service in change.before.items():
+        for target, old in _mounts(service, change.find_before).items():
+            heirs = [name] if name in after else [one for one in new if target in after[one]]
+            is_needed = (old.data.is_written or target in after.get(name, ())) and _has_data(old)
+            for heir in heirs if is_needed else ():
+                if not any(_is_same(old, one) for one in after[heir].values()):
+                    reported.add(old.data.key)
+                    yield _source_changed(change, heir, target, old, after[heir].get(target))
+    for row in change.kept:
+        if row.HasField("anonymous"):
+            yield from _anonymous_left(change, row, new, after)
+        elif (row.host_path.path or row.spec.name) not in reported:
+            yield from _unused(change, row, after)
+    for name, service in change.after.items():
+        if name not in change.before or change.before[name].spec != service.spec:
+            yield from _anonymous_limits(change, service)
+
+
+def _has_data(old: _Mounted) -> bool:
+    row = old.row
+    return row is None or bool(row.node_ids or old.data.path) or row.spec.scope == VOLUME_SCOPE_SLOT
+
+
+def _is_same(old: _Mounted, new: _Mounted) -> bool:
+    """A host path may get its first row, and so its node, only with this change."""
+    size = min(len(old.identity), len(new.identity))
+    return old.identity[:size] == new.identity[:size]
+
+
+def _name(one: _Mounted) -> str:
+    if one.data.path:
+        return one.data.path
+    key, sub_path, owner = one.identity[:3]
+    name = f"the slot volumes {key}-{owner}-N" if owner else f"volume {key}"
+    return f"{sub_path} in {name}" if sub_path else name
+
+
+def _source_changed(
+    change: DataChange, name: str, target: str, old: _Mounted, new: _Mounted | None
+) -> str:
+    has_data = new is not None and new.row is not None and new.row.node_ids and not new.data.path
+    if new is None:
+        effect = "starts empty, because it is no longer mounted"
+    elif has_data or new.data.path:
+        place = change.where(new.row) if new.row else ""
+        effect = f"starts on other data, or empty: {_name(new)}{place}"
+    else:
+        effect = f"starts empty, in {_name(new)}"
+    if old.data.path:
+        remedy = "mount that path again, or stop the service and copy the files"
+    elif old.identity[2]:
+        remedy = f"keep the service's name {old.identity[2]}, and the volume's name"
+    elif old.data.mount.sub_path or (new is not None and new.data.key == old.data.key):
+        remedy = "mount it as before"
+    else:
+        remedy = f"mount a volume with `name: {old.data.key}`"
+    place = change.where(old.row) if old.row else ""
+    return (
+        f"{target} of {name} {effect}; its earlier data stays in {_name(old)}{place}; to keep "
+        f"using that, {remedy}"
+    )
+
+
+def _mount_remedy(row: Volume) -> str:
+    return f"mount a volume with `external: true` and `name: {row.spec.name}`"
+
+
+def _is_needed(row: Volume) -> bool:
+    one = row.anonymous
+    return not (one.superseded or one.disposable or (one.empty and not one.mounted))
+
+
+def _anonymous_left(
+    change: DataChange, row: Volume, new: Iterable[str], after: Mapping[str, Mapping[str, _Mounted]]
+) -> Iterator[str]:
+    """Yield a warning if an anonymous volume loses its user, or may have a renamed one."""
+    one, path = row.anonymous, path_of(row.anonymous.target)
+    is_mounted = any(
+        x.data.key == row.spec.name for found in after.values() for x in found.values()
+    )
+    if not _is_needed(row) or is_mounted or one.slot > 1:
+        return
+    old, service = change.before.get(one.workload), change.after.get(one.workload)
+    kept = f"stays in volume {row.spec.name}{change.where(row)}"
+    if service is not None:
+        was_used = old is None or may_mount(old.spec.task, one.target)
+        is_dropped = old is not None and path in _declared(old) - _declared(service)
+        is_other_mode = (concurrency(service) is None) == bool(one.slot)
+        if was_used and (
+            is_dropped or is_other_mode or not may_mount(service.spec.task, one.target)
+        ):
+            yield (
+                f"{path} of {one.workload} starts empty, or on other data; the data of its "
+                f"anonymous volume {kept}; to keep using that, {_mount_remedy(row)}"
+            )
+        return
+    heirs = [name for name in new if old is not None or path in _targets(change.after[name])]
+    if heirs:
+        yield (
+            f"if {' or '.join(heirs[:3])} replaces {one.workload}, {path} starts empty; the data "
+            f"of its anonymous volume {kept}; to keep using that, {_mount_remedy(row)}"
+        )
+    elif old is not None:
+        yield f"{one.workload} is removed; its data at {path} {kept}"
+
+
+def _declared(service: Service) -> set[str]:
+    """Return the paths of the anonymous volumes that the file names, and does not give up."""
+    mounts = (data for data in data_of(service.spec.task) if not data.key and data.is_written)
+    return {
+        posixpath.normpath(data.mount.target) for data in mounts if data.location is Location.NODE
+    }
+
+
+def _targets(service: Service) -> set[str]:
+    containers = all_containers(service.spec.task)
+    return {posixpath.normpath(mount.target) for one in containers for mount in one.mounts}
+
+
+def _unused(
+    change: DataChange, row: Volume, after: Mapping[str, Mapping[str, _Mounted]]
+) -> Iterator[str]:
+    """Yield a warning if a stack has data that nothing uses, while a new mount starts empty."""
+    key = row.host_path.path or row.spec.name
+    mounts = [(name, *item) for name, found in after.items() for item in found.items()]
+    if any(overlaps(key, one.data.key) for _, _, one in mounts):
+        return
+    was = {
+        one.data.key
+        for old in change.before.values()
+        for one in _mounts(old, change.find_before).values()
+    }
+    fresh = [
+        f"{target} of {name}"
+        for name, target, one in mounts
+        if one.data.is_written and one.data.key not in was
+        if one.row is None or one.data.path or not one.row.node_ids
+    ]
+    fresh += (
+        f"{path} of {name}"
+        for name, service in change.after.items()
+        if name not in change.before
+        for path in sorted(_declared(service))
+    )
+    if fresh and key not in was:
+        what, remedy = f"volume {key}", f"mount a volume with `name: {key}`"
+        if is_derived(row):
+            what, remedy = key, "mount that path"
+        yield (
+            f"{', '.join(fresh[:5])} may start empty, while the stack's earlier data stays in "
+            f"{what}{change.where(row)}, which nothing mounts; to keep using that, {remedy}"
+        )
+
+
+def _anonymous_limits(change: DataChange, service: Service) -> Iterator[str]:
+    """Yield when the anonymous volumes of a new or changed workload can start empty."""
+    name, spec, count = service.spec.name, service.spec, concurrency(service)
+    rows = [
+        row
+        for row in change.kept
+        if row.anonymous.workload == name and _is_needed(row)
+        if may_mount(spec.task, row.anonymous.target)
+        and not is_disposable(spec.task, row.anonymous.target)
+    ]
+    known = {path_of(row.anonymous.target) for row in rows if not row.anonymous.empty}
+    if spec.task.HasField("pod") or not (rows or _declared(service)):
+        return
+    remedy = "use a named volume, or mark it as disposable in x-swarmpy.data"
+    old = change.before.get(name)
+    if rows and old is not None and old.spec.task != spec.task and _overlaps_in_updates(service):
+        yield (
+            f"{path_of(rows[0].anonymous.target)} of {name} starts empty in this update, because "
+            f"the old task still uses its anonymous volume; that data stays in volume "
+            f"{rows[0].spec.name}{change.where(rows[0])}; to keep using it, use the order "
+            f"stop-first, or {_mount_remedy(rows[0])}"
+        )
+    if count is not None and (paths := sorted(known | _declared(service))):
+        when = "down" if count <= 1 else "down, drained or unable to run it"
+        yield (
+            f"{name} keeps {', '.join(paths)} in an anonymous volume: if a replica's node is "
+            f"{when}, it starts on another node without that data; {remedy}"
+        )
+
+
+def _overlaps_in_updates(service: Service) -> bool:
+    config = service.spec.update
+    if has_budgets(config):
+        return bool(budgets(config, concurrency(service) or 1)[0])
+    return config.order == UPDATE_ORDER_START_FIRST or config.HasField("canary")

@@ -1,0 +1,67 @@
+"""Stores an operator's choice of a copy that `volumes/reattach.py` does not cover."""
+
+from __future__ import annotations
+
+import posixpath
+
+from swarmpy.core.model.events import task_name
+from swarmpy.core.model.task import has_node, is_live
+from swarmpy.core.model.volumes import ANY_IDENTITY, is_single
+from swarmpy.core.storage.host_paths import path_row
+from swarmpy.core.storage.volumes.binding import undeclared_volume
+from swarmpy.core.storage.volumes.reattach import check_reattach, owner_id, reattach
+from swarmpy.errors import InUse, WrongState
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
+from swarmpy.manager.storage.users import tasks_of
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Volume
+from swarmpy.store.transaction import Transaction
+
+
+def choose_copy(tx: Transaction, reference: str, node: Node, ctx: ManagerContext) -> str:
+    """Bind a host path, or a name without a volume, to a node that has it. Return the row's id.
+
+    Raises:
+        WrongState: the host path is not on one node.
+        InUse: a task may still write to it on its current node.
+    """
+    view, is_path = tx.view, reference.startswith("/")
+    name = posixpath.normpath(reference) if is_path else reference
+    row = volume_finder(view)(name) or view.volumes.find(name)
+    if row is None:
+        row = path_row(name, ()) if is_path else undeclared_volume(name)
+        row.id, row.binding, row.node_ids[:] = ctx.ids.new_id(), VOLUME_BINDING_BOUND, [node.id]
+        row.identity = "" if is_path else ANY_IDENTITY
+        return tx.volumes.create(row).id
+    if not (is_single(row) and row.HasField("host_path")):
+        raise WrongState(
+            f"{name} is not on one node, so there is no copy to choose",
+            remedy="see swarmpy stack plan",
+        )
+    if (owner := owner_id(row)) != node.id:
+        offered = Volume(candidate_node_ids=[node.id])
+        offered.MergeFrom(row)
+        tasks = view.tasks.by("node_id", owner) if owner else []
+        check_reattach(offered, node, view.nodes.find(owner), tasks)
+        apply_actions(tx, reattach(row, node, (), tasks, ctx.now_ms), ctx.ids, ctx.now_ms)
+    return row.id
+
+
+def return_to_anonymous(tx: Transaction, row: Volume) -> None:
+    """Make a superseded anonymous volume the one that its slot uses.
+
+    Raises:
+        InUse: the slot has a task.
+    """
+    one = row.anonymous
+    for task in tasks_of(tx.view, one.workload):
+        if task.slot == one.slot and is_live(task) and has_node(task):
+            raise InUse(
+                f"{task_name(task)} uses a later volume in place of {row.spec.name}",
+                remedy=f"stop it first: swarmpy service scale {task.service_name}=0",
+            )
+    for other in tx.view.volumes.by("anonymous_slot", f"{one.workload}.{one.slot}"):
+        is_same = (other.anonymous.stack, other.anonymous.target) == (one.stack, one.target)
+        if is_same and (one.slot or other.node_ids == row.node_ids):
+            with tx.volumes.edit(other.id) as volume:
+                volume.anonymous.superseded, volume.anonymous.stranded = other.id != row.id, False

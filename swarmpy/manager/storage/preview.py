@@ -1,0 +1,199 @@
+"""Predicts where a deployment's data will be, with the functions that the `DataLocator` calls."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from swarmpy.core.model.template_text import is_template
+from swarmpy.core.model.volumes import (
+    is_derived,
+    is_slot_volume,
+    lookup_keys,
+    mount_sources,
+    mounted_volumes,
+    workloads_using,
+)
+from swarmpy.core.storage import notes
+from swarmpy.core.storage.affinity import AffinityState, group_of
+from swarmpy.core.storage.anonymous import assign_volumes
+from swarmpy.core.storage.changes import DataChange, data_warnings
+from swarmpy.core.storage.host_paths import locate_paths, path_uses
+from swarmpy.core.storage.survey import Survey
+from swarmpy.core.storage.volumes import binding
+from swarmpy.core.storage.volumes.binding import VolumeUsers
+from swarmpy.core.storage.volumes.reattach import owner_id
+from swarmpy.core.storage.volumes.relocation import delays_update
+from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.storage.locator import binding_state, path_state, ties_host_paths, workload
+from swarmpy.manager.storage.users import (
+    as_service,
+    is_workload,
+    records_locations,
+    tasks_of,
+    volume_users,
+    workloads_mounting,
+)
+from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.store.view import View
+
+
+class Preview:
+    """The volumes and host paths as the scheduler will see them after a deployment."""
+
+    def __init__(
+        self, view: View, spec: StackSpec, survey: Survey, written: Iterable[Volume] = ()
+    ) -> None:
+        """`written` are the rows that the deployment changes, if they are known yet."""
+        self._view, self._stack, self._survey = view, spec.name, survey
+        self._stack_ids = {row.id for row in view.stacks.by("name", spec.name)}
+        planned = (*(Service(spec=one) for one in spec.services),
+                   *(as_service(CronJob(spec=one)) for one in spec.cron_jobs))  # fmt: skip
+        self._after = {row.spec.name: row for row in planned}
+        self._before = {row.spec.name: row for row in self._stored_workloads()}
+        for name in self._after.keys() & self._before.keys():
+            self._after[name].id = self._before[name].id
+        self._stored = volume_finder(view)
+        self._rows: dict[str, Volume] = {
+            one.name: Volume(spec=one) for one in spec.volumes if self._stored(one.name) is None
+        }
+        self._rows.update((row.spec.name, row) for row in written)
+        tasks = [row.spec.task for row in self._after.values()]
+        names = sorted({name for task in tasks for name in mounted_volumes(task)})
+        self._volumes = [self._decide(name) for name in names if not is_template(name)]
+        self._paths: list[Volume] | None = None
+        if any(any(mount_sources(task)) for task in tasks):
+            self._locate_paths()
+
+    def _stored_workloads(self) -> Iterator[Service]:
+        for stack_id in self._stack_ids:
+            services = filter(is_workload, self._view.services.by("stack_id", stack_id))
+            yield from (row for row in services if not row.standalone and not _is_pod(row))
+            cron_jobs = self._view.cron_jobs.by("stack_id", stack_id)
+            yield from (
+                as_service(row) for row in cron_jobs if not (row.removing or row.standalone)
+            )
+
+    def _users(self, name: str) -> VolumeUsers:
+        stored = volume_users(self._view, name)
+        others = (row for row in stored.services if not self._is_replaced(row))
+        own = (row for row in self._after.values() if name in mounted_volumes(row.spec.task))
+        services = [*others, *own]
+        tasks = [task for row in services for task in tasks_of(self._view, row.spec.name)]
+        return VolumeUsers(name, services, tasks)
+
+    def _is_replaced(self, service: Service) -> bool:
+        return service.spec.name in self._before or service.spec.name in self._after
+
+    def _decide(self, name: str) -> notes.PlannedVolume:
+        volume, users = self.find(name) or binding.undeclared_volume(name), self._users(name)
+        state = binding_state(self._view, name, self._survey, 0)
+        is_new = self._stored(name) is None
+        adopted = binding.with_compose_data(volume, users, state) if is_new else volume
+        self._rows[name] = binding.decided(adopted, users, state)
+        return notes.PlannedVolume(volume, self._rows[name], users, state)
+
+    def _locate_paths(self) -> None:
+        view, state = self._view, path_state(self._view)
+        others = [one for one in state.workloads if not self._is_replaced(one.service)]
+        own = (workload(view, row)._replace(stack=self._stack) for row in self._after.values())
+        is_enabled = state.nodes and ties_host_paths(view)
+        workloads = [*others, *own] if is_enabled else []
+        self._path_state = replace(state, workloads=workloads, find_volume=self.find)
+        self._paths = locate_paths(self._path_state, self._survey)
+        self._rows.update((key, row) for row in self._paths for key in lookup_keys(row))
+
+    def find(self, name: str) -> Volume | None:
+        """Implement `VolumeLookup`."""
+        row = self._rows.get(name) or self._stored(name)
+        is_outdated = row is not None and row.HasField("host_path") and name not in self._rows
+        return None if is_outdated else row
+
+    def find_for_forecast(self, name: str) -> Volume | None:
+        """Like `find`, but a volume that is going to move has no node."""
+        row = self.find(name)
+        if row is None or not self._will_move(row):
+            return row
+        return Volume(id=row.id, spec=row.spec, binding=row.binding)
+
+    def _will_move(self, row: Volume) -> bool:
+        node = self._view.nodes.find(owner_id(row))
+        return any(delays_update(service, row, node) for service in self.users_of(row))
+
+    def users_of(self, volume: Volume) -> list[Service]:
+        if not is_derived(volume):
+            return list(self._users(volume.spec.name).services)
+        names = workloads_using(volume)
+        stored = (
+            row for row in workloads_mounting(self._view, volume) if not self._is_replaced(row)
+        )
+        return [*stored, *(self._after[name] for name in names if name in self._after)]
+
+    def name_volumes(self, task: Task) -> None:
+        """Give a forecast's task the anonymous volumes of its slot."""
+        task.stack_name = self._stack
+        rows = self._view.volumes.by("anonymous_slot", f"{task.service_name}.{task.slot}")
+        assign_volumes(task, rows, ())
+
+    def adopted(self) -> Iterator[Volume]:
+        """Yield the new pinned volumes that use data which the nodes already have."""
+        return (
+            one.after for one in self._volumes if one.after.engine_name != one.before.engine_name
+        )
+
+    def check(self) -> None:
+        """Raise WrongState if it is not known which copy to use, or a service cannot reach it."""
+        nodes = self._view.nodes.by_id()
+        errors = [error for one in self._volumes for error in notes.volume_errors(one)]
+        if self._paths is not None:
+            errors += notes.path_errors(self._paths, self._path_state, self._after, nodes)
+        notes.raise_any(errors)
+
+    def notes(self) -> Iterator[notes.Note]:
+        view, state = self._view, AffinityState((), self.find, self.users_of)
+        nodes = view.nodes.by_id()
+        for one in self._volumes:
+            yield from notes.volume_notes(one, will_move=self._will_move(one.after))
+            group = filter(None, map(self.find, group_of([one.after], state).keys))
+            yield from notes.policy_notes(one, group, nodes.values(), view.repositories)
+        if self._paths is not None:
+            uses = [
+                use for key, use in path_uses(self._path_state).items() if key[0] in self._after
+            ]
+            yield from notes.path_notes(uses, self.find, self._survey, self._path_state.nodes)
+            is_recorded = records_locations(view) or not self._path_state.nodes
+            yield from notes.unrecorded_path_notes(self._after.values(), self.find, is_recorded)
+        change = DataChange(self._before, self._after, self._stored, self.find, self._kept(), nodes)
+        yield from (notes.Note(text, is_warning=True) for text in data_warnings(change))
+
+    def _kept(self) -> list[Volume]:
+        """Return the stack's anonymous volumes, and its other data that no other stack uses."""
+        view, found = self._view, []
+        for row in view.volumes if self._after or self._before else ():
+            if is_derived(row):
+                is_own = self._stack in {row.anonymous.stack, row.host_path.stack}
+            else:
+                is_orphan = row.stack_id and row.stack_id not in view.stacks
+                is_own = row.stack_id in self._stack_ids or (
+                    bool(is_orphan) and row.spec.name.startswith(f"{self._stack}_")
+                )
+            is_used = is_own and not all(map(self._is_replaced, workloads_mounting(view, row)))
+            is_other_kind = is_slot_volume(row) or row.standalone or row.HasField("claim")
+            if is_own and row.node_ids and not (row.removing or is_used or is_other_kind):
+                found.append(row)
+        return found
+
+
+def _is_pod(service: Service) -> bool:
+    return service.spec.task.HasField("pod")
+
+
+def update_warnings(view: View, old: Service, new: Service) -> Iterator[str]:
+    """Yield what `data_warnings` says about a change to one service."""
+    name, find = old.spec.name, volume_finder(view)
+    rows = [row for row in view.volumes.by("workload", name) if row.HasField("anonymous")]
+    if old.spec.task != new.spec.task:
+        yield from data_warnings(
+            DataChange({name: old}, {name: new}, find, find, rows, view.nodes.by_id())
+        )

@@ -1,0 +1,105 @@
+"""Finds the workloads that use a volume, and the volumes that a workload uses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from swarmpy.core.cluster.capabilities import DATA_LOCATIONS
+from swarmpy.core.model.service import is_one_off
+from swarmpy.core.model.volumes import (
+    is_derived,
+    is_slot_volume,
+    mounted_volumes,
+    names_of,
+    workloads_using,
+)
+from swarmpy.core.storage.volumes.binding import VolumeUsers
+from swarmpy.manager.version_gate import managers_lacking
+from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
+from swarmpy.store.view import View
+
+
+def records_locations(view: View) -> bool:
+    """Return whether every manager can handle the rows of host paths and anonymous volumes."""
+    if any(DATA_LOCATIONS.name in cluster.required_capabilities for cluster in view.clusters):
+        return True
+    return not managers_lacking(view, "", DATA_LOCATIONS)
+
+
+def as_service(cron_job: CronJob) -> Service:
+    """Return a cron job in the form of a service, for decisions about the data of its runs."""
+    service = Service(id=cron_job.id, stack_id=cron_job.stack_id, spec=cron_job.spec.job)
+    service.spec.name = cron_job.spec.name
+    return service
+
+
+def is_workload(service: Service) -> bool:
+    """Return whether a service has data of its own, unlike a run or a one-off task."""
+    return not (service.removing or service.cron_job_id or is_one_off(service))
+
+
+def workload_name(view: View, service: Service) -> str:
+    """Return the name of the service or cron job whose data a service's tasks use."""
+    cron_job = view.cron_jobs.find(service.cron_job_id) if service.cron_job_id else None
+    return service.one_off.service_name or (cron_job or service).spec.name
+
+
+def find_workload(view: View, name: str) -> Service | None:
+    cron_jobs = (as_service(row) for row in view.cron_jobs.by("name", name) if not row.removing)
+    return next(filter(is_workload, view.services.by("name", name)), None) or next(cron_jobs, None)
+
+
+def services_of(view: View, name: str) -> list[Service]:
+    """Return the service of this name, or the runs of the cron job."""
+    runs = (view.services.by("cron_job_id", row.id) for row in view.cron_jobs.by("name", name))
+    return [*view.services.by("name", name), *(run for found in runs for run in found)]
+
+
+def tasks_of(view: View, name: str) -> Iterator[Task]:
+    """Yield the tasks of a workload, including history."""
+    for service in services_of(view, name):
+        yield from view.tasks.by("service_id", service.id)
+
+
+def volumes_of(view: View, service: Service) -> list[Volume]:
+    """Return a service's named volumes, host paths and anonymous volumes."""
+    named = (
+        row for name in mounted_volumes(service.spec.task) for row in view.volumes.by("name", name)
+    )
+    rows = (*named, *view.volumes.by("workload", workload_name(view, service)))
+    return [row for row in rows if not row.removing]
+
+
+def services_mounting(view: View, volume: Volume) -> list[Service]:
+    """Return the services that use a volume or own its slot, unless they are being removed.
+
+    One-off tasks are omitted: a volume never moves for one.
+    """
+    found = {row.id: row for name in names_of(volume) for row in view.services.by("volume", name)}
+    if is_slot_volume(volume) and (owner := view.services.find(volume.service_id)) is not None:
+        found[owner.id] = owner
+    for name in () if volume.anonymous.superseded else workloads_using(volume):
+        found.update((row.id, row) for row in services_of(view, name))
+    return [row for row in found.values() if not (row.removing or is_one_off(row))]
+
+
+def workloads_mounting(view: View, volume: Volume) -> list[Service]:
+    """Like `services_mounting`, with each cron job in place of its runs."""
+    if is_derived(volume):
+        return [row for name in workloads_using(volume) if (row := find_workload(view, name))]
+    services = filter(is_workload, services_mounting(view, volume))
+    return [*services, *_cron_jobs_mounting(view, volume.spec.name)]
+
+
+def _cron_jobs_mounting(view: View, name: str) -> Iterable[Service]:
+    rows = (row for row in view.cron_jobs if name in mounted_volumes(row.spec.job.task))
+    return (as_service(row) for row in rows if not row.removing)
+
+
+def volume_users(view: View, name: str) -> VolumeUsers:
+    """Return the users of a name."""
+    services = [row for row in view.services.by("volume", name) if not row.removing]
+    tasks = [task for row in services for task in view.tasks.by("service_id", row.id)]
+    return VolumeUsers(
+        name, [*filter(is_workload, services), *_cron_jobs_mounting(view, name)], tasks
+    )

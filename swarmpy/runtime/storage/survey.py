@@ -1,0 +1,70 @@
+"""Tells what a host has at a path: whether it has files, and whether other hosts share them."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+import re
+import stat
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+from swarmpy.core.model.volumes import NETWORK_FILE_SYSTEMS
+from swarmpy.pb.binds_pb2 import PATH_STATE_UNKNOWN
+from swarmpy.pb.storage_pb2 import DataFacts
+from swarmpy.runtime.storage.host_paths import path_state
+
+TIMEOUT_S: Final = 3.0
+MOUNTS: Final = Path("/proc/self/mountinfo")
+BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+
+
+def file_system_type(path: str, mountinfo: str) -> str:
+    """Return the type of the last mount at or above a resolved path. Source: proc(5)."""
+    found, length = "", -1
+    for line in mountinfo.splitlines():
+        fields, _, rest = line.partition(" - ")
+        escaped = fields.split(" ")[4].rstrip("/")
+        point = re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), escaped)
+        if f"{path}/".startswith(f"{point}/") and len(point) >= length:
+            found, length = rest.split(" ")[0], len(point)
+    return found.removeprefix("fuse.")
+
+
+def path_facts(path: str) -> DataFacts:
+    """Return what is at a path. This blocks while a network file system does not respond."""
+    facts = DataFacts(state=path_state(path))
+    try:
+        resolved = os.path.realpath(path)
+        kind = file_system_type(resolved, MOUNTS.read_text(errors="surrogateescape"))
+        facts.shared = kind in NETWORK_FILE_SYSTEMS
+        status = Path(resolved).stat()
+        # Nodes on one host see the same inode of the same device.
+        inode = f"{BOOT_ID.read_text()}:{status.st_dev}:{status.st_ino}"
+    except (OSError, ValueError):
+        return facts
+    facts.special = not (stat.S_ISDIR(status.st_mode) or stat.S_ISREG(status.st_mode))
+    facts.fingerprint = hashlib.sha256(inode.encode()).hexdigest()[:16]
+    return facts
+
+
+class PathSurveyor:
+    """A path on an unresponsive share is unknown, and occupies at most one thread."""
+
+    def __init__(self, inspect: Callable[[str], DataFacts] = path_facts) -> None:
+        self._inspect = inspect
+        self._running: dict[str, asyncio.Future[DataFacts]] = {}
+
+    async def survey(self, paths: Mapping[str, str]) -> dict[str, DataFacts]:
+        """Return the facts of each path under its key."""
+        loop = asyncio.get_running_loop()
+        self._running = {path: one for path, one in self._running.items() if not one.done()}
+        for path in set(paths.values()) - self._running.keys():
+            self._running[path] = loop.run_in_executor(None, self._inspect, path)
+        futures = {key: self._running[path] for key, path in paths.items()}
+        if futures:
+            await asyncio.wait(futures.values(), timeout=TIMEOUT_S)
+        unknown = DataFacts(state=PATH_STATE_UNKNOWN)
+        return {key: one.result() if one.done() else unknown for key, one in futures.items()}
