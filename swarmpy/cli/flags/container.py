@@ -15,7 +15,7 @@ from swarmpy.cli.flags.files import (
     environment_source,
     secret_reference,
 )
-from swarmpy.cli.flags.mounts import mount
+from swarmpy.cli.flags.mounts import apply_mount
 from swarmpy.cli.flags.parse import (
     duration_s,
     gpus,
@@ -59,7 +59,12 @@ class ContainerFlags:
         ),
     ] = empty_list()
     mount: Annotated[
-        StringList, repeatable("SOURCE:TARGET[:ro]", "Mount a volume or a host path.")
+        StringList,
+        repeatable(
+            "SOURCE:TARGET[:ro]",
+            "Mount a volume or a host path. The long form is type=,source=,target= with options "
+            "such as data=local|shared|disposable and tmpfs-opt=exec.",
+        ),
     ] = empty_list()
     config: Annotated[
         StringList,
@@ -254,7 +259,8 @@ def apply_to_container(container: ContainerSpec, flags: ContainerFlags) -> None:
 
 
 def _apply_files(container: ContainerSpec, flags: ContainerFlags) -> None:
-    merge(container.mounts, [mount(text) for text in flags.mount], lambda m: m.target)
+    for text in flags.mount:
+        apply_mount(container, text)
     merge(container.configs, [config_reference(text) for text in flags.config], lambda f: f.target)
     merge(container.secrets, [secret_reference(text) for text in flags.secret], lambda f: f.target)
     sources = [environment_source(text) for text in flags.env_from]

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from itertools import filterfalse
 from pathlib import PurePosixPath
 
 import typer
 
+from swarmpy.cli.flags.base import merge
 from swarmpy.cli.flags.parse import long_form, size_bytes
 from swarmpy.cli.go_flags import BOOLEANS
+from swarmpy.core.validation.mounts import DATA_POLICIES, effective_tmpfs_options, mount_path
+from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME, Mount
 
 _MOUNT_TYPES = {
@@ -15,6 +19,19 @@ _MOUNT_TYPES = {
     "bind": MOUNT_TYPE_BIND,
     "tmpfs": MOUNT_TYPE_TMPFS,
 }
+
+
+def apply_mount(container: ContainerSpec, text: str) -> None:
+    """Add a mount. It replaces the mount with the same target, and that path's data policy."""
+    added = mount(text)
+    merge(container.mounts, [added], lambda one: one.target)
+    container.data.pop(mount_path(added.target), None)
+    if policy := _data_option(text):
+        container.data[mount_path(added.target)] = DATA_POLICIES[policy]
+
+
+def _data_option(text: str) -> str:
+    return dict(long_form(text)).get("data", "")
 
 
 def mount(text: str) -> Mount:
@@ -35,9 +52,15 @@ def _short_mount(text: str) -> Mount:
     )
 
 
+def _is_read_separately(option: tuple[str, str]) -> bool:
+    key, value = option
+    return key == "tmpfs-opt" or (key == "data" and value in DATA_POLICIES)
+
+
 def _long_mount(text: str) -> Mount:
-    result = Mount()
-    for key, value in long_form(text):
+    tmpfs_options = (value for key, value in long_form(text) if key == "tmpfs-opt")
+    result = Mount(tmpfs_options=effective_tmpfs_options(tmpfs_options))
+    for key, value in filterfalse(_is_read_separately, long_form(text)):
         match key:
             case "type" if value in _MOUNT_TYPES:
                 result.type = _MOUNT_TYPES[value]
@@ -59,7 +82,8 @@ def _long_mount(text: str) -> Mount:
                 raise typer.BadParameter(
                     f"invalid option '{key}={value}' in {text!r}: expected "
                     "type=volume|bind|tmpfs, source=, target=, readonly, bind-propagation=, "
-                    "volume-nocopy, tmpfs-size= or tmpfs-mode=; set volume drivers with "
+                    "volume-nocopy, tmpfs-size=, tmpfs-mode=, tmpfs-opt= or "
+                    "data=local|shared|disposable; set volume drivers with "
                     "`swarmpy volume create`"
                 )
     return _checked_mount(result, text)
@@ -74,7 +98,8 @@ def _checked_mount(result: Mount, text: str) -> Mount:
         raise typer.BadParameter(
             f"invalid mount {text!r}: a bind source must be an absolute path on the node"
         )
-    if (result.type == MOUNT_TYPE_TMPFS) == bool(result.source):
+    may_be_anonymous = result.type == MOUNT_TYPE_VOLUME and _data_option(text)
+    if (result.type == MOUNT_TYPE_TMPFS) == bool(result.source) and not may_be_anonymous:
         raise typer.BadParameter(
             f"invalid mount {text!r}: a volume requires a source, and tmpfs must not have one"
         )

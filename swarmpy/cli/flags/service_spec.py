@@ -30,6 +30,7 @@ from swarmpy.cli.output.messages import warn
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.model.service import SCALABLE_MODES, resize
 from swarmpy.core.update.strategies import clear_batch_settings, set_update_all_at_once
+from swarmpy.core.validation.mounts import mount_path
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,
@@ -328,6 +329,7 @@ def _remove_from_container(container: ContainerSpec, flags: ChangeFlags) -> None
     _remove_keys(container.environment, flags.env_rm)
     _remove_keys(container.labels, flags.container_label_rm)
     drop(container.mounts, flags.mount_rm, lambda mount: mount.target)
+    _remove_keys(container.data, map(mount_path, flags.mount_rm))
     drop(container.configs, flags.config_rm, lambda config: config.name)
     drop(container.secrets, flags.secret_rm, lambda secret: secret.name)
     drop(container.host.groups, flags.group_rm, str)

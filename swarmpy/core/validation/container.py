@@ -14,6 +14,7 @@ from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.files import check_environment_from, check_files
+from swarmpy.core.validation.mounts import check_data_policies, check_tmpfs_options
 from swarmpy.pb.specs_pb2 import BlockIo, ContainerSpec, HostOptions, Ulimit
 from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
@@ -32,6 +33,8 @@ def check_devices(container: ContainerSpec, errors: ErrorList) -> None:
     """Validate a container's devices and log driver."""
     for i, text in enumerate(container.devices):
         errors.check_parses(f"devices[{i}]", functools.partial(parse_device, text))
+    for node_id in container.device_node_ids:
+        errors.check_name("device_node_ids", node_id)
     for i, request in enumerate(container.device_requests):
         at = errors.under(f"device_requests[{i}]")
         at.check_number("count", request.count, -1, DEVICE_COUNT_MAX)
@@ -139,6 +142,7 @@ def check_container(container: ContainerSpec, errors: ErrorList) -> None:
         errors.check_name("name", container.name)
     _check_process(container, errors)
     _check_mounts(container.mounts, errors)
+    check_data_policies(container, errors)
     check_files("configs", container.configs, errors, merges=container.expands)
     check_files("secrets", container.secrets, errors, merges=container.expands)
     check_environment_from(container, errors)
@@ -186,6 +190,7 @@ def _check_mounts(mounts: Iterable[Mount], errors: ErrorList) -> None:
         at.check_target("target", mount.target)
         _check_source(mount, at)
         _check_sub_path(mount, at)
+        check_tmpfs_options(mount, at)
         in_memory = mount.type == MOUNT_TYPE_TMPFS or (_is_ephemeral(mount) and mount.in_memory)
         if mount.tmpfs_bytes < 0 or (mount.tmpfs_bytes and not in_memory):
             at.add(

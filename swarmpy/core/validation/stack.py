@@ -14,6 +14,7 @@ from swarmpy.core.orchestrator.depends_on import check_dependency_cycles
 from swarmpy.core.validation.access import check_account, check_role, check_role_binding
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.files import check_data, data_size
+from swarmpy.core.validation.mounts import bound_volume_names, check_data_of_volumes
 from swarmpy.core.validation.network import check_balancer, check_network, check_policy
 from swarmpy.core.validation.placement import check_taint
 from swarmpy.core.validation.route import check_route
@@ -164,10 +165,15 @@ def stack_errors(spec: StackSpec) -> ErrorList:
         ("accounts", spec.accounts),
     ):
         errors.check_unique(kind, (item.name for item in specs))
+    bound = bound_volume_names(spec.volumes)
     for service in spec.services:
-        check_service(service, errors.under(f"services[{service.name}]"))
+        at = errors.under(f"services[{service.name}]")
+        check_service(service, at)
+        check_data_of_volumes(service.task, bound, at)
     for cron_job in spec.cron_jobs:
-        check_cron_job(cron_job, errors.under(f"cron_jobs[{cron_job.name}]"))
+        at = errors.under(f"cron_jobs[{cron_job.name}]")
+        check_cron_job(cron_job, at)
+        check_data_of_volumes(cron_job.job.task, bound, at)
     for network in spec.networks:
         check_network(network, errors.under(f"networks[{network.name}]"))
     for config in spec.configs:

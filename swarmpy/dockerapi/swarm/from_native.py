@@ -218,7 +218,8 @@ def _mount(mount: types.Mount) -> Json:
     bind = {"Propagation": mount.propagation, "CreateMountpoint": mount.create}
     sub_path = mount.sub_path if mount.type == types.MOUNT_TYPE_VOLUME else ""
     volume = {"NoCopy": mount.no_copy, "Subpath": sub_path}
-    tmpfs = {"SizeBytes": mount.tmpfs_bytes, "Mode": mount.tmpfs_mode}
+    options = [option.split("=", 1) for option in mount.tmpfs_options]
+    tmpfs = {"SizeBytes": mount.tmpfs_bytes, "Mode": mount.tmpfs_mode, "Options": options}
     return {
         "Type": MOUNT_TYPES[mount.type],
         "Source": mount.source,

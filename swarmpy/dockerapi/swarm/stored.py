@@ -18,11 +18,12 @@ from typing import Any
 from google.protobuf.message import Message
 
 from swarmpy.core.model.service import resize
+from swarmpy.core.validation.mounts import mount_path
 from swarmpy.dockerapi.swarm.from_native import from_native, mode_of
 from swarmpy.dockerapi.swarm.schema import Json, decode_service_spec
 from swarmpy.dockerapi.swarm.to_native import STACK_LABEL, to_native
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.specs_pb2 import DockerSpec, ServiceSpec
+from swarmpy.pb.specs_pb2 import ContainerSpec, DockerSpec, ServiceSpec
 
 FORMAT = 1
 ITEM_KEYS: Mapping[str, Callable[[Any], Hashable]] = {
@@ -135,8 +136,19 @@ def write_spec(
     for name in ("update", "rollback"):
         _merge_pacing(getattr(before, name), getattr(after, name), getattr(spec, name))
     _merge_message(before, after, spec)
+    _drop_outdated_data(stored.task.containers[0], spec.task.containers[0])
     spec.docker.CopyFrom(to_record(written))
     return spec
+
+
+def _drop_outdated_data(old: ContainerSpec, new: ContainerSpec) -> None:
+    """A Docker client cannot see a data policy, so it ends when its path gets another source."""
+    before, after = (
+        {(mount_path(one.target), one.type, one.source) for one in side.mounts}
+        for side in (old, new)
+    )
+    for path, _, _ in before ^ after:
+        new.data.pop(path, None)
 
 
 def _merge_scale(before: ServiceSpec, after: ServiceSpec, spec: ServiceSpec) -> None:

@@ -12,6 +12,7 @@ from swarmpy.core.model.template_text import is_template
 from swarmpy.core.scheduler.constraint import HOSTNAME, is_key
 from swarmpy.core.update.strategies import set_update_all_at_once
 from swarmpy.core.validation.errors import REPLICAS_MAX
+from swarmpy.core.validation.mounts import effective_tmpfs_options
 from swarmpy.core.validation.task import MEMORY_LIMIT_MIN_BYTES, NANO_CPUS_MIN
 from swarmpy.dockerapi.swarm.schema import Json
 from swarmpy.errors import InvalidInput
@@ -253,8 +254,6 @@ def _mount(source: Json, result: Conversion) -> types.Mount:
             raise InvalidInput(f"{place}: {name} is not supported", remedy="remove it")
     if bind.get("ReadOnlyNonRecursive"):
         result.ignore(f"{place}: ReadOnlyNonRecursive", "the engine's default applies")
-    if tmpfs.get("Options"):
-        result.ignore(f"{place}: TmpfsOptions.Options", "only the size and mode can be set")
     if kind == "volume":
         _declare_volume(source.get("Source", ""), volume, place, result)
     propagation = bind.get("Propagation", "")
@@ -269,6 +268,7 @@ def _mount(source: Json, result: Conversion) -> types.Mount:
         sub_path=volume.get("Subpath"),
         tmpfs_bytes=tmpfs.get("SizeBytes"),
         tmpfs_mode=tmpfs.get("Mode"),
+        tmpfs_options=effective_tmpfs_options(map("=".join, tmpfs.get("Options", ()))),
     )
 
 

@@ -139,6 +139,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Names nodes or their resources, which belong to no namespace and are open to all.": {
         "Placement": "constraints spread",
+        "ContainerSpec": "device_node_ids",
         "Mount": "node_ids",
         "ReattachVolumeRequest": "node",
         "BackupVolumeRequest": "node",
@@ -214,7 +215,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
             "stop_grace_s read_only init tty startup_probe readiness_probe liveness_probe "
             "post_start pre_stop limits reservations environment_from pull_policy device_requests "
             "stdin_open host dns stdin_once expands no_entrypoint no_args no_stop_grace "
-            "environment_order sidecar_position"
+            "environment_order sidecar_position data"
         ),
         "CronJobSpec": (
             "schedule time_zone concurrency_policy starting_deadline_s suspend successful_history "
@@ -262,7 +263,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "JobLimits": "backoff_limit active_deadline_s ttl_after_finish_s",
         "LoadBalancerSpec": "ports networks mode affinity_s client_address unready weights",
         "Mount": (
-            "target read_only tmpfs_bytes in_memory propagation no_copy tmpfs_mode create sub_path"
+            "target read_only tmpfs_bytes in_memory propagation no_copy tmpfs_mode create sub_path "
+            "tmpfs_options"
         ),
         "NetworkPolicySpec": "limits_ingress limits_egress ingress egress",
         "NetworkSpec": "internal attachable encrypted mtu_bytes ipv6",

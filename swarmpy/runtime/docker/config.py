@@ -19,6 +19,7 @@ from swarmpy.core.container.template import STACK_LABEL
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.network.attachments import is_attachment
+from swarmpy.core.validation.mounts import mount_path
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
 from swarmpy.pb.specs_pb2 import BlockIo, ContainerSpec, DeviceRate, DeviceRequest, HostOptions
@@ -201,7 +202,11 @@ def plan_container(
             "ExtraHosts": list(spec.extra_hosts),
             "Binds": [_legacy_bind(mount) for mount in spec.mounts if mount.create],
             "Mounts": [
-                *(_mount(mount) for mount in spec.mounts if not mount.create),
+                *(
+                    _mount(mount)
+                    for mount in spec.mounts
+                    if not (mount.create or mount.tmpfs_options)
+                ),
                 *map(_file_mount, files),
             ],
             **_limits(limits_of(task.spec, spec)),
@@ -209,6 +214,8 @@ def plan_container(
             **host_settings(spec),
         },
     }
+    if tmpfs := {mount_path(one.target): _tmpfs(one) for one in spec.mounts if one.tmpfs_options}:
+        body["HostConfig"]["Tmpfs"] = tmpfs
     if spec.stdin_open:
         body["OpenStdin"], body["StdinOnce"] = True, spec.stdin_once
     if spec.stop_signal:
@@ -309,6 +316,14 @@ def _legacy_bind(mount: Mount) -> str:
     """Return a mount in the legacy `Binds` format, which creates a missing source directory."""
     options = ["ro" if mount.read_only else "rw", *filter(None, [mount.propagation])]
     return f"{mount.source}:{mount.target}:{','.join(options)}"
+
+
+def _tmpfs(mount: Mount) -> str:
+    """Return a value of `Tmpfs`. `Mounts` takes no owner, and before API 1.46 no options at all."""
+    size = mount.tmpfs_bytes and f"size={mount.tmpfs_bytes}"
+    mode = mount.tmpfs_mode and f"mode={mount.tmpfs_mode:o}"
+    access = "ro" if mount.read_only else "rw"
+    return ",".join(text for text in (access, size, mode, *mount.tmpfs_options) if text)
 
 
 def _mount(mount: Mount) -> Json:

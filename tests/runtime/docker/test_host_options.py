@@ -57,6 +57,39 @@ async def test_options_reach_the_process(runtime: DockerRuntime, node_id: str) -
     assert output == ["7", "100", "0 4711", "3072", "500", "1", "750", "1"]
 
 
+@pytest.mark.parametrize("in_pod", [False, True], ids=["plain", "pod"])
+async def test_tmpfs_options_reach_the_engine(
+    runtime: DockerRuntime, node_id: str, in_pod: bool
+) -> None:
+    script = """
+    for d in /run/x /plain; do cp /bin/busybox $d; $d/busybox true 2>/dev/null; echo $?; done
+    touch /own/file && stat -c '%u %g %a' /own; df -k /own | tail -n 1 | awk '{print $2}'
+    touch /fixed/file 2>/dev/null || echo read-only
+    grep ' / ' /proc/mounts | grep -cE 'nodev|nosuid'
+    """
+    owner = ["uid=1000", "gid=1001"]
+    mounts = [
+        Mount(target="/run/x/", tmpfs_options=["exec", "dev", "suid", "noatime", "nr_inodes=1k"]),
+        Mount(target="/plain"),
+        Mount(target="/own", tmpfs_options=owner, tmpfs_mode=0o700, tmpfs_bytes=1 << 20),
+        Mount(target="/fixed", tmpfs_options=["exec"], read_only=True),
+    ]
+    for mount in mounts:
+        mount.type = MOUNT_TYPE_TMPFS
+    container = ContainerSpec(name="one", image=IMAGE, user="1000", mounts=mounts)
+    if in_pod:
+        container.command[:] = ["sleep", "60"]
+        wanted = task(node_id, container, ContainerSpec(name="other", image=IMAGE))
+        await start_pod(runtime, wanted)
+        output = (await run_in(runtime, wanted, "one", f"{script} true")).splitlines()
+    else:
+        container.command[:] = ["sh", "-c", f"{script} true"]
+        wanted = task(node_id, container)
+        await run_to_exit(runtime, wanted)
+        output = [line.decode() for line in await lines(runtime, wanted.id)]
+    assert output == ["0", "126", "1000 1001 700", "1024", "read-only", "0"]
+
+
 async def test_namespace_options_apply_to_the_whole_pod(
     runtime: DockerRuntime, node_id: str
 ) -> None:
