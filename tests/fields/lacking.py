@@ -25,7 +25,7 @@ _SCHEDULING = names("""
 _HOOK_USERS = names("post_start.user post_start.privileged pre_stop.user pre_stop.privileged")
 _NATIVE = names("""
     restart.max_delay_s environment_from.config.version environment_from.secret.version
-    mounts.node_ids
+    mounts.node_ids device_node_ids
 """)
 """Only the SDK can set these."""
 
@@ -48,7 +48,7 @@ DOCKER_API = (
     container_restart mounts(ephemeral) configs.key configs.version configs.on_change secrets.key
     secrets.version secrets.on_change startup_probe readiness_probe liveness_probe post_start
     pre_stop environment_from pull_policy devices device_requests host.privileged host.ipc
-    host.pid no_args
+    host.pid no_args data
 """)
 )
 
@@ -64,6 +64,7 @@ KUBERNETES = (
     service_account.tokens service_account_files pod.service_links pod.indexed
     pod.pull_secrets.version first:labels further:labels expands no_entrypoint no_args
     mounts(tmpfs).type mounts.propagation mounts.no_copy mounts.tmpfs_mode mounts.create
+    mounts.tmpfs_options data
     mounts(ephemeral).sub_path configs.uid configs.gid configs.version configs.on_change
     configs.no_permissions secrets.uid secrets.gid secrets.version secrets.on_change
     secrets.no_permissions health_check stop_signal init log_driver log_options devices

@@ -18,7 +18,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from swarmpy.core.model.requests import limits_of, reservations_of
 from swarmpy.core.validation.stack import validate_service
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, TaskSpec
+from swarmpy.pb.specs_pb2 import DATA_POLICY_SHARED, ContainerSpec, ServiceSpec, TaskSpec
 from swarmpy.testing import builders
 
 BASE = """
@@ -90,6 +90,8 @@ VALUES: Mapping[str, Any] = {
     "propagation": "rshared",
     "tmpfs_bytes": 1 << 20,
     "tmpfs_mode": 0o700,
+    "tmpfs_options": ["exec", "uid=1000"],
+    "data": {"/data": DATA_POLICY_SHARED},
     "mode": 0o400,
     **dict.fromkeys(("configs.name", "config.name"), "shop_other_files"),
     **dict.fromkeys(("secrets.name", "secret.name", "pull_secrets.name"), "shop_other_keys"),
@@ -178,6 +180,7 @@ MOUNT_TYPES_OF = {
     "sub_path": ("volume", "bind", "ephemeral"),
     "tmpfs_bytes": ("tmpfs", "ephemeral"),
     "tmpfs_mode": ("tmpfs", "ephemeral"),
+    "tmpfs_options": ("tmpfs",),
     "in_memory": ("ephemeral",),
     "propagation": ("bind",),
     "create": ("bind",),

@@ -72,6 +72,9 @@ READ_BY = {
 }
 """Another component -> the fields that it acts on, each given by the end of its name."""
 
+FOR_PLACEMENT = ["data", "device_node_ids"]
+"""Fields that decide where a task runs. Only the leader sets the second one."""
+
 WITHOUT_CONTAINERS = [
     *("image", "pull_policy", "no_entrypoint", "no_args", "mounts.no_copy"),  # there is no image
     *("first:labels", "further:labels"),  # for selectors, which managers evaluate
@@ -264,7 +267,7 @@ async def test_each_field_acts_or_gives_a_warning(
     where = f"{unsupported.runtime.upper()} in core/container/unsupported.py"
     problems = []
     for sample in samples():
-        if reader_of(sample):
+        if reader_of(sample) or sample.is_in(FOR_PLACEMENT):
             continue
         (before, _), (after, warnings) = await observe(sample.before), await observe(sample.after)
         acts, is_listed = before != after, is_warned_of(sample, unsupported, warnings)

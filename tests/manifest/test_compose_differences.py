@@ -24,6 +24,17 @@ secrets: {script: {file: script}, key: {file: key}, password: {file: password}}
 """
 SOCKET = "volumes: [/var/run/docker.sock:/var/run/docker.sock]"
 AWAIT_DB = "depends_on: {db: {condition: service_healthy}}"
+GATEWAY = "extra_hosts: ['node:host-gateway']"
+HOST = "network_mode: host"
+ID = "node.id == a"
+
+
+def on(constraint: str) -> str:
+    return f"deploy: {{placement: {{constraints: [{constraint}]}}}}"
+
+
+def near(term: str) -> str:
+    return f"x-swarmpy: {{placement: {{affinity: [{{{term}}}]}}}}"
 
 
 class Example(NamedTuple):
@@ -137,6 +148,34 @@ EXAMPLES = {
         [],
         ["dns: 10.9.0.10", "dns: 10.9.0.1 | networks: {lan: {ipv4_address: 10.9.0.1}}"],
     ),
+    "`host-gateway`, and a service with `network_mode: host` or a port in host mode": Example(
+        [
+            f"{GATEWAY} | {HOST}",
+            f"{GATEWAY} | ports: [{{target: 80, published: 80, mode: host}}]",
+            f"{GATEWAY}, {on('node.role == manager')} | {HOST}, {on('node.role == manager')}",
+            f"{GATEWAY}, {on('node.hostname == a')} | {HOST}, {on('node.hostname == b')}",
+            f"{GATEWAY}, {near('service: db, weight: 50')} | {HOST}",
+            f"{GATEWAY}, {near('service: db, key: node.labels.zone')} | {HOST}",
+            f"{GATEWAY}, scale: 2 | {HOST}, {near('service: web')}",
+            f"{GATEWAY} | {HOST}, deploy: {{mode: global, placement: {{constraints: [{ID}]}}}}",
+        ],
+        [],
+        [
+            f" | {HOST}",
+            f"{GATEWAY}, {HOST}",
+            f"{GATEWAY} | ports: ['80:80']",
+            f"{GATEWAY} | {HOST}, deploy: {{mode: global}}",
+            f"{GATEWAY}, network_mode: 'service:db' | {HOST}",
+            f"{GATEWAY}, {on('node.hostname == a')} | {HOST}, {on('node.hostname==a')}",
+            f"{GATEWAY}, {near('service: db')} | {HOST}",
+            f"{GATEWAY} | {HOST}, {near('service: web')}",
+        ],
+    ),
+    "`host-gateway`, and a port on a loopback address": Example(
+        [f"{GATEWAY}, command: [get, 'node:81'] | ports: ['127.0.0.1:81:80']"],
+        [f"{GATEWAY} | ports: ['127.0.0.1:81:80']"],
+        [f"{GATEWAY} | ports: ['127.0.0.1:81:80', '82:80']"],
+    ),
     "Docker in Docker": Example(
         ["image: 'docker:27-dind'"], [], ["image: 'docker:dind', command: [--mtu=1300]"]
     ),
@@ -144,9 +183,18 @@ EXAMPLES = {
         [SOCKET], [], [f"{SOCKET}, deploy: {{placement: {{constraints: [node.role == manager]}}}}"]
     ),
     "`volumes_from`": Example(
-        ["volumes_from: [db]", "volumes_from: ['db:ro'] | volumes: [/cache, data:/data]"],
-        ["volumes_from: [db] | volumes: [data:/data]"],
+        ["volumes_from: [db]", "volumes_from: [db] | tmpfs: /run"],
+        ["volumes_from: [db] | volumes: [data:/data]", "volumes_from: [db] | volumes: [/cache]"],
         ["volumes: [/cache]"],
+    ),
+    "`volumes_from` or `pre_start`, with an anonymous volume of several tasks": Example(
+        [
+            "volumes_from: [db] | volumes: [/cache], scale: 2",
+            "volumes_from: [db] | volumes: [/cache], deploy: {mode: global}",
+            "volumes: [/cache], deploy: {mode: global}, pre_start: [{command: x}]",
+        ],
+        [],
+        ["volumes: [/cache], pre_start: [{command: x}]"],
     ),
     "A config or secret that is a program or a private key": Example(
         ["secrets: [script]", "secrets: [key]", "secrets: [{source: password, target: keyfile}]"],
@@ -216,7 +264,8 @@ def test_every_check_reports_a_listed_difference(
 
 def test_an_anonymous_volume_from_another_service_stays_writable(tmp_path: Path) -> None:
     """The engine refuses a read-only anonymous volume."""
-    web, _ = load(tmp_path, "volumes_from: ['db:ro'] | volumes: [/cache, data:/data]").spec.services
+    case = "volumes_from: ['db:ro'] | volumes: [/cache, data:/data], scale: 2"
+    web, _ = load(tmp_path, case).spec.services
     assert [mount.read_only for mount in web.task.containers[0].mounts] == [False, True]
 
 

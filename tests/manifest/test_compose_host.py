@@ -140,7 +140,7 @@ def test_volumes_from_copies_mounts(tmp_path: Path) -> None:
     db = "  db: {image: 'db:1', volumes: ['/srv:/data', '/x:/own'], tmpfs: '/run:size=1m,mode=755'}"
     spec = web(tmp_path, "volumes_from: ['db:ro'], volumes: ['/mine:/own']", db)
     mounts = {one.target: (one.source, one.read_only) for one in spec.task.containers[0].mounts}
-    assert mounts == {"/own": ("/mine", False), "/data": ("/srv", True), "/run": ("", True)}
+    assert mounts == {"/own": ("/mine", False), "/data": ("/srv", True)}
 
 
 def test_lifecycle_hooks_and_pre_start_containers(tmp_path: Path) -> None:

@@ -20,13 +20,17 @@ from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.container.probe import HEALTH_RETRIES
 from swarmpy.core.model.requests import has_gpus
 from swarmpy.core.network.overlay import gateway_of
+from swarmpy.core.scheduler.affinity import affinity_terms
+from swarmpy.core.scheduler.constraint import HOSTNAME
 from swarmpy.manifest.compose.files import DeclaredFile
 from swarmpy.manifest.compose.service.container import Declarations
 from swarmpy.manifest.compose.service.dependencies import CONDITIONS, read_links
 from swarmpy.manifest.compose.service.deploy import JOB_MODES
 from swarmpy.manifest.compose.service.shared_namespaces import joined_services
+from swarmpy.manifest.compose.service.volumes_from import has_several_tasks
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.tree import MappingNode
+from swarmpy.pb import objects_pb2
 from swarmpy.pb.specs_pb2 import (
     DEPENDENCY_CONDITION_HEALTHY,
     DEPENDENCY_CONDITION_STARTED,
@@ -35,9 +39,10 @@ from swarmpy.pb.specs_pb2 import (
     ServiceSpec,
 )
 from swarmpy.pb.types_pb2 import (
-    MOUNT_TYPE_VOLUME,
+    PUBLISH_MODE_HOST,
     RESTART_CONDITION_NONE,
     FileReference,
+    PortConfig,
 )
 
 SWARM_KEYS = ("mode", "placement", "labels", "update_config", "rollback_config", "endpoint_mode")
@@ -46,6 +51,7 @@ SHORT_START_S = 30.0
 """Many programs need longer than this to start."""
 LONG_INTERVAL_S = 60.0
 _WORD = re.compile(r"[\w.-]+")
+_ONE_NODE = re.compile(r"node\.(hostname|id)==[^|]+")
 _ONE_SHOT_NAME = re.compile(
     r"(?i)(?<![a-z])(?:(?:db)?migrat(?:e|or|ions?)|seed(?:er)?|init(?:db|ializer?)?|setup|bootstrap"
     r"|fixtures|flyway|liquibase|collectstatic|create(?:_?buckets?|db)?)(?![a-z])"
@@ -78,6 +84,22 @@ class Service:
     @cached_property
     def networks(self) -> set[str]:
         return {attachment.network for attachment in self.spec.task.networks}
+
+    @cached_property
+    def constraints(self) -> set[str]:
+        return {"".join(text.lower().split()) for text in self.spec.task.placement.constraints}
+
+    @cached_property
+    def pod(self) -> str:
+        """The service in whose tasks it runs."""
+        return next(iter(joined_services(self.section).values()), self.name)
+
+    @cached_property
+    def node_local_port(self) -> PortConfig | None:
+        """A port that is published only on the task's node, in host mode or on loopback."""
+        ports, loopback = self.spec.endpoint.ports, self.spec.endpoint.loopback_ports
+        everywhere = {port.target for port in ports if port.mode != PUBLISH_MODE_HOST}
+        return next((port for port in (*ports, *loopback) if port.target not in everywhere), None)
 
     @cached_property
     def words(self) -> dict[str, str]:
@@ -169,6 +191,16 @@ class Project:
     @cached_property
     def network_names(self) -> set[str]:
         return set(self.declarations.networks.values())
+
+    @cached_property
+    def node_local_servers(self) -> list[Service]:
+        """The services that listen only on their own node."""
+        return [
+            service
+            for service in self.services.values()
+            if service.node_local_port or service.section.text("network_mode") == "host"
+            if service.spec.WhichOneof("mode") not in JOB_MODES
+        ]
 
     @cached_property
     def gpu_users(self) -> list[str]:
@@ -369,6 +401,50 @@ def _gateway_address(service: Service, project: Project) -> Iterator[Finding]:
             )
 
 
+def _host_gateway(service: Service, project: Project) -> Iterator[Finding]:
+    """`host-gateway` is the task's own node, while under Compose all services have the same one."""
+    if not any(entry.endswith(":host-gateway") for entry in service.container.extra_hosts):
+        return
+    own = project.services.get(service.pod, service)
+    for other in project.node_local_servers:
+        if _runs_with(own, project.services.get(other.pod, other)):
+            continue
+        port = None if other.section.text("network_mode") == "host" else other.node_local_port
+        if port and port in other.spec.endpoint.loopback_ports:
+            yield Finding(
+                "extra_hosts",
+                f"host-gateway does not reach the loopback ports of {other.name}; "
+                f"connect to the service by name, as in {other.name}:{port.target}",
+                harmless=other.name in service.words or str(port.published) not in service.words,
+            )
+        else:
+            yield Finding(
+                "extra_hosts",
+                f"host-gateway reaches {other.name} only from the same node; give both the same "
+                "constraint node.hostname == NAME under deploy.placement.constraints",
+            )
+
+
+def _runs_with(client: Service, server: Service) -> bool:
+    """Return whether the file puts a task of `server` on the node of each task of `client`."""
+    if server.spec.HasField("global") and server.constraints <= client.constraints:
+        return True
+    if client is server or any(map(_ONE_NODE.fullmatch, client.constraints & server.constraints)):
+        return True
+    return _follows(client, server) or (
+        _follows(server, client) and not has_several_tasks(client.spec)
+    )
+
+
+def _follows(service: Service, other: Service) -> bool:
+    """Return whether a service has a required affinity to the node of another one."""
+    return any(
+        term.selects(objects_pb2.Service(spec=other.spec))
+        for term in affinity_terms(service.spec.task.placement)
+        if term.key in {HOSTNAME, "node.id"} and not term.is_anti and not term.weight
+    )
+
+
 def _nested_engine(service: Service, _project: Project) -> Iterator[Finding]:
     is_dind = "dind" in re.split("[^a-z]", service.container.image)
     if is_dind and service.networks and "--mtu" not in service.words:
@@ -388,19 +464,6 @@ def _docker_socket(service: Service, project: Project) -> Iterator[Finding]:
             "labels instead of Compose's, and the swarm replaces any that a tool stops; "
             "use the tool's Swarm mode",
         )
-
-
-def _volumes_from(service: Service, project: Project) -> Iterator[Finding]:
-    for text in service.section.texts("volumes_from"):
-        if other := project.services.get(text.partition(":")[0]):
-            mounts = other.container.mounts
-            has_anonymous = any(one.type == MOUNT_TYPE_VOLUME and not one.source for one in mounts)
-            yield Finding(
-                "volumes_from",
-                f"the anonymous volumes of {other.name}, including each VOLUME of its image, are "
-                "not shared; mount a named volume there",
-                harmless=bool(mounts) and not has_anonymous,
-            )
 
 
 def _file_modes(service: Service, project: Project) -> Iterator[Finding]:
@@ -460,9 +523,9 @@ CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
     _generated_names,
     _virtual_ip,
     _gateway_address,
+    _host_gateway,
     _nested_engine,
     _docker_socket,
-    _volumes_from,
     _file_modes,
     _shared_gpus,
     _memory_reservation,

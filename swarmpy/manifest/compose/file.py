@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import TypeVar
 
+from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.validation.stack import stack_errors
 from swarmpy.core.validation.update import check_canaries_in_file
 from swarmpy.manifest.compose.context import Context
@@ -21,9 +22,9 @@ from swarmpy.manifest.compose.service.dependencies import (
     default_awaited_restart_policy,
 )
 from swarmpy.manifest.compose.service.jobs import read_job
-from swarmpy.manifest.compose.service.mounts import apply_volumes_from
 from swarmpy.manifest.compose.service.service import read_service
 from swarmpy.manifest.compose.service.shared_namespaces import merge_into_pods
+from swarmpy.manifest.compose.service.volumes_from import Workload, share_mounts
 from swarmpy.manifest.compose.volumes import read_volumes
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.tree import child
@@ -34,6 +35,7 @@ from swarmpy.pb.specs_pb2 import (
     SecretSpec,
     ServiceSpec,
     StackSpec,
+    VolumeSpec,
 )
 
 COMPOSE_KEYS = {
@@ -135,7 +137,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     inactive = {
         name: profiles
         for name, item in sections.items()
-        if (profiles := item.texts("profiles")) and not _is_active(profiles, context)
+        if not _is_active(profiles := item.texts("profiles"), context)
     }
     sections = resolve_container_names(sections, inactive)
     users = [item for name, item in sections.items() if name not in inactive]
@@ -153,7 +155,13 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         with context.problems.tolerate("its profile is not active" if name in inactive else ""):
             loaded[name] = read_service(name, item, declarations, context)
     specs = {name: spec for name, (spec, _) in loaded.items()}
-    _connect(specs, sections, context)
+    apply_links(specs, sections)
+    jobs = _read_jobs(file, declarations, context)
+    workloads = {
+        name: Workload(name, job.job if job else spec, sections[name], name not in inactive)
+        for name, (spec, job) in loaded.items()
+    }
+    added_volumes = share_mounts(workloads, (workload for _, workload in jobs), context)
     for name, profiles in inactive.items():
         _warn_inactive(sections[name], profiles, context)
         del specs[name], sections[name]
@@ -164,36 +172,46 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
     joined = merge_into_pods(specs, sections, context)
     cron_jobs = [job for name, (_, job) in loaded.items() if job is not None and name in specs]
     cron_names = {cron_job.name for cron_job in cron_jobs}
-    cron_jobs += _read_jobs(file, declarations, context)
+    cron_jobs += _active_jobs(jobs, context)
     if not specs and not cron_jobs and context.problems.is_clean:
         file.error("services", "is empty", "at least one service")
     check_dependencies(specs.values(), cron_names, inactive, sections, context)
     routes = read_routes(sections, specs | joined, declarations.secrets, context)
     file.done(REFUSED)
-    runs = [cron_job.job for cron_job in cron_jobs]
+    deployed = [*specs.values(), *(cron_job.job for cron_job in cron_jobs)]
     return StackSpec(
         name=context.stack,
         services=[spec for spec in specs.values() if spec.name not in cron_names],
         cron_jobs=cron_jobs,
-        networks=_used_networks(networks, context, [*specs.values(), *runs]),
-        volumes=volumes,
+        networks=_used_networks(networks, context, deployed),
+        volumes=volumes + _used_volumes(added_volumes, deployed),
         configs=_file_specs(ConfigSpec, declarations.configs),
         secrets=_file_specs(SecretSpec, declarations.secrets),
         routes=routes,
     )
 
 
-def _read_jobs(file: Reader, declarations: Declarations, context: Context) -> list[CronJobSpec]:
-    """Return the cron jobs of the top-level `jobs` that have no profile or an active one."""
-    cron_jobs: list[CronJobSpec] = []
-    for name, job in file.sections("jobs"):
-        profiles = job.texts("profiles")
-        found = read_job(name, job, declarations, context)
-        if not profiles or _is_active(profiles, context):
-            cron_jobs += found
-        else:
-            _warn_inactive(job, profiles, context)
-    return cron_jobs
+def _read_jobs(
+    file: Reader, declarations: Declarations, context: Context
+) -> list[tuple[CronJobSpec, Workload]]:
+    """Return the cron jobs of the top-level `jobs`, each with its runs."""
+    return [
+        (cron_job, Workload(name, cron_job.job, job, _is_active(job.texts("profiles"), context)))
+        for name, job in file.sections("jobs")
+        for cron_job in read_job(name, job, declarations, context)
+    ]
+
+
+def _active_jobs(jobs: list[tuple[CronJobSpec, Workload]], context: Context) -> list[CronJobSpec]:
+    for _, job in jobs:
+        if not job.is_active:
+            _warn_inactive(job.section, job.section.texts("profiles"), context)
+    return [cron_job for cron_job, job in jobs if job.is_active]
+
+
+def _used_volumes(names: set[str], services: list[ServiceSpec]) -> list[VolumeSpec]:
+    mounted = {name for spec in services for name in mounted_volumes(spec.task)}
+    return [VolumeSpec(name=name) for name in sorted(names & mounted)]
 
 
 def _is_version_1(file: Reader) -> bool:
@@ -204,17 +222,8 @@ def _is_version_1(file: Reader) -> bool:
     return all(child(value, "image") or child(value, "build") for value in values)
 
 
-def _connect(
-    specs: Mapping[str, ServiceSpec], sections: Mapping[str, Reader], context: Context
-) -> None:
-    """Apply the keys that refer to other services: `links` and `volumes_from`."""
-    apply_links(specs, sections)
-    containers = {name: spec.task.containers[0] for name, spec in specs.items()}
-    apply_volumes_from(containers, sections, context)
-
-
 def _is_active(profiles: list[str], context: Context) -> bool:
-    return not context.profiles.isdisjoint((*profiles, "*"))
+    return not profiles or not context.profiles.isdisjoint((*profiles, "*"))
 
 
 def _warn_inactive(section: Reader, profiles: list[str], context: Context) -> None:

@@ -9,8 +9,10 @@ Source: https://github.com/compose-spec/compose-spec/blob/main/13-merge.md
 from __future__ import annotations
 
 from collections.abc import Hashable
+from dataclasses import replace
 
-from swarmpy.manifest.reader import is_null_node
+from swarmpy.core.validation.mounts import mount_path
+from swarmpy.manifest.reader import EXTENSION, is_null_node
 from swarmpy.manifest.tree import (
     RESET,
     Entry,
@@ -18,6 +20,7 @@ from swarmpy.manifest.tree import (
     Scalar,
     SequenceNode,
     Value,
+    child,
     child_text,
     scalars_in,
 )
@@ -57,10 +60,29 @@ def merge(base: Value, override: Value, key: str = "") -> Value:
         drivers = {child_text(base, "driver"), child_text(override, "driver")} - {""}
         if key == "logging" and len(drivers) > 1:
             return override  # the options of one driver do not apply to another
-        return _merge_mappings(base, override, key)
+        return _merge_mappings(_without_overridden_data(base, override), override, key)
     if isinstance(base, SequenceNode) and isinstance(override, SequenceNode):
         return _merge_lists(base, override, key)
     return override
+
+
+def _without_overridden_data(base: MappingNode, override: MappingNode) -> MappingNode:
+    """Remove the paths from a service's `x-swarmpy.data` that the override sets on a mount."""
+    extension, mounts = child(base, EXTENSION), child(override, "volumes")
+    data = child(extension, "data")
+    if not isinstance(data, MappingNode) or not isinstance(mounts, SequenceNode):
+        return base
+    assert isinstance(extension, MappingNode), "it has a child"
+    with_data = (mount for mount in mounts if child_text(child(mount, EXTENSION), "data"))
+    paths = {mount_path(child_text(mount, "target")) for mount in with_data}
+    kept = {key: entry for key, entry in data.entries.items() if mount_path(key) not in paths}
+    return _with_child(base, EXTENSION, _with_child(extension, "data", replace(data, entries=kept)))
+
+
+def _with_child(parent: MappingNode, key: str, value: Value) -> MappingNode:
+    return replace(
+        parent, entries={**parent.entries, key: replace(parent.entries[key], value=value)}
+    )
 
 
 def _merge_mappings(base: MappingNode, override: MappingNode, key: str) -> MappingNode:

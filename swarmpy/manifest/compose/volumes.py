@@ -39,7 +39,7 @@ RETENTIONS = {"retain": VOLUME_RETENTION_RETAIN, "delete": VOLUME_RETENTION_DELE
 def read_volumes(file: Reader, context: Context) -> tuple[dict[str, str], list[VolumeSpec]]:
     """Return each volume's swarm-wide name by its name in the file, and the stack's own specs."""
     names: dict[str, str] = {}
-    specs: list[VolumeSpec] = []
+    specs: dict[str, VolumeSpec] = {}
     for name, volume in file.sections("volumes"):
         is_external, explicit_name = read_external(volume)
         stored = explicit_name or (name if is_external else context.stored_name(name))
@@ -49,11 +49,12 @@ def read_volumes(file: Reader, context: Context) -> tuple[dict[str, str], list[V
         elif is_template(stored):
             _check_templated(volume, context)
         else:
-            specs.append(
-                _with_absolute_device(_read_volume(volume, stored, context), volume, context)
-            )
+            spec = _with_absolute_device(_read_volume(volume, stored, context), volume, context)
+            if specs.setdefault(stored, spec) != spec:
+                what = f"another volume is also named {stored!r}, and has other settings"
+                volume.error("name", what, remedy="give both the same settings, or declare one")
         volume.done()
-    return names, specs
+    return names, list(specs.values())
 
 
 def _read_volume(volume: Reader, stored: str, context: Context) -> VolumeSpec:

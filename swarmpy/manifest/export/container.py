@@ -7,6 +7,7 @@ from copy import copy
 from typing import Any
 
 from swarmpy.core.model.pod import CONTAINER_PREFIX
+from swarmpy.core.validation.mounts import DATA_POLICIES
 from swarmpy.manifest.compose.files import CHANGES
 from swarmpy.manifest.compose.service.container import PULL_POLICIES
 from swarmpy.manifest.compose.service.container_names import SERVICE_PREFIX
@@ -41,7 +42,7 @@ def export_container(spec: ContainerSpec, short: ShortName) -> tuple[dict[str, A
     """Return a container's Compose keys, `x-swarmpy` included, and the fields that have no key."""
     rest = copy_of(spec)
     name = take(rest, "name")
-    policy = take(rest, "pull_policy")
+    policy, mounts = take(rest, "pull_policy"), take(rest, "mounts")
     keys = non_empty(
         {
             "image": take(rest, "image"),
@@ -52,7 +53,8 @@ def export_container(spec: ContainerSpec, short: ShortName) -> tuple[dict[str, A
             "user": take(rest, "user"),
             "hostname": take(rest, "hostname"),
             "labels": take(rest, "labels"),
-            "volumes": [_mount(item, short) for item in take(rest, "mounts")],
+            "volumes": [_mount(item, short) for item in mounts if not item.tmpfs_options],
+            "tmpfs": [_tmpfs(item) for item in mounts if item.tmpfs_options],
             "configs": [_file(item, short) for item in take(rest, "configs")],
             "secrets": [_file(item, short) for item in take(rest, "secrets")],
             "healthcheck": _health_check(take(rest, "health_check")),
@@ -124,6 +126,13 @@ def _mount(mount: Mount, short: ShortName) -> dict[str, Any]:
     if mount.in_memory:
         keys.setdefault("tmpfs", {})
     return keys
+
+
+def _tmpfs(mount: Mount) -> str:
+    """Return an item of `tmpfs`. The long syntax has no key for options."""
+    values = non_empty({"size": size(mount.tmpfs_bytes), "mode": _octal(mount.tmpfs_mode)})
+    options = [*mount.tmpfs_options, *(f"{key}={value}" for key, value in values.items())]
+    return f"{mount.target}:{'ro,' if mount.read_only else ''}{','.join(options)}"
 
 
 def _file(file: FileReference, short: ShortName) -> dict[str, Any]:
@@ -238,8 +247,14 @@ def _extension(rest: ContainerSpec, short: ShortName) -> dict[str, Any]:
     }
     hooks = {kind: _hook(take(rest, kind)) for kind in ("post_start", "pre_stop")}
     sources = [_source(item, short) for item in take(rest, "environment_from")]
+    data = {path: keyword_for(DATA_POLICIES, value) for path, value in take(rest, "data").items()}
     return non_empty(
-        {"probes": non_empty(probes), "hooks": non_empty(hooks), "environment_from": sources}
+        {
+            "probes": non_empty(probes),
+            "hooks": non_empty(hooks),
+            "environment_from": sources,
+            "data": data,
+        }
     )
 
 

@@ -251,9 +251,9 @@ def _pod(
             for service_key in ("hostname", "network_mode"):
                 keys.pop(service_key, None)
             inner = keys.pop("x-swarmpy", {})
-            sources = {"environment_from": inner.pop("environment_from", None)}
+            own = {name: inner.pop(name, None) for name in ("environment_from", "data")}
             section[item.name] = keys | non_empty(
-                {**inner, "resources": non_empty(bounds), "x-swarmpy": non_empty(sources)}
+                {**inner, "resources": non_empty(bounds), "x-swarmpy": non_empty(own)}
             )
             missing.extend(unsaid)
         extension[key] = section

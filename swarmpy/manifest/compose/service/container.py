@@ -93,7 +93,6 @@ def read_container(
         user=service.text("user"),
         hostname=service.text("hostname"),
         labels=read_labels(service, context),
-        mounts=read_mounts(service, declarations.volumes, context),
         configs=read_references(service, "configs", declarations.configs),
         secrets=read_references(service, "secrets", declarations.secrets),
         pull_policy=_pull_policy(service),
@@ -110,6 +109,9 @@ def read_container(
         cap_drop=unique(name.upper() for name in service.texts("cap_drop")),
         extra_hosts=read_extra_hosts(service),
     )
+    mounts, data = read_mounts(service, declarations.volumes, context)
+    container.mounts.extend(mounts)
+    container.data.update(data)
     container.no_entrypoint = service.has("entrypoint") and not container.command
     container.no_args = service.has("command") and not container.args
     container.no_stop_grace = service.has("stop_grace_period") and not container.stop_grace_s

@@ -11,6 +11,7 @@ x-swarmpy:
   cron: {schedule: "30 3 * * *"}      # see cron.py
   drain: 30s                          # how long a stopping task may finish its requests
   hold: 2m                            # how long requests wait for a replacement task
+  data: {/srv/media: shared}          # local, shared or disposable; see mounts.py
   priority: 100
   never_preempts: true
   docker_socket: engine               # what a mount of /var/run/docker.sock gives; default: swarm
@@ -196,6 +197,7 @@ def read_extension(
         spec.task.reservations.disk_bytes = section.size_bytes("reserve_disk")
     spec.no_resolve_image = not section.choice("resolve_image", RESOLVE, default=True)
     section.value("depends_on")  # read by dependencies.py
+    section.value("data")  # read with the mounts
     section.value("environment_from")  # read with the container
     section.value("ingress")  # becomes a route
     section.value("cron")  # read by cron.py

@@ -19,10 +19,12 @@ NOT_INHERITED = frozenset(
     {
         "attach", "build", "container_name", "depends_on", "deploy", "develop", "expose",
         "external_links", "healthcheck", "hostname", "links", "networks", "ports", "post_start",
-        "pre_start", "pre_stop", "profiles", "restart", "scale", "stdin_open", "tty", "x-swarmpy",
+        "pre_start", "pre_stop", "profiles", "restart", "scale", "stdin_open", "tty",
+        "volumes_from", "x-swarmpy",
     }
 )  # fmt: skip
 """The service keys that `pre_start` containers do not inherit."""
+PRE_START_PREFIX = "pre-start-"
 
 
 def read_hooks(service: Reader, container: ContainerSpec) -> None:
@@ -79,7 +81,7 @@ def read_pre_start(service: Reader, task: TaskSpec, read_container: ReadContaine
         if not reader.boolean("per_replica"):
             what = "runs before every task, not once per service"
             service.problems.warn(item.place, path, what)
-        task.init_containers.append(read_container(f"pre-start-{number}", reader))
+        task.init_containers.append(read_container(f"{PRE_START_PREFIX}{number}", reader))
         reader.done()
 
 

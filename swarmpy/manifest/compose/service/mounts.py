@@ -1,23 +1,38 @@
-"""Reads a service's mounts: `volumes` ("data:/var/lib" or a mapping), `tmpfs`, `volumes_from`."""
+"""Reads a service's mounts: `volumes` in either syntax, `tmpfs`, `x-swarmpy.data`."""
 
 from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Mapping
-from graphlib import CycleError, TopologicalSorter
+from collections.abc import Iterable, Iterator, Mapping
+from difflib import get_close_matches
+from itertools import islice
 
+from swarmpy.core.model.pod import all_containers
 from swarmpy.core.validation.container import PROPAGATIONS
+from swarmpy.core.validation.mounts import (
+    DATA_POLICIES,
+    TMPFS_CHOICES,
+    TMPFS_DEFAULTS,
+    TMPFS_OPTION,
+    effective_tmpfs_options,
+    mount_path,
+)
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import read_mode
 from swarmpy.manifest.compose.project_files import WrittenBind
-from swarmpy.manifest.compose.service.container_names import unknown_container
-from swarmpy.manifest.problems import suggest_name
-from swarmpy.manifest.reader import Reader, as_text
+from swarmpy.manifest.problems import CANDIDATES_MAX, MESSAGE_MAX_CHARS, suggest_name
+from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.tree import MappingNode, SourcePosition, Value
 from swarmpy.manifest.units import size_bytes
-from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.pb.specs_pb2 import (
+    DATA_POLICY_LOCAL,
+    DATA_POLICY_UNSPECIFIED,
+    ContainerSpec,
+    DataPolicy,
+    TaskSpec,
+)
 from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
     MOUNT_TYPE_EPHEMERAL,
@@ -49,94 +64,106 @@ IGNORED_BIND_KEYS = {
     "recursive": "submounts are always included",
     "selinux": IGNORED_OPTIONS["z"],
 }
-TMPFS_DEFAULTS = {"noexec", "nosuid", "nodev"}
-"""Options that the engine applies by default."""
+TMPFS_HAS_NO_DATA = "cannot be set for a tmpfs, which keeps no data"
 
 
-def read_mounts(service: Reader, volumes: Mapping[str, str], context: Context) -> list[Mount]:
-    """Return the mounts of `volumes` and `tmpfs`, keeping the last one for each target.
+def read_mounts(
+    service: Reader, volumes: Mapping[str, str], context: Context
+) -> tuple[list[Mount], dict[str, DataPolicy.ValueType]]:
+    """Return the last mount of `volumes` and `tmpfs` for each target, and the data policies.
 
     `volumes` maps the volume names of the file to their swarm-wide names.
     """
     by_target: dict[str, tuple[Mount, Value, str]] = {}
+    data: dict[str, DataPolicy.ValueType] = {}
     for path, item in service.items("volumes"):
+        mount: Mount | None
         if isinstance(item, MappingNode):
-            mount: Mount | None = _long(Reader(item, path, service.problems))
+            mount, policy = _long(Reader(item, path, service.problems))
         else:
-            mount = _short(item, path, service)
+            mount, policy = _short(item, path, service), DATA_POLICY_UNSPECIFIED
         if mount is None:
             continue
-        target = _normalized(mount.target)
+        target = mount_path(mount.target)
         # An equivalent spelling such as /data/ is otherwise kept: changing it would restart tasks.
         is_respelled = target in by_target and by_target[target][0].target != mount.target
         if is_respelled or ".." in mount.target.split("/"):
             mount.target = target
-        by_target[target] = mount, item, path
+        by_target[target], data[target] = (mount, item, path), policy
     for mount, item, path in by_target.values():
         text = mount.source
         _resolve(mount, item.place, path, volumes, context)
         if mount.type == MOUNT_TYPE_BIND:
             creates = mount.create or not isinstance(item, MappingNode)
             context.binds.append(WrittenBind(mount.source, text, creates))
-    tmpfs = {_normalized(text.partition(":")[0]): text for text in service.string_or_list("tmpfs")}
     mounts = [mount for mount, _, _ in by_target.values()]
     if service.boolean("use_api_socket") and API_SOCKET not in by_target:
         mounts.append(Mount(type=MOUNT_TYPE_BIND, source=API_SOCKET, target=API_SOCKET))
         what = f"mounts {API_SOCKET} but not your registry logins; pass those as a secret"
         place, path = service.position_of("use_api_socket"), service.path_of("use_api_socket")
         service.problems.warn(place, path, what)
-    return mounts + [_tmpfs(text, service) for text in tmpfs.values()]
+    mounts += [_tmpfs(text, service) for text in tmpfs_items(service).values()]
+    return mounts, {path: policy for path, policy in data.items() if policy} | _read_data(service)
 
 
-def _normalized(target: str) -> str:
-    return posixpath.normpath(re.sub("^/+", "/", target))
+def tmpfs_items(service: Reader) -> dict[str, str]:
+    """Return the last item of `tmpfs` for each normalized target."""
+    return {mount_path(text.partition(":")[0]): text for text in service.string_or_list("tmpfs")}
 
 
-def _read_volumes_from(service: Reader, services: Mapping[str, ContainerSpec]) -> dict[str, bool]:
-    """Return each service in `volumes_from` -> whether its volumes are mounted read-only."""
-    sources = {}
-    for text in service.texts("volumes_from"):
-        name, _, access = text.partition(":")
-        if name == "container":
-            remedy = "mount its volumes by name, and declare them with external: true"
-            service.error("volumes_from", unknown_container(text), remedy=remedy)
-        elif access not in {"", "ro", "rw"}:
-            service.error("volumes_from", f"found {text!r}", "SERVICE[:ro|rw]")
-        elif name not in services:
-            service.error("volumes_from", f"service {name!r} is not in this file")
+def _written_data(section: Reader) -> Iterator[tuple[str, str, Reader]]:
+    """Yield each key of a container's `x-swarmpy.data`, normalized and as written, and the map."""
+    extension = section.section(EXTENSION)
+    if extension and (data := extension.section("data")):
+        yield from ((mount_path(key), key, data) for key in data.names() if data.has(key))
+
+
+def _read_data(service: Reader) -> dict[str, DataPolicy.ValueType]:
+    found = {}
+    for path, key, data in _written_data(service):
+        if not path.startswith("/") or path == "/":
+            data.error(key, f"found {key!r}", "the absolute path of a mount in the container")
         else:
-            sources[name] = access == "ro"
-    return sources
+            found[path] = data.choice(key, DATA_POLICIES, DATA_POLICY_LOCAL)
+    return found
 
 
-def apply_volumes_from(
-    containers: Mapping[str, ContainerSpec], sections: Mapping[str, Reader], context: Context
-) -> None:
-    """Copy mounts along `volumes_from`. A service's own mount wins over one with its target."""
-    sources = {name: _read_volumes_from(section, containers) for name, section in sections.items()}
-    try:
-        order = list(TopologicalSorter(sources).static_order())
-    except CycleError as error:
-        cycle = error.args[1][::-1]
-        what = f"circular reference: {' -> '.join(cycle)}"
-        sections[cycle[0]].error("volumes_from", what, remedy="remove one of them")
-        return
-    for name in filter(sources.get, order):
-        mounts = containers[name].mounts
-        targets = {_normalized(mount.target) for mount in mounts}
-        for source, is_read_only in sources[name].items():
-            context.budget.charge(sections[name].place, 5 * len(containers[source].mounts))
-            for mount in containers[source].mounts:
-                if _normalized(mount.target) not in targets:
-                    targets.add(_normalized(mount.target))
-                    mounts.append(mount)
-                    # The engine refuses a read-only anonymous volume.
-                    is_anonymous = mount.type == MOUNT_TYPE_VOLUME and not mount.source
-                    mounts[-1].read_only |= is_read_only and not is_anonymous
+def finish_mounts(task: TaskSpec, service: Reader) -> None:
+    """Check the paths of `x-swarmpy.data` and order the mounts, once a task has all of them."""
+    sections = {task.containers[0].name: service}
+    if extension := service.section(EXTENSION):
+        sections |= dict(
+            (*extension.sections("containers"), *extension.sections("init_containers"))
+        )
+    for container in all_containers(task):
+        # An export writes these under `tmpfs`, which is read last.
+        container.mounts.sort(key=lambda mount: bool(mount.tmpfs_options))
+        if container.name in sections:
+            _check_data_paths(container, sections[container.name])
+
+
+def _check_data_paths(container: ContainerSpec, section: Reader) -> None:
+    mounts = {mount_path(mount.target): mount for mount in container.mounts}
+    sources = {mount.source: path for path, mount in mounts.items()}
+    for path, key, data in _written_data(section):
+        if path in mounts and mounts[path].type == MOUNT_TYPE_TMPFS:
+            data.error(key, TMPFS_HAS_NO_DATA, remedy="remove it")
+        elif path not in mounts and path.startswith("/"):
+            near = [sources[path]] if path in sources else _similar_paths(path, mounts)
+            if near:
+                what = f"no mount has this path in the container; did you mean {near[0]!r}?"
+                data.problems.warn(data.position_of(key), data.path_of(key), what)
+
+
+def _similar_paths(path: str, known: Iterable[str]) -> list[str]:
+    """Return the path that `path` may be a misspelling of, or else those that contain it."""
+    candidates = list(islice(known, CANDIDATES_MAX))
+    near = get_close_matches(path[:MESSAGE_MAX_CHARS].lower(), candidates, n=1, cutoff=0.8)
+    return near or [other for other in candidates if path.startswith(f"{other}/")]
 
 
 def _tmpfs(text: str, service: Reader) -> Mount:
-    """Parse a `tmpfs` item such as "/run:size=64m,mode=755"."""
+    """Parse a `tmpfs` item such as "/run:size=64m,mode=755,exec"."""
     target, _, option_list = text.partition(":")
     mount = Mount(type=MOUNT_TYPE_TMPFS, target=target)
     for option in filter(None, option_list.split(",")):
@@ -150,11 +177,11 @@ def _tmpfs(text: str, service: Reader) -> Mount:
             service.error("tmpfs", f"found {option!r}", "size=64m or mode=1777")
         elif option in {"ro", "rw"}:
             mount.read_only = option == "ro"
-        elif option not in TMPFS_DEFAULTS:
-            place, path = service.position_of("tmpfs"), service.path_of("tmpfs")
-            service.problems.warn(
-                place, path, f"{option!r} has no effect: only size, mode and ro are supported"
-            )
+        elif option in TMPFS_DEFAULTS or TMPFS_OPTION.fullmatch(option):
+            mount.tmpfs_options.append(option)
+        else:
+            service.error("tmpfs", f"found {option!r}", TMPFS_CHOICES)
+    mount.tmpfs_options[:] = effective_tmpfs_options(mount.tmpfs_options)
     return mount
 
 
@@ -189,7 +216,7 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
     )
 
 
-def _long(volume: Reader) -> Mount:
+def _long(volume: Reader) -> tuple[Mount, DataPolicy.ValueType]:
     mount = Mount(
         type=volume.choice("type", TYPES, MOUNT_TYPE_VOLUME, REFUSED_TYPES),
         source=volume.text("source"),
@@ -213,9 +240,15 @@ def _long(volume: Reader) -> Mount:
         sub_path = posixpath.normpath(named.text("subpath"))
         mount.sub_path = "" if sub_path == "." else sub_path
         named.done()
+    policy = DATA_POLICY_UNSPECIFIED
+    if extension := volume.section(EXTENSION):
+        policy = extension.choice("data", DATA_POLICIES, policy)
+        if policy and mount.type == MOUNT_TYPE_TMPFS:
+            extension.error("data", TMPFS_HAS_NO_DATA, remedy="remove it")
+        extension.done()
     volume.warn_ignored({"consistency": IGNORED_OPTIONS["consistent"]}, harmless=True)
     volume.done({"image": REFUSED_TYPES["image"]})
-    return mount
+    return mount, policy
 
 
 def _resolve(
