@@ -155,21 +155,25 @@ class BindDirectory(_message.Message):
     STACK_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
+    LOCAL_DIGEST_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     """the stack's name"""
     path: _builtins.str
     name: _builtins.str
     """as in BindSource; the path itself if that is empty or not known"""
+    local_digest: _builtins.str
+    """of the project's files for it, when a deployment last had any"""
     def __init__(
         self,
         *,
         stack: _builtins.str = ...,
         path: _builtins.str = ...,
         name: _builtins.str = ...,
+        local_digest: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "path", b"path", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["local_digest", b"local_digest", "name", b"name", "path", b"path", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -186,7 +190,7 @@ class NewPath(_message.Message):
     path: _builtins.str
     @_builtins.property
     def content(self) -> Global___FileTree:
-        """directories, or one empty file; unset: a directory of the daemon's user"""
+        """what it starts with; unset: a directory of the daemon's user"""
 
     def __init__(
         self,

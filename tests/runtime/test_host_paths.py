@@ -7,10 +7,12 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 
+from swarmpy.core.model import binds
 from swarmpy.core.model.binds import DIRECTORY_KEY
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Dependencies
@@ -18,6 +20,7 @@ from swarmpy.pb.binds_pb2 import FileTree, FileTreeEntry, NewPath, PathState
 from swarmpy.pb.objects_pb2 import Secret
 from swarmpy.pb.specs_pb2 import ContainerSpec, SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
+from swarmpy.runtime.storage import host_paths
 from swarmpy.runtime.storage.host_paths import create_path, path_state
 from swarmpy.runtime.task_files import SHARED_MEMORY, write_files
 from tests.runtime.make_golden import GOLDEN
@@ -113,3 +116,67 @@ def test_an_invalid_directory_is_refused_before_anything_is_written(memory, entr
     with pytest.raises(TaskRefused, match="file tree"):
         unpack(FileTree(entries=entries).SerializeToString(), memory / "task")
     assert not list(memory.iterdir())
+
+
+SEED = FileTree(
+    entries=[
+        ROOT,
+        FileTreeEntry(path="sub", directory=True, mode=0o750, uid=7, gid=8),
+        FileTreeEntry(path="sub/app.ini", mode=0o640, uid=7, gid=8, data=b"a=1"),
+    ]
+)
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    """A stack's own directory, whose data has a link that leads out of it and one that does not."""
+    for module in (binds, host_paths):
+        monkeypatch.setattr(module, "PROJECTS_DIRECTORY", str(tmp_path / "projects"))
+    for name in ("projects", "disk/data/real", "outside/empty"):
+        (tmp_path / name).mkdir(parents=True)
+    (tmp_path / "projects/shop").symlink_to(tmp_path / "disk")
+    (tmp_path / "disk/data/out").symlink_to(tmp_path / "outside")
+    (tmp_path / "disk/data/in").symlink_to("real")
+    return tmp_path / "projects/shop"
+
+
+def test_an_interrupted_seeding_does_not_count_and_is_cleaned_up(tmp_path):
+    new = NewPath(path=str(tmp_path / "conf"), content=SEED)
+    program = f"""
+import os
+from swarmpy.pb.binds_pb2 import NewPath
+from swarmpy.runtime.storage import host_paths
+from swarmpy.runtime.storage.host_paths import create_path
+os.fsync = lambda _: os._exit(0)
+create_path(NewPath.FromString({new.SerializeToString()!r}))
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
+    assert len(list(tmp_path.glob("*/sub/app.ini"))) == 1
+    assert PathState.Name(path_state(new.path)) == "PATH_STATE_MISSING"
+    assert PathState.Name(path_state(str(tmp_path))) == "PATH_STATE_EMPTY"
+    create_path(new)
+    file = tmp_path / "conf/sub/app.ini"
+    assert [one.name for one in tmp_path.iterdir()] == ["conf"]
+    assert (file.read_text(), file.stat().st_mode & 0o777) == ("a=1", 0o640)
+    assert file.stat().st_uid == file.parent.stat().st_uid == (os.geteuid() or 7)
+
+
+def test_a_link_in_a_stacks_directory_is_not_followed(shop, tmp_path):
+    for name in ("out", "out/empty", "out/absent"):
+        assert PathState.Name(path_state(f"{shop}/data/{name}")) == "PATH_STATE_PRESENT"
+    for name in ("empty", "absent", "absent/below"):
+        with pytest.raises(OSError, match="data/out is a symbolic link"):
+            create_path(NewPath(path=f"{shop}/data/out/{name}", content=SEED))
+    assert [one.name for one in (tmp_path / "outside").rglob("*")] == ["empty"]
+    create_path(NewPath(path=f"{shop}/data/new/conf", content=SEED))
+    assert (tmp_path / "disk/data/new/conf/sub/app.ini").exists()
+
+
+@pytest.mark.parametrize(
+    ("name", "refused"),
+    [("real", []), ("in", [True]), ("absent", [True]), ("out/empty", [False, True])],
+)
+def test_which_sources_a_task_may_mount(shop, name, refused):
+    for is_confined in (False, True):
+        with pytest.raises(TaskRefused) if is_confined in refused else nullcontext():
+            host_paths.check_source(f"{shop}/data/{name}", is_confined=is_confined)

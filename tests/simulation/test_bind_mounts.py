@@ -158,11 +158,50 @@ def test_a_refused_deployment_creates_nothing(simulate):
         with pytest.raises(grpc.aio.AioRpcError, match="network 'absent' not found"):
             await shop.deploy(SHOP + "networks: {default: {name: absent, external: true}}")
         await shop.swarm.client().ApplyObjects(load_objects([("ns", BASELINE)]).builder.request())
-        for source in ("./data", "/srv/data"):
+        for source in ("/srv/data", "/var/lib/swarmpy-projects/blog/data"):
             with pytest.raises(grpc.aio.AioRpcError, match="violates PodSecurity"):
                 await shop.deploy(SHOP.replace("./data", source))
         await shop.deploy(SHOP.replace("./data:", ""))
         assert any(map(is_running, shop.tasks("shop_web")))
         assert shop.created() == {}
+
+    simulate(scenario)
+
+
+def test_a_seed_survives_a_rollback_under_baseline_and_no_other_path_is_revealed(simulate):
+    async def scenario(shop):
+        await shop.swarm.client().ApplyObjects(load_objects([("ns", BASELINE)]).builder.request())
+        file = "services: {db: {image: app, volumes: ['./conf:/c'], environment: {V: '%d'}}}"
+        await shop.deploy(file % 1)
+        [node] = shop.db_nodes()
+        files = shop.swarm.hosts[node].runtime.directories["/var/lib/swarmpy-projects/shop/conf"]
+        assert files == {"site": b"one"}
+        files["site"] = b"written"
+        await shop.deploy(file % 2)
+        assert (await shop.send(spec=StackSpec(name="shop"), revision=1))[1] == ["shop_db"]
+        assert (shop.db_nodes(), files) == ([node], {"site": b"written"})
+
+        errors = set()
+        for _ in ("missing", "present"):
+            with pytest.raises(grpc.aio.AioRpcError) as caught:
+                await shop.deploy(SHOP.replace("./data:/data", "/srv/x:/data"), dry_run=True)
+            errors.add(caught.value.details())
+            shop.swarm.hosts[node].runtime.paths["/srv/x"] = PATH_STATE_PRESENT
+        assert len(errors) == 1
+
+    simulate(scenario)
+
+
+def test_a_service_runs_on_the_node_with_its_device(simulate):
+    async def scenario(shop):
+        shop.swarm.hosts["w2"].runtime.paths["/dev/ttyUSB0"] = PATH_STATE_PRESENT
+        file = "services: {db: {image: app, devices: [/dev/ttyUSB0], deploy: {replicas: 2}}}"
+        deployed, _ = await shop.deploy(file)
+        assert list(deployed.bind_notes) == ["shop_db will run on w2, for /dev/ttyUSB0"]
+        assert shop.db_nodes() == ["w2", "w2"]
+        assert (await shop.deploy(file))[1] == []
+        await shop.deploy(file.replace("app", "other"))
+        await shop.send(spec=StackSpec(name="shop"), revision=1)
+        assert shop.db_nodes() == ["w2", "w2"]
 
     simulate(scenario)

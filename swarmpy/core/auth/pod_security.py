@@ -3,19 +3,23 @@
 Each Kubernetes control is mapped to the native fields with the same effect. Native fields that
 Kubernetes cannot express, and that weaken isolation from the node, violate baseline.
 
+Unlike in Kubernetes, two kinds of host path are allowed: the node's time zone, and the directories
+of the workload's own stack. The node keeps symbolic links from leading out of those.
+
 Source: https://kubernetes.io/docs/concepts/security/pod-security-standards/
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from swarmpy.core.model.binds import is_below, stack_of
 from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers
-from swarmpy.errors import TaskRefused
+from swarmpy.errors import PermissionDenied, TaskRefused
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec, ServiceSpec, VolumeSpec
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, PUBLISH_MODE_HOST
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, PUBLISH_MODE_HOST, Mount
 
 PRIVILEGED, BASELINE, RESTRICTED = "privileged", "baseline", "restricted"
 LEVELS = (PRIVILEGED, BASELINE, RESTRICTED)
@@ -42,6 +46,7 @@ LOCAL_LOG_DRIVERS = frozenset({"", "none", "local", "json-file", "journald"})
 """Other drivers connect from the node to an address or socket that the spec chooses."""
 SAFE_FILESYSTEMS = frozenset({"nfs", "nfs4", "cifs", "tmpfs"})
 BIND_FLAGS = frozenset({"bind", "rbind", "remount", "move"})
+TIME_ZONE_FILES = frozenset({"/etc/localtime", "/etc/timezone"})
 UID_MAX = 2**31 - 1
 
 _SAFE_SECURITY_OPTION = re.compile(
@@ -93,10 +98,14 @@ def violations(
     level: str,
     networks: Iterable[NetworkSpec] = (),
     volumes: Iterable[VolumeSpec] = (),
+    *,
+    stack: str = "",
+    stack_mounts: Sequence[Mount] = (),
 ) -> list[str]:
     """Return every way in which a workload violates a level.
 
-    `networks` and `volumes` are the ones that its tasks attach to and mount.
+    `networks` and `volumes` are the ones that its tasks attach to and mount. `stack_mounts` are the
+    bind mounts of all workloads of its stack.
     """
     if not is_weaker(PRIVILEGED, level):
         return []
@@ -109,11 +118,43 @@ def violations(
     found += [text for volume in volumes for text in volume_violations(volume, level)]
     for container in all_containers(spec.task):
         texts = [*_capabilities(container, level), *_baseline(container)]
+        binds = (mount for mount in container.mounts if mount.type == MOUNT_TYPE_BIND)
+        texts += (one.message for mount in binds for one in bind_errors(mount, stack, stack_mounts))
         if level == RESTRICTED:
             texts += _restricted(container)
         if texts:
             found.append(f"container {container.name!r}: {', '.join(texts)}")
     return found
+
+
+def may_inspect(path: str, stack: str) -> bool:
+    """Return whether a stack under baseline may mount a host path, and so learn its state."""
+    return path in TIME_ZONE_FILES or stack_of(path) == stack != ""
+
+
+def bind_errors(
+    mount: Mount, stack: str, stack_mounts: Iterable[Mount]
+) -> Iterator[PermissionDenied]:
+    """Yield the ways in which a bind mount violates baseline."""
+    subject = f"host path {mount.source}"
+    if not may_inspect(mount.source, stack):
+        remedy = "use a directory of the project, such as ./data, or a named volume"
+        yield PermissionDenied(subject, remedy=remedy)
+    elif mount.create or mount.sub_path or mount.propagation not in {"", "private", "rprivate"}:
+        options = "create_host_path, propagation or a sub-path"
+        yield PermissionDenied(f"{subject} with {options}", remedy="remove that option")
+    elif mount.source in TIME_ZONE_FILES and not mount.read_only:
+        yield PermissionDenied(f"writable {subject}", remedy="mount it with :ro")
+    else:
+        # A task could replace the inner path by a link between the node's check and the mount.
+        pairs = (pair for other in stack_mounts for pair in ((mount, other), (other, mount)))
+        for inner, outer in pairs:
+            if not outer.read_only and is_below(inner.source, outer.source):
+                yield PermissionDenied(
+                    f"host path {inner.source} inside the writable mount of {outer.source}",
+                    remedy="mount only the outer directory, or two that are side by side",
+                )
+                return
 
 
 def volume_violations(spec: VolumeSpec, level: str) -> list[str]:
@@ -145,9 +186,6 @@ def _baseline(container: ContainerSpec) -> Iterator[str]:
     for name in HOST_NAMESPACES:
         if getattr(host, name) == "host":
             yield f"host {name.removesuffix('_namespace')} namespace"
-    for mount in container.mounts:
-        if mount.type == MOUNT_TYPE_BIND:
-            yield f"host path {mount.source}"
     yield from (f"host device {device}" for device in container.devices)
     for option in host.security_options:
         if not _SAFE_SECURITY_OPTION.fullmatch(option):

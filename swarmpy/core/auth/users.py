@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from itertools import product
 from typing import Final
 
-from swarmpy.core.auth.rbac import ANY, MEMBERS, Grant
+from swarmpy.core.auth.rbac import ANY, BUILT_IN_ROLES, MEMBERS, Grant
 from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.access_pb2 import AccessQuestion, AccessRule
@@ -74,6 +74,11 @@ def excess(wanted: Iterable[Grant], held: Iterable[Grant]) -> Iterator[AccessQue
                         name=name or "",
                         namespace=grant.namespace,
                     )
+
+
+def only_views(grants: Iterable[Grant]) -> bool:
+    """Return whether grants allow no more than the role view, and so need no pod security."""
+    return not any(True for _ in excess(grants, [Grant("", BUILT_IN_ROLES["view"])]))
 
 
 def _covers(rule: AccessRule, verb: str, group: str, resource: str, name: str | None) -> bool:

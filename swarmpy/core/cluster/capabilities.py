@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
-from swarmpy.core.model.binds import mounts_project_directory
+from swarmpy.core.model.binds import mounts_project_directory, needs_link_check
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes_index import ENDPOINT_KINDS
 from swarmpy.core.model.kubernetes_object import INERT_KINDS, configures_webhooks
@@ -81,9 +81,10 @@ def _register_for_tasks(
     return capability
 
 
-def capabilities_for(spec: TaskSpec) -> frozenset[Capability]:
-    """Return what a node needs to run a task."""
-    return frozenset(one for one, is_used in _NEEDED_BY_TASKS.items() if is_used(spec))
+def capabilities_for(spec: TaskSpec, pod_security: str = "") -> frozenset[Capability]:
+    """Return what a node needs to run a task that was admitted under this standard."""
+    needed = frozenset(one for one, is_used in _NEEDED_BY_TASKS.items() if is_used(spec))
+    return needed | {STACK_DIRECTORIES} if needs_link_check(spec, pod_security) else needed
 
 
 def _has_long_name(row: Any) -> bool:
@@ -262,6 +263,15 @@ STANDALONE_OBJECTS: Final = _register(
 )  # fmt: skip
 SINGLE_SIGN_ON: Final = _register(
     "single-sign-on", "set up single sign-on", fields=("Cluster.sso", "Account.sso")
+)
+STACK_DIRECTORIES: Final = _register(
+    "stack-directories",
+    "seed a stack's own directory, or mount it under pod security",
+    fields=("BindDirectory.local_digest",),
+    values={
+        "services": lambda row: needs_link_check(row.spec.task, row.pod_security),
+        "cron_jobs": lambda row: needs_link_check(row.spec.job.task, row.pod_security),
+    },
 )
 SUB_PATHS: Final = _register("sub-paths", "mount a sub-path of a volume")
 TMPFS_OPTIONS: Final = _register_for_tasks(

@@ -1,21 +1,38 @@
-"""What a task's bind mounts and project files require of its node."""
+"""What a task's bind mounts, devices and project files require of its node."""
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.template_text import is_template
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, Mount
 
 DIRECTORY_KEY: Final = "swarmpy.directory.v1"
 """The key of a secret that holds a serialized `FileTree`, which is mounted as a directory."""
+PROJECTS_DIRECTORY: Final = "/var/lib/swarmpy-projects"
+"""It is outside the state directory, so that leaving the swarm never deletes the data."""
 
 
 class BindLocation(NamedTuple):
     source: str
     node_ids: tuple[str, ...]
+    is_device: bool = False
+
+
+def stack_of(path: str) -> str:
+    """Return the stack whose own directory is or contains a path; "" unless it is normalized."""
+    rest = path.removeprefix(f"{PROJECTS_DIRECTORY}/")
+    is_literal = path == posixpath.normpath(path) and not is_template(path)
+    return rest.partition("/")[0] if is_literal and rest != path else ""
+
+
+def is_below(path: str, directory: str) -> bool:
+    """Return whether a path is inside one of a stack's own directories."""
+    return path.startswith(f"{directory}/") and bool(stack_of(directory))
 
 
 def bind_mounts(spec: TaskSpec) -> Iterator[Mount]:
@@ -24,21 +41,30 @@ def bind_mounts(spec: TaskSpec) -> Iterator[Mount]:
 
 
 def bind_locations(spec: TaskSpec) -> tuple[BindLocation, ...]:
-    """Return the sources that restrict a task to certain nodes."""
-    mounts = (mount for mount in bind_mounts(spec) if mount.node_ids)
-    return tuple(dict.fromkeys(BindLocation(one.source, tuple(one.node_ids)) for one in mounts))
+    """Return the sources and devices that restrict a task to certain nodes."""
+    found = [BindLocation(one.source, tuple(one.node_ids)) for one in bind_mounts(spec)]
+    for container in all_containers(spec):
+        for device in container.devices[:]:
+            node_ids = tuple(container.device_node_ids)
+            found.append(BindLocation(device.partition(":")[0], node_ids, is_device=True))
+    return tuple(dict.fromkeys(one for one in found if one.node_ids))
 
 
 def sources_only_on(node_id: str, specs: Iterable[TaskSpec]) -> list[str]:
-    """Return the sources that keep tasks with these specs on one node."""
-    locations = (location for spec in specs for location in bind_locations(spec))
-    return sorted({one.source for one in locations if one.node_ids == (node_id,)})
+    """Return the sources of bind mounts that keep tasks with these specs on one node."""
+    mounts = (mount for spec in specs for mount in bind_mounts(spec))
+    return sorted({one.source for one in mounts if one.node_ids == [node_id]})
 
 
 def all_constraints(spec: TaskSpec) -> list[str]:
     """Return a task's placement constraints, and its `bind_locations` in the same form."""
     located = (f"node.id in ({', '.join(one.node_ids)})" for one in bind_locations(spec))
     return [*spec.placement.constraints, *located]
+
+
+def needs_link_check(spec: TaskSpec, pod_security: str) -> bool:
+    """Return whether a task is isolated only if its node checks its mounts for symbolic links."""
+    return bool(pod_security) and any(stack_of(mount.source) for mount in bind_mounts(spec))
 
 
 def mounts_project_directory(spec: TaskSpec) -> bool:

@@ -7,6 +7,7 @@ so existing workloads keep running and can be scaled and restarted.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TypeAlias
 
 from swarmpy.core.auth.pod_security import (
@@ -21,15 +22,17 @@ from swarmpy.core.auth.pod_security import (
     violations,
     volume_violations,
 )
+from swarmpy.core.model.binds import bind_mounts, stack_of
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import file_references
+from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.errors import InvalidInput, PermissionDenied
 from swarmpy.manager.auth.scope import Cluster, Scope
 from swarmpy.pb.objects_pb2 import CronJob, Network, Service, Stack, Volume
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
-from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PortConfig
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, Mount, PortConfig
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
 
@@ -123,9 +126,25 @@ def _violations(cluster: Cluster, row: Checked, level: str) -> list[str]:
         return violations(ServiceSpec(), level, [row.spec])
     spec = _spec(row)
     networks = [net.spec for one in spec.task.networks for net in cluster.networks(one.network)]
-    scope = Scope(cluster, cluster.namespaces.of_object(row), row.spec.name)
+    stack = cluster.namespaces.of_object(row)
+    scope = Scope(cluster, stack, row.spec.name)
     volumes = [one.spec for source in mounted_volumes(spec.task) for one in scope.volumes(source)]
-    return violations(spec, level, networks, volumes)
+    mounts = list(bind_mounts(spec.task))
+    if any(stack_of(mount.source) for mount in mounts):
+        mounts += _stack_mounts(cluster, row.stack_id)
+    return violations(spec, level, networks, volumes, stack=stack, stack_mounts=mounts)
+
+
+def _stack_mounts(cluster: Cluster, stack_id: str) -> Iterator[Mount]:
+    """Yield the bind mounts that a stack declares once the transaction is committed."""
+    for name in ("services", "cron_jobs"):
+        table = cluster.tx.table(name)
+        stored = cluster.view.table(name).by("stack_id", stack_id)
+        created = (row for old, row in table.written() if not old and row.stack_id == stack_id)
+        for row in filter(None, (*(table.find(one.id) for one in stored), *created)):
+            is_run = isinstance(row, Service) and (row.cron_job_id or is_one_off(row))
+            if not (row.removing or is_run):
+                yield from bind_mounts(_spec(row).task)
 
 
 def _check(cluster: Cluster, row: Checked, *, is_administrator: bool) -> str:

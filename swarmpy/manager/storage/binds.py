@@ -1,5 +1,5 @@
-"""Asks the nodes about the sources of a stack's bind mounts, has them create new ones, and records
-where they are.
+"""Asks the nodes about a stack's bind sources and devices, has them create new sources, and records
+where those are.
 
 The decisions are in core/storage/binds.
 """
@@ -8,15 +8,21 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from swarmpy.core.auth.pod_security import runs_host_processes
+from swarmpy.core.auth.pod_security import may_inspect, runs_host_processes
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.cluster.capabilities import BIND_DIRECTORIES
+from swarmpy.core.cluster.capabilities import (
+    BIND_DIRECTORIES,
+    DEVICE_NODES,
+    STACK_DIRECTORIES,
+    has_capability,
+)
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.stack.history import is_good
+from swarmpy.core.storage.binds.devices import device_paths, with_devices
 from swarmpy.core.storage.binds.directories import Directory, recorded, unrecorded, with_records
 from swarmpy.core.storage.binds.plan import BindPlan, plan_binds
 from swarmpy.core.storage.binds.sources import paths_to_inspect, sources_of, workloads_of
@@ -30,7 +36,7 @@ from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.stack_revisions import history
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.binds_pb2 import BindSource, PathState
-from swarmpy.pb.objects_pb2 import Node, Stack
+from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -38,7 +44,7 @@ from swarmpy.store.view import View
 
 def needs_plan(spec: StackSpec, described: Sequence[BindSource]) -> bool:
     """Return whether a deployment has to call `inspect_and_plan`."""
-    return bool(sources_of(spec, described))
+    return bool(sources_of(spec, described)) or any(with_devices(spec))
 
 
 async def inspect_and_plan(
@@ -60,16 +66,28 @@ async def inspect_and_plan(
     if not nodes:
         return BindPlan(spec)  # the process runtime ignores bind mounts, and says so
     deployed, started = _deployed(view, spec.name)
-    asked: list[Node] = []
-    if allows_host_paths and not managers_lacking(view, ctx.node_id, BIND_DIRECTORIES):
-        asked = list(nodes.values())
-    paths: dict[str, Mapping[str, PathState.ValueType]] = {
-        key: {} for key in nodes.keys() - {node.id for node in asked}
-    }
-    earlier = {one.path for one in recorded(nodes.values(), spec.name)}
-    wanted = earlier.union(paths_to_inspect(sources_of(spec, described), deployed))
-    paths |= await broker.inspect_paths(asked, sorted(wanted))
-    state = BindState(nodes, paths, deployed, started, allows_host_paths)
+    current = {key for key, node in nodes.items() if has_capability(node, STACK_DIRECTORIES)}
+    if managers_lacking(view, ctx.node_id, STACK_DIRECTORIES):
+        current = set()
+    wanted = {one.path for one in recorded(nodes.values(), spec.name)}
+    wanted.update(paths_to_inspect(sources_of(spec, described), deployed))
+    wanted.update(path for *_, one in with_devices(spec) for path in device_paths(one))
+    asked = set(nodes)
+    if not allows_host_paths:  # an older node would follow symbolic links
+        asked, wanted = current, {path for path in wanted if may_inspect(path, spec.name)}
+    if not wanted or managers_lacking(view, ctx.node_id, BIND_DIRECTORIES):
+        asked = set()
+    paths: dict[str, Mapping[str, PathState.ValueType]] = {key: {} for key in nodes.keys() - asked}
+    paths |= await broker.inspect_paths([nodes[key] for key in sorted(asked)], sorted(wanted))
+    state = BindState(
+        nodes,
+        paths,
+        deployed,
+        started,
+        allows_host_paths,
+        outdated=frozenset(nodes.keys() - current),
+        can_store_device_nodes=not managers_lacking(view, ctx.node_id, DEVICE_NODES),
+    )
     cluster = ClusterSnapshot(
         list(view.nodes),
         list(view.tasks),
@@ -104,11 +122,13 @@ def record_directories(
         nodes = (view.nodes.find(task.node_id) for task in tasks if task.status.started_at_ms)
         node_ids = {node.id for node in nodes if node and not runs_host_processes(node)}
         directories.update(unrecorded(service.spec, node_ids, stored | directories))
-    for node_id in sorted({one.node_id for one in stored ^ directories}):
+    digests = {} if plan is None else plan.digests
+    changed = (stored ^ directories) | {one for one in directories if one.name in digests}
+    for node_id in sorted({one.node_id for one in changed}):
         if node := view.nodes.find(node_id):
             with tx.nodes.edit(node_id) as edited:
                 del edited.bind_directories[:]
-                edited.bind_directories.extend(with_records(node, stack, directories))
+                edited.bind_directories.extend(with_records(node, stack, directories, digests))
     return directories
 
 

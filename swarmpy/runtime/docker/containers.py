@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from docker.errors import APIError, ImageNotFound, NotFound
 from swarmpy.core.auth.pod_security import RESTRICTED, non_root_user
 from swarmpy.core.container.messages import describe_start_error
 from swarmpy.core.container.unsupported import DOCKER
+from swarmpy.core.model.binds import bind_mounts, is_below, needs_link_check, stack_of
 from swarmpy.core.model.pod import SANDBOX, all_containers, is_pod
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.errors import EngineUnavailable, TaskRefused
@@ -53,6 +55,7 @@ from swarmpy.runtime.docker.socket_mounts import use_node_socket
 from swarmpy.runtime.docker.state import unbound_ipv6_ports, was_started
 from swarmpy.runtime.docker.volumes import with_volumes
 from swarmpy.runtime.storage.anonymous_volumes import AnonymousVolumes
+from swarmpy.runtime.storage.host_paths import check_source
 from swarmpy.runtime.task_files import (
     execution_warnings,
     memory_directory,
@@ -131,6 +134,36 @@ def remove(client: APIClient, container_id: str, *, keep_volumes: bool = False) 
             raise
 
 
+def check_stack_mounts(client: APIClient, inspected: Json) -> None:
+    """Raise TaskRefused unless the engine will find no link on the way to a container's sources.
+
+    It resolves them again during the start, so under pod security no running container may be able
+    to write to a parent. The caller must start no such container until this one has started.
+    """
+    sources, is_confined = (
+        _stack_sources(inspected),
+        CONFINED_LABEL in inspected["Config"]["Labels"],
+    )
+    for other in client.containers(filters={"label": TASK_LABEL}):
+        written = (mount.get("Source", "") for mount in other["Mounts"] or () if mount["RW"])
+        for parent, source in product(written, sources):
+            if is_below(source, parent) and (is_confined or CONFINED_LABEL in other["Labels"]):
+                raise TaskRefused(
+                    f"cannot mount {source} while task {other['Labels'][TASK_LABEL]} can write to "
+                    f"{parent}",
+                    remedy="stop that task first, for example by scaling its service to 0",
+                )
+    for source in sources:
+        check_source(source, is_confined=is_confined)
+
+
+def _stack_sources(inspected: Json) -> list[str]:
+    sources = (mount["Source"] for mount in inspected["Mounts"] or () if mount["Type"] == "bind")
+    return list(filter(stack_of, sources))
+
+
+CONFINED_LABEL = "swarmpy.confined_mounts"
+"""On the containers of a task that mounts its stack's own directory under pod security."""
 WARNING_MAX_CHARS = 300
 REMOVE_POLLS = 100
 REMOVE_POLL_S = 0.1
@@ -173,6 +206,8 @@ class Containers:
         self._ids: dict[str, dict[str, str]] | None = None
         """Container ids by task id and name; None if they must be listed again."""
         self._listing = asyncio.Lock()
+        self._mounting = asyncio.Lock()
+        """Held while a container starts that mounts a stack's own directory."""
         self._preparing: set[str] = set()
         """Tasks whose files can exist before their containers do."""
         self._warnings: dict[tuple[str, str], tuple[str, ...]] = {}
@@ -293,6 +328,13 @@ class Containers:
         return False
 
     async def _start(self, inspected: Json) -> Json:
+        if not (_stack_sources(inspected) and self._engine.is_local):
+            return await self._start_unchecked(inspected)
+        async with self._mounting:
+            await self._engine.call("list containers", lambda c: check_stack_mounts(c, inspected))
+            return await self._start_unchecked(inspected)
+
+    async def _start_unchecked(self, inspected: Json) -> Json:
         container_id = inspected["Id"]
 
         def start(client: APIClient) -> Json:
@@ -422,6 +464,7 @@ class Containers:
         if name in existing and await self.inspect(task.id, name) is not None:
             return
         if spec is not None:
+            await self._check_sources(task, plan)
             image = await self._images.for_task(task, spec, dependencies)
             use_image(plan, spec, image.reference, image.digest)
             if self.docker_socket is not None:
@@ -445,6 +488,21 @@ class Containers:
             raise EngineUnavailable(
                 f"image {plan.body['Image']} was removed before it could be used"
             )
+
+    async def _check_sources(self, task: Task, plan: ContainerPlan) -> None:
+        """Refuse links before the engine looks at their targets, and set CONFINED_LABEL."""
+        is_confined = needs_link_check(task.spec, task.pod_security)
+        if is_confined:
+            plan.body["Labels"][CONFINED_LABEL] = "true"
+        if is_confined and not self._engine.is_local:
+            raise TaskRefused(
+                "cannot check a stack's directory for symbolic links, because the Docker Engine "
+                "is not on a local socket",
+                remedy="use a named volume",
+            )
+        for mount in bind_mounts(task.spec):
+            if stack_of(mount.source) and self._engine.is_local:
+                await asyncio.to_thread(check_source, mount.source, is_confined=is_confined)
 
     async def _create_in_slot(
         self, task: Task, name: str, plan: ContainerPlan, dependencies: Dependencies

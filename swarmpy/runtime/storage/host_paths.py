@@ -1,14 +1,26 @@
-"""Inspects and creates the sources of bind mounts on this host, and writes file trees."""
+"""Inspects and creates the sources of bind mounts on this host, and writes file trees.
+
+A task can create symbolic links in its stack's own directory, so none is followed there. That
+directory itself may be a link, because no task can replace it.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
+import posixpath
+import shutil
 import stat
-from collections.abc import Sequence
+import zlib
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 
+from swarmpy.core.model.binds import PROJECTS_DIRECTORY, stack_of
 from swarmpy.core.storage.binds.tree import ENTRIES_MAX, PLACEHOLDERS, check_tree
+from swarmpy.errors import TaskRefused
 from swarmpy.pb.binds_pb2 import (
     PATH_STATE_EMPTY,
     PATH_STATE_MISSING,
@@ -20,8 +32,11 @@ from swarmpy.pb.binds_pb2 import (
     PathState,
 )
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping
+from swarmpy.runtime.storage.volume_tree import descriptor_path
 
 INSPECTION_TIMEOUT_S = 3.0
+UNFINISHED = ".swarmpy-new-"
+"""Starts the name of a path while its content is being written."""
 
 
 class PathInspector:
@@ -44,16 +59,64 @@ class PathInspector:
         }
 
 
+@contextmanager
+def opened(path: str | Path, *, create: bool = False) -> Iterator[Path]:
+    """Yield a name for the file at a path that stays valid if a part of the path is replaced.
+
+    With `create`, missing parts become directories.
+
+    Raises:
+        OSError: ELOOP if a part inside a stack's own directory is a symbolic link.
+    """
+    with ExitStack() as descriptors:
+        current = Path("/")
+        for part in (*reversed(Path(path).parents), Path(path))[1:]:
+            if create and not os.path.lexists(current / part.name):
+                with suppress(FileExistsError):
+                    write_tree(current / part.name, _own_directory())
+            flags = os.O_PATH | (os.O_NOFOLLOW if stack_of(str(part.parent)) else 0)
+            descriptor = os.open(current / part.name, flags)
+            descriptors.callback(os.close, descriptor)
+            if stat.S_ISLNK(os.fstat(descriptor).st_mode):
+                raise OSError(errno.ELOOP, f"{part} is a symbolic link")
+            current = descriptor_path(descriptor)
+        yield current
+
+
+def check_source(path: str, *, is_confined: bool) -> None:
+    """Raise TaskRefused if a symbolic link leads a source out of its stack's own directory.
+
+    Under pod security, the source must exist, and no link is allowed.
+    """
+    try:
+        with opened(path):
+            return
+    except OSError as error:
+        root = Path(PROJECTS_DIRECTORY, stack_of(path))
+        is_inside = Path(os.path.realpath(path)).is_relative_to(os.path.realpath(root))
+        if error.errno == errno.ELOOP and (is_confined or not is_inside):
+            remedy = f"replace the link by a directory; only {root} itself may be a link"
+        elif is_confined:
+            remedy = "restore the directory on the node, or mount one with another name"
+        else:
+            return  # the engine reports or creates a missing source
+        raise TaskRefused(f"cannot mount {path}: {error.strerror}", remedy=remedy) from error
+
+
 def path_state(path: str) -> PathState.ValueType:
     try:
-        status = Path(path).stat()
+        with opened(path) if stack_of(path) else nullcontext(Path(path)) as found:
+            status = found.stat()
+            if stat.S_ISDIR(status.st_mode):
+                return PATH_STATE_EMPTY if _is_empty(str(found)) else PATH_STATE_PRESENT
     except (FileNotFoundError, NotADirectoryError):
         # The target of a dangling link may be a share that is not mounted.
-        return PATH_STATE_UNKNOWN if os.path.lexists(path) else PATH_STATE_MISSING
-    except (OSError, ValueError):
-        return PATH_STATE_UNKNOWN
-    if stat.S_ISDIR(status.st_mode):
-        return PATH_STATE_EMPTY if _is_empty(path) else PATH_STATE_PRESENT
+        is_dangling = not stack_of(path) and os.path.lexists(path)
+        return PATH_STATE_UNKNOWN if is_dangling else PATH_STATE_MISSING
+    except (OSError, ValueError) as error:
+        # Nothing is created in place of a link, and its target is not revealed.
+        is_link = stack_of(path) and getattr(error, "errno", 0) == errno.ELOOP
+        return PATH_STATE_PRESENT if is_link else PATH_STATE_UNKNOWN
     is_empty_file = stat.S_ISREG(status.st_mode) and not status.st_size
     return PATH_STATE_EMPTY if is_empty_file else PATH_STATE_PRESENT
 
@@ -64,7 +127,7 @@ def _is_empty(directory: str) -> bool:
     try:
         for current in waiting:
             with os.scandir(current) as entries:
-                for entry in entries:
+                for entry in (one for one in entries if not one.name.startswith(UNFINISHED)):
                     if entry.is_dir(follow_symlinks=False) and len(waiting) <= ENTRIES_MAX:
                         waiting.append(entry.path)
                     elif entry.name not in PLACEHOLDERS:
@@ -75,52 +138,76 @@ def _is_empty(directory: str) -> bool:
 
 
 def create_path(new: NewPath, mapping: IdMapping = UNMAPPED) -> None:
-    """Create a path with its parents. An existing one is not changed. Raises OSError."""
-    path = Path(new.path)
+    """Create a path with its parents. An existing one is not changed. Raises OSError.
+
+    The content is written under another name first, so that the path never has only a part of it.
+    """
+    check_tree(new.content)
+    tree, name = new.content if new.content.entries else _own_directory(), Path(new.path).name
+    prefix = f"{UNFINISHED}{zlib.crc32(os.fsencode(name)):08x}-"
+    try:
+        with opened(Path(new.path).parent, create=True) as parent:
+            _create(parent / name, parent / (prefix + os.urandom(8).hex()), tree, mapping)
+            for leftover in parent.glob(f"{prefix}*"):  # of an interrupted call
+                _remove(leftover)
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, new.path) from error
+
+
+def _create(path: Path, temporary: Path, tree: FileTree, mapping: IdMapping) -> None:
     if os.path.lexists(path):
         return
-    check_tree(new.content)
-    for parent in reversed(path.parents):
-        if not os.path.lexists(parent):
-            _write_entry(parent, _own_directory())
-    tree = new.content if new.content.entries else FileTree(entries=[_own_directory()])
-    write_tree(path, tree, mapping)
+    try:
+        write_tree(temporary, tree, mapping)
+        temporary.rename(path)
+    except OSError:
+        _remove(temporary)
+        if not os.path.lexists(path):  # otherwise a concurrent call has created it
+            raise
+    descriptor = os.open(path.parent, os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
-def _own_directory() -> FileTreeEntry:
-    return FileTreeEntry(directory=True, mode=0o755, uid=os.geteuid(), gid=os.getegid())
+def _remove(path: Path) -> None:
+    shutil.rmtree(path, ignore_errors=True)
+    with suppress(OSError):
+        path.unlink()
+
+
+def _own_directory() -> FileTree:
+    root = FileTreeEntry(directory=True, mode=0o755, uid=os.geteuid(), gid=os.getegid())
+    return FileTree(entries=[root])
 
 
 def write_tree(root: Path, tree: FileTree, mapping: IdMapping = UNMAPPED) -> None:
     """Write a checked tree at a path that does not exist. Owners are set only by root.
 
-    The directories have mode 0700 until the whole tree is written, so that another user cannot
-    redirect a write with a symbolic link.
+    All changes go through descriptors, so that no symbolic link can redirect them.
     """
-    for entry in tree.entries:
-        _create_entry(root / entry.path, entry)
-    for entry in reversed(tree.entries):
-        _set_permissions(root / entry.path, entry, mapping)
+    is_root, children = os.geteuid() == 0, defaultdict(list)
+    for entry in tree.entries[1:]:
+        children[posixpath.dirname(entry.path)].append(entry)
 
+    def write(path: Path, entry: FileTreeEntry) -> None:
+        if entry.directory:
+            path.mkdir(mode=0o700)
+        flags = os.O_DIRECTORY if entry.directory else os.O_WRONLY | os.O_CREAT | os.O_EXCL
+        descriptor = os.open(path, flags | os.O_NOFOLLOW, 0o600)
+        try:
+            if not entry.directory:
+                with open(descriptor, "wb", closefd=False) as file:
+                    file.write(entry.data)
+            for child in children[entry.path]:
+                write(descriptor_path(descriptor) / posixpath.basename(child.path), child)
+            # Another user could not remove the entries of its own read-only directory.
+            os.fchmod(descriptor, entry.mode | (0o700 if entry.directory and not is_root else 0))
+            if is_root:
+                os.fchown(descriptor, mapping.host_uid(entry.uid), mapping.host_gid(entry.gid))
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
 
-def _write_entry(path: Path, entry: FileTreeEntry) -> None:
-    _create_entry(path, entry)
-    _set_permissions(path, entry, UNMAPPED)
-
-
-def _create_entry(path: Path, entry: FileTreeEntry) -> None:
-    if entry.directory:
-        path.mkdir(mode=0o700)
-    else:
-        path.touch(mode=0o600, exist_ok=False)
-        path.write_bytes(entry.data)
-
-
-def _set_permissions(path: Path, entry: FileTreeEntry, mapping: IdMapping) -> None:
-    is_root = os.geteuid() == 0
-    # Another user could not remove the entries of its own read-only directory.
-    path.chmod(entry.mode | (0o700 if entry.directory and not is_root else 0))
-    if is_root:
-        os.chown(
-            path, mapping.host_uid(entry.uid), mapping.host_gid(entry.gid), follow_symlinks=False
-        )
+    write(root, tree.entries[0])

@@ -84,7 +84,7 @@ def add(  # noqa: PLR0913  # one parameter per option
         typer.Option(
             metavar="LEVEL",
             help="Level to enforce in the namespace: privileged, baseline or restricted. "
-            "Default: baseline, if it has no level.",
+            "Default: baseline, if it has no level and the role allows more than view.",
         ),
     ] = "",
     ttl: Annotated[
@@ -163,8 +163,8 @@ def _report_changes(added: AddUserResponse, *, chose_level: bool) -> None:
         render.note(
             f"Set the pod security level of namespace {namespace} to {added.pod_security}, because "
             "without a level, edit amounts to root on every node. It refuses privileged "
-            "containers, bind mounts and host ports, also from administrators. To choose the "
-            "level: --pod-security"
+            "containers, host ports and host paths outside the stack's own directory, also from "
+            "administrators. To choose the level: --pod-security"
         )
 
 

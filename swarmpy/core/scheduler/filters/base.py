@@ -90,7 +90,7 @@ class TaskRequirements:
             plugins_of(task),
             task.spec.priority,
             task.pod_security,
-            capabilities_for(task.spec),
+            capabilities_for(task.spec, task.pod_security),
             bind_locations(task.spec),
             tuple(task.image_platforms),
             task.needs_snapshots,

@@ -5,7 +5,7 @@ The records are in the rows of the nodes, because a stack's own row is deleted w
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from swarmpy.core.storage.binds.sources import Source, sources_of
@@ -35,11 +35,18 @@ def recorded(nodes: Iterable[Node], stack: str) -> set[Directory]:
     }
 
 
-def with_records(node: Node, stack: str, directories: Iterable[Directory]) -> list[BindDirectory]:
-    """Return a node's records, with those of one stack replaced."""
+def with_records(
+    node: Node,
+    stack: str,
+    directories: Iterable[Directory],
+    digests: Mapping[str, str] | None = None,
+) -> list[BindDirectory]:
+    """Return a node's records, with those of one stack replaced. `digests` are the new ones."""
+    known = {one.name: one.local_digest for one in node.bind_directories if one.stack == stack}
+    known.update(digests or {})
     others = [one for one in node.bind_directories if one.stack != stack]
     own = [
-        BindDirectory(stack=stack, path=one.path, name=one.name)
+        BindDirectory(stack=stack, path=one.path, name=one.name, local_digest=known.get(one.name))
         for one in sorted(directories)
         if one.node_id == node.id
     ]

@@ -7,13 +7,16 @@ therefore stops its tasks from starting, and is not replaced by an empty one.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
-from pathlib import PurePosixPath
 from typing import Final
 
-from swarmpy.core.model.binds import DIRECTORY_KEY, bind_mounts
+from swarmpy.core.auth.pod_security import BASELINE, bind_errors, may_inspect
+from swarmpy.core.model.binds import DIRECTORY_KEY, bind_mounts, stack_of
+from swarmpy.core.model.pod import all_containers
 from swarmpy.core.stack.forecast import ClusterSnapshot
+from swarmpy.core.storage.binds.devices import locate_devices
 from swarmpy.core.storage.binds.directories import Directory, is_data, recorded
 from swarmpy.core.storage.binds.placement import NodeChooser
 from swarmpy.core.storage.binds.resolve import (
@@ -28,10 +31,10 @@ from swarmpy.core.storage.binds.sources import Source, sources_of, workloads_of
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.core.storage.binds.tree import is_directory, with_directories
 from swarmpy.core.storage.volumes.binding import sharing_obstacle
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError
 from swarmpy.pb.binds_pb2 import BindSource, FileTree, NewPath
 from swarmpy.pb.objects_pb2 import Service
-from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import FileReference
 
 PROJECT_FILE_LABEL: Final = "swarmpy.project-file"
@@ -48,30 +51,46 @@ class BindPlan:
     warnings: list[str] = field(default_factory=list)
     directories: set[Directory] = field(default_factory=set)
     """The stack's bind directories after the deployment, including those of removed services."""
+    digests: dict[str, str] = field(default_factory=dict)
+    """Source name -> `Source.digest`, where that differs from the recorded one."""
 
 
 def plan_binds(
     spec: StackSpec, described: Iterable[BindSource], state: BindState, cluster: ClusterSnapshot
 ) -> BindPlan:
-    """Return what becomes of the bind mounts of a valid spec. Raises as `resolve`."""
+    """Return what becomes of the bind mounts and devices of a valid spec.
+
+    Raises:
+        SwarmPyError: one error for all mounts that cannot work. Its class is that of the first,
+            as in `resolve`, or PermissionDenied for a host path that pod security forbids.
+    """
     plan = BindPlan(StackSpec(), directories=recorded(state.nodes.values(), spec.name))
     plan.spec.CopyFrom(spec)
     workloads, sources = workloads_of(plan.spec), sources_of(plan.spec, described)
-    parents = {str(path) for source in sources for path in PurePosixPath(source.path).parents}
     on_nodes: list[tuple[Source, OnNodes]] = []
+    errors: dict[str, SwarmPyError] = {}
     for source in sources:
-        match resolve(source, parents, workloads, state):
-            case Travels():
-                _add_secret(plan, source)
-            case OnNodes() as case:
-                on_nodes.append((source, case))
+        with _collecting(errors, source):
+            match resolve(source, workloads, state):
+                case Travels():
+                    _add_secret(plan, source)
+                case OnNodes() as case:
+                    on_nodes.append((source, case))
+    notes, warnings = locate_devices(plan.spec, state, cluster.tasks)
+    plan.notes.extend(notes)
+    plan.warnings.extend(warnings)
     locator = _Locator(plan, workloads, state, NodeChooser(workloads, state, cluster))
     # Existing data restricts the nodes first, so that new directories are created beside it.
-    unplaced = [locator.use_existing(source, case) for source, case in on_nodes]
-    for (source, case), names in zip(on_nodes, unplaced, strict=True):
-        if names and state.allows_host_paths:
-            locator.create(source, case, names)
-        locator.describe(source, case)
+    unplaced: dict[str, list[str]] = {}
+    for source, case in on_nodes:
+        with _collecting(errors, source):
+            unplaced[source.path] = locator.use_existing(source, case)
+    for source, case in on_nodes:
+        with _collecting(errors, source):
+            if names := unplaced.get(source.path):
+                locator.create(source, case, names)
+            locator.describe(source, case)
+    _raise_all([*errors.values(), *_forbidden(plan.spec, state, errors)])
     mounted = {source.uses[0].mount.source for source, _ in on_nodes}
     plan.directories.difference_update(
         [
@@ -90,7 +109,37 @@ def without_node_ids(spec: StackSpec) -> StackSpec:
     for workload in workloads_of(copy).values():
         for mount in bind_mounts(workload.task):
             mount.ClearField("node_ids")
+        for container in all_containers(workload.task):
+            container.ClearField("device_node_ids")
     return copy
+
+
+@contextmanager
+def _collecting(errors: dict[str, SwarmPyError], source: Source) -> Iterator[None]:
+    try:
+        yield
+    except SwarmPyError as error:
+        errors.setdefault(source.path, error)
+
+
+def _forbidden(spec: StackSpec, state: BindState, failed: Container[str]) -> Iterator[SwarmPyError]:
+    """Yield an error for each new mount that admission would refuse, one workload at a time."""
+    workloads = {} if state.allows_host_paths else workloads_of(spec)
+    mounts = [(name, one) for name in workloads for one in bind_mounts(workloads[name].task)]
+    for name, mount in mounts:
+        deployed = bind_mounts(state.deployed.get(name, TaskSpec()))
+        if mount.source not in failed and mount not in deployed:
+            for error in bind_errors(mount, spec.name, (one for _, one in mounts)):
+                message = f'{name} violates PodSecurity "{BASELINE}:latest": {error.message}'
+                yield PermissionDenied(message, remedy=error.remedy)
+
+
+def _raise_all(errors: Sequence[SwarmPyError]) -> None:
+    lines = dict.fromkeys(f"\n- {one.message}\n  hint: {one.remedy}" for one in errors)
+    if len(lines) > 1:
+        raise type(errors[0])(f"{len(lines)} bind mounts cannot work:{''.join(lines)}")
+    if errors:
+        raise errors[0]
 
 
 def _add_secret(plan: BindPlan, source: Source) -> None:
@@ -184,7 +233,10 @@ class _Locator:
         """Plan the creation of a source for these workloads, if that is safe."""
         state = self.state
         eligible = {name: state.eligible(self.workloads[name]) for name in names}
-        if case.why_not_created or any(one & state.unable(case.path) for one in eligible.values()):
+        unable = state.unable(case.path) | (state.outdated if source.can_seed else set())
+        if case.why_not_created or any(one & unable for one in eligible.values()):
+            return
+        if not state.allows_host_paths and stack_of(case.path) != source.stack:
             return
         usable = {}
         for name in names:
@@ -201,7 +253,7 @@ class _Locator:
                 node_ids = self.chooser.candidates(name, node_ids)
                 node_ids = {self.chooser.choose(name, node_ids)} - {""}
             for node_id in node_ids - state.holders(path):
-                new = NewPath(path=path, content=_without_placeholders(source.project.content))
+                new = NewPath(path=path, content=_first_content(source))
                 self.plan.create.setdefault(node_id, {})[path] = new
             self._mount(source, name, path, () if is_global(self.workloads[name]) else node_ids)
 
@@ -234,10 +286,13 @@ class _Locator:
         spec.name = name
         return sharing_obstacle([Service(spec=spec)], ())
 
-    @staticmethod
-    def _mount(source: Source, name: str, path: str, node_ids: Iterable[str]) -> None:
+    def _mount(self, source: Source, name: str, path: str, node_ids: Iterable[str]) -> None:
+        state = self.state
         for use in source.uses:
             if use.workload == name:
+                if not state.allows_host_paths and path == source.stable_path:
+                    # Only the deployment creates it, but a change would restart running tasks.
+                    use.mount.create &= any(one.create for one in state.in_use.get(path, ()))
                 use.mount.source = path
                 use.mount.node_ids[:] = sorted(node_ids) or sorted(use.mount.node_ids)
 
@@ -246,7 +301,7 @@ class _Locator:
         state, path = self.state, source.uses[0].mount.source
         if case.warning:
             self.plan.warnings.append(f"{source.name}: {case.warning}")
-        if not state.allows_host_paths:
+        if not (state.allows_host_paths or may_inspect(path, source.stack)):
             return
         created = {key for key, paths in self.plan.create.items() if path in paths}
         allowed = {
@@ -259,6 +314,7 @@ class _Locator:
         if having and (created or restricted or source.project.name):
             at = "" if path == source.name else f" at {path}"
             what = f"is created{at}" if created else f"is used as it exists{at}"
+            what += " with the project's files" if created and source.can_seed else ""
             stays = f"; {', '.join(restricted)} will run there" if restricted else ""
             self.plan.notes.append(f"{source.name} {what} on {state.names(having)}{stays}")
         if created and len(having) > 1:
@@ -275,6 +331,8 @@ class _Locator:
             self._warn_if_missing(source, case, allowed, having)
         if having and is_data(source):
             self._record(source, path, nodes, having, is_created=bool(created))
+            if source.can_seed and state.has_new_files(source) and having - state.outdated:
+                self.plan.digests[source.name] = source.digest
 
     def _record(
         self, source: Source, path: str, nodes: set[str], having: set[str], *, is_created: bool
@@ -333,5 +391,9 @@ class _Locator:
             )
 
 
-def _without_placeholders(tree: FileTree) -> FileTree:
-    return FileTree(entries=[entry for entry in tree.entries if entry.directory or not entry.path])
+def _first_content(source: Source) -> FileTree:
+    """Return a seed, or else the source without its placeholders."""
+    entries = source.project.content.entries
+    return FileTree(
+        entries=[one for one in entries if source.can_seed or one.directory or not one.path]
+    )

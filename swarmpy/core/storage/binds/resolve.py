@@ -8,20 +8,26 @@ The first rule that matches applies:
 3. A project file that travels keeps travelling.
 4. A path that an eligible node has keeps its meaning, unless that is only the project's own copy of
    a file which other nodes need.
-5. A small project file or read-only directory travels. Other local data is refused.
+5. A small project file or read-only directory travels. A small writable directory seeds a new
+   one in the stack's own directory. Other local data is refused.
 6. An empty or absent writable source is created, unless it has existed before.
+
+Under a Pod Security Standard, a path of the project is always in the stack's own directory.
 """
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Container, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
+from swarmpy.core.cluster.capabilities import STACK_DIRECTORIES
+from swarmpy.core.model.binds import is_below
+from swarmpy.core.storage.binds.directories import recorded
 from swarmpy.core.storage.binds.sources import Source
 from swarmpy.core.storage.binds.state import BindState
-from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.specs_pb2 import ServiceSpec
 
 NOT_SENT: Final = "its local content is not sent, because the stack keeps the data on the node"
@@ -43,17 +49,13 @@ class OnNodes:
 
 
 def resolve(
-    source: Source,
-    parents: Container[str],
-    workloads: Mapping[str, ServiceSpec],
-    state: BindState,
+    source: Source, workloads: Mapping[str, ServiceSpec], state: BindState
 ) -> Travels | OnNodes:
-    """Return the case that applies to a source. `parents` are the directories above all sources.
+    """Return the case that applies to a source.
 
     Raises:
         InvalidInput: it has local data that cannot travel, or it has travelled and is now absent.
-        PermissionDenied: it would be a host path, which the caller may not use.
-        WrongState: a node that may have it does not respond.
+        WrongState: a node that may have it does not respond, or one that may get it is too old.
     """
     path, users = source.path, [workloads[name] for name in source.workloads]
     eligible = set[str]().union(*map(state.eligible, users))
@@ -65,7 +67,8 @@ def resolve(
     if in_use and not (is_replaceable and eligible <= state.lacking(path)):
         return _on_nodes(source, path, state)
     # The stable path also exists if it only contains another source.
-    is_parent = source.has_local_data and path in parents
+    known = (*state.in_use, *(one.path for one in recorded(state.nodes.values(), source.stack)))
+    is_parent = source.has_local_data and any(is_below(one, source.stable_path) for one in known)
     if not is_input and (earlier := _earlier_data(source, eligible, state, is_parent=is_parent)):
         return earlier
     has_travelled = source.secret_name in state.secret_names
@@ -106,7 +109,13 @@ def _earlier_data(
         earlier = [stable]
     if not earlier:
         return None
-    return _on_nodes(source, earlier[0], state, NOT_SENT if source.has_local_data else "")
+    return _on_nodes(source, earlier[0], state, _not_sent(source, state))
+
+
+def _not_sent(source: Source, state: BindState) -> str:
+    if not state.has_new_files(source):
+        return ""
+    return NOT_SENT + ("; if no task writes to it, mount it with :ro" if source.can_seed else "")
 
 
 def _left_behind(source: Source, eligible: set[str], state: BindState) -> OnNodes | None:
@@ -116,13 +125,13 @@ def _left_behind(source: Source, eligible: set[str], state: BindState) -> OnNode
     for node_id, path, _ in directories:
         is_in_use = path in state.in_use
         if is_in_use or node_id in state.with_data(path):
-            warnings = [NOT_SENT] if source.has_local_data else []
+            warnings = [_not_sent(source, state)]
             if not is_in_use and path not in {source.path, source.stable_path}:
                 warnings.append(
                     f"it is {path} on {state.names([node_id])}, where an earlier deployment left "
                     "data; to start without that data, remove the stack and rename the directory"
                 )
-            return _on_nodes(source, path, state, "; ".join(warnings))
+            return _on_nodes(source, path, state, "; ".join(filter(None, warnings)))
     return None
 
 
@@ -151,28 +160,40 @@ def _is_needed_elsewhere(
 def _without_holder(
     source: Source, eligible: set[str], state: BindState, *, is_parent: bool
 ) -> Travels | OnNodes:
-    if not state.allows_host_paths and source.stable_path:
-        raise PermissionDenied(
-            f"{source.name} would be a host path, which violates PodSecurity: only a small file or "
-            "a small read-only directory of the project can travel with the stack",
-            remedy="use a named volume",
-        )
-    if not state.allows_host_paths or eligible & state.unable(source.path):
+    stable, is_confined = source.stable_path, not state.allows_host_paths
+    is_unknown = not is_confined and eligible & state.unable(source.path)
+    if is_unknown or (is_confined and not stable):
         return _on_nodes(source, source.path, state)
     if source.can_travel:
         return Travels()
-    if not source.has_local_data:
+    if not (source.has_local_data or is_confined):
         return _on_nodes(source, source.path, state)
-    require_response(source, eligible, state)
-    problem = source.project.error or "is a writable directory that is not empty"
+    if source.has_local_data and (not source.can_seed or state.holders(stable)):
+        require_response(source, eligible, state)
+        raise _cannot_travel(source, state, is_parent=is_parent)
+    if outdated := eligible & state.outdated:
+        raise WrongState(
+            f"{source.name} needs the capability {STACK_DIRECTORIES.name} on all managers and on "
+            f"{state.names(outdated)}",
+            remedy="upgrade and start them (docs/operations/upgrades.md), exclude older workers "
+            "with a placement constraint, or use a named volume",
+        )
+    if source.can_seed:
+        return OnNodes(stable)
+    return replace(_on_nodes(source, source.path, state), path=stable)
+
+
+def _cannot_travel(source: Source, state: BindState, *, is_parent: bool) -> InvalidInput:
+    problem = source.project.error or "is writable, and a directory in it is on a node already"
     destination = source.path if is_parent else source.stable_path or source.path
     remedies = [] if source.project.error else ["if no task writes to it, mount it with :ro"]
-    remedies.append(f"copy it to {shlex.quote(destination)} on a node")
+    if state.allows_host_paths:
+        remedies.append(f"copy it to {shlex.quote(destination)} on a node")
     remedies += [] if source.looks_like_file else [source.upload_remedy()]
-    raise InvalidInput(
+    return InvalidInput(
         f"{source.name} of {', '.join(source.workloads)} is on no eligible node, and cannot travel "
         f"with the stack: it {problem}",
-        remedy="; or ".join(remedies),
+        remedy="; or ".join(remedies) or "add it to the image",
     )
 
 
@@ -180,7 +201,8 @@ def _on_nodes(source: Source, path: str, state: BindState, warning: str = "") ->
     if state.has_existed(path) and not state.holders(path):
         reason = "the stack has mounted it before, so no empty directory replaces it"
     elif source.has_local_data:
-        reason = "its local content cannot travel with the stack"
+        is_seeded = source.can_seed and path == source.stable_path
+        reason = "" if is_seeded else "its local content cannot travel with the stack"
     elif not source.is_writable:
         reason = "a read-only source is not created"
     elif source.is_local:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from swarmpy.core.container.docker_socket import is_engine_socket
+from swarmpy.core.model import binds
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.template_text import is_template
@@ -21,8 +22,7 @@ from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, Mount
 
-PROJECTS_DIRECTORY: Final = "/var/lib/swarmpy-projects"
-"""It is outside the state directory, so that leaving the swarm never deletes the data."""
+PROJECTS_DIRECTORY: Final = binds.PROJECTS_DIRECTORY
 NAME_MAX: Final = 57
 """Leaves room for the version suffix of a secret."""
 _SYSTEM_PATH = re.compile(r"/(dev|proc|sys)(/|$)|/etc/(localtime|timezone|machine-id|hosts)$")
@@ -82,6 +82,17 @@ class Source:
         if not (content.entries and self.stable_path):
             return False
         return not self.is_writable or (has_content(content) and not is_directory(content))
+
+    @property
+    def can_seed(self) -> bool:
+        """Whether it is a writable directory whose files can be the first content on a node."""
+        return bool(self.stable_path) and has_content(self.project.content) and not self.can_travel
+
+    @property
+    def digest(self) -> str:
+        """Identifies the files of a seed, whatever their owners and modes in a checkout."""
+        files = [(one.path, one.data) for one in self.project.content.entries if not one.directory]
+        return hashlib.sha256(repr(files).encode()).hexdigest()[:16]
 
     @property
     def stable_path(self) -> str:

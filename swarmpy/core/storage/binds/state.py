@@ -37,7 +37,11 @@ class BindState:
     started: Collection[str]
     """The sources that a task of the stack has started with."""
     allows_host_paths: bool = True
-    """False under a Pod Security Standard. No node is asked about its paths then."""
+    """False under a Pod Security Standard. Paths that the stack may not mount are unknown then."""
+    outdated: frozenset[str] = frozenset()
+    """The nodes that can neither seed a directory nor check it for symbolic links."""
+    can_store_device_nodes: bool = True
+    """Whether all managers know `ContainerSpec.device_node_ids`."""
     _eligible: dict[tuple[str, ...], set[str]] = field(default_factory=dict, init=False)
 
     def eligible(self, workload: ServiceSpec) -> set[str]:
@@ -87,6 +91,16 @@ class BindState:
         """Return where the latest deployment that had this source kept its data."""
         found = recorded(self.nodes.values(), source.stack)
         return sorted(one for one in found if one.name == source.name)
+
+    def has_new_files(self, source: Source) -> bool:
+        """Return whether a source has local files that the last deployment may not have had."""
+        records = (one for node in self.nodes.values() for one in node.bind_directories)
+        known = {
+            one.local_digest
+            for one in records
+            if (one.stack, one.name) == (source.stack, source.name)
+        }
+        return source.has_local_data and not (source.can_seed and source.digest in known)
 
     def has_existed(self, path: str) -> bool:
         return path in self.started or path in self.in_use

@@ -16,7 +16,7 @@ from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.core.storage.binds.tree import parse_directory
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY as EMPTY
 from swarmpy.pb.binds_pb2 import PATH_STATE_MISSING as MISSING
@@ -51,7 +51,7 @@ class World:
         self.nodes = {name: node(name) for name in ("n1", "n2", "n3")}
         self.paths = {name: Paths() for name in self.nodes}
         self.deployed, self.started, self.volumes = {}, set(), {}
-        self.allows_host_paths = True
+        self.allows_host_paths, self.outdated, self.tasks = True, frozenset(), []
 
     def write(self, name, text="x", mode=0o644):
         path = self.project / name
@@ -75,9 +75,14 @@ class World:
     def plan(self, *services, top=""):
         loaded, nodes = self.load(*services, top=top), list(self.nodes.values())
         state = BindState(
-            self.nodes, self.paths, self.deployed, self.started, self.allows_host_paths
+            self.nodes,
+            self.paths,
+            self.deployed,
+            self.started,
+            self.allows_host_paths,
+            self.outdated,
         )
-        cluster = ClusterSnapshot(nodes, [], EMPTY_CONTEXT, 0, self.volumes.get)
+        cluster = ClusterSnapshot(nodes, self.tasks, EMPTY_CONTEXT, 0, self.volumes.get)
         plan = plan_binds(loaded.spec, loaded.bind_sources, state, cluster)
         validate_stack(plan.spec)
         return plan
@@ -87,12 +92,12 @@ class World:
         for name, paths in plan.create.items():
             self.paths[name].update(dict.fromkeys(paths, PRESENT))
         self.run(plan.spec)
-        self.record(plan.directories)
+        self.record(plan.directories, plan.digests)
         return plan
 
-    def record(self, directories):
+    def record(self, directories, digests=None):
         for one in self.nodes.values():
-            records = with_records(one, "shop", directories)
+            records = with_records(one, "shop", directories, digests)
             del one.bind_directories[:]
             one.bind_directories.extend(records)
 
@@ -514,14 +519,14 @@ def test_a_file_that_one_node_has(world, mount, more, is_project_host, travels):
 @pytest.mark.parametrize(
     ("mount", "problem"),
     [
-        ("'./data:/d'", "is a writable directory that is not empty"),
+        ("'./big:/d'", "is larger than 1 MiB"),
         ("'./big:/d:ro'", "is larger than 1 MiB"),
         ("'./linked:/d:ro'", "contains out, which is a link that leaves the project"),
         ("'../outside:/d:ro'", "is outside the project's directory"),
     ],
 )
 def test_local_data_that_cannot_travel_is_refused_unless_a_node_has_it(world, mount, problem):
-    for name in ("data/file", "linked/file", "../outside/file"):
+    for name in ("linked/file", "../outside/file"):
         world.write(name)
     world.write("big/file", "x" * (1 << 20))
     (world.project / "linked/out").symlink_to(world.root / "outside/file")
@@ -531,13 +536,3 @@ def test_local_data_that_cannot_travel_is_refused_unless_a_node_has_it(world, mo
     [source] = world.load(service(mount)).bind_sources
     world.paths["n2"][source.path] = PRESENT
     assert mounts(world.plan(service(mount))) == {"web": [(source.path, "n2")]}
-
-
-def test_under_pod_security_project_files_travel_and_no_host_path_is_added(world):
-    world.write("a.conf")
-    world.allows_host_paths, world.paths = False, {name: {} for name in world.nodes}
-    plan = world.plan(service("'./a.conf:/a:ro', '/etc:/host'"))
-    assert (len(plan.spec.secrets), mounts(plan)) == (1, {"web": [("/etc",)]})
-    assert (plan.create, plan.warnings) == ({}, [])
-    with pytest.raises(PermissionDenied, match="would be a host path"):
-        world.plan(service("'./data:/d'"))

@@ -1,0 +1,64 @@
+"""Restricts the workloads of a stack to the nodes that have their devices."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from swarmpy.core.container.devices import parse_device
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.task import is_running
+from swarmpy.core.storage.binds.resolve import is_global
+from swarmpy.core.storage.binds.sources import workloads_of
+from swarmpy.core.storage.binds.state import BindState
+from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
+
+
+def with_devices(spec: StackSpec) -> Iterator[tuple[str, ServiceSpec, ContainerSpec]]:
+    """Yield each container that has devices, after the name and the spec of its workload."""
+    for name, workload in workloads_of(spec).items():
+        yield from ((name, workload, one) for one in all_containers(workload.task) if one.devices)
+
+
+def device_paths(container: ContainerSpec) -> list[str]:
+    return sorted({parse_device(text).path for text in container.devices})
+
+
+def locate_devices(
+    spec: StackSpec, state: BindState, tasks: Iterable[Task]
+) -> tuple[list[str], list[str]]:
+    """Set the `device_node_ids` in a spec, and return the notes and the warnings."""
+    notes, warnings = [], []
+    running = [task for task in tasks if task.service_name in state.deployed and is_running(task)]
+    for name, workload, container in with_devices(spec):
+        paths, eligible = device_paths(container), state.eligible(workload)
+        lacking = eligible & set[str]().union(*map(state.lacking, paths))
+        having, possible = eligible.intersection(*map(state.holders, paths)), eligible - lacking
+        deployed = all_containers(state.deployed.get(name, TaskSpec()))
+        old = next((one for one in deployed if one.name == container.name), ContainerSpec())
+        node_ids = set(old.device_node_ids if old.devices == container.devices else ())
+        in_use = {task.node_id for task in running if task.service_name == name}
+        # A change of the nodes would restart the tasks.
+        is_settled = in_use and in_use <= possible and not _restarts_anyway(old, container)
+        if is_global(workload) or not state.can_store_device_nodes:
+            node_ids = set()
+        elif possible and not is_settled:
+            # A node that does not respond now may still have them.
+            found = having | (node_ids & possible) or possible
+            node_ids = set() if found == eligible else found
+        container.device_node_ids[:] = sorted(node_ids)
+        subject, allowed = " and ".join(paths), eligible & node_ids or eligible
+        if node_ids and having & allowed:
+            notes.append(f"{name} will run on {state.names(allowed - lacking)}, for {subject}")
+        if lacking and (allowed & lacking or not having):
+            warnings.append(
+                f"{name} needs {subject}, and cannot start on {state.names(lacking)}; attach the "
+                "device there, or exclude nodes without it with a placement constraint"
+            )
+    return notes, warnings
+
+
+def _restarts_anyway(old: ContainerSpec, new: ContainerSpec) -> bool:
+    """Compare only fields that are stored as written, so that True is certain."""
+    fields = ("image", "command", "args", "environment", "devices")
+    return any(getattr(old, field) != getattr(new, field) for field in fields)

@@ -1,0 +1,121 @@
+"""A member's bind mounts on a real engine: seeding, the remedies, and symbolic links."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from swarmpy.core.model.binds import PROJECTS_DIRECTORY
+from tests.e2e.cluster import until
+from tests.e2e.command_line import SWARMPY
+from tests.e2e.local_swarm import local_swarm
+from tests.e2e.team.test_member import Member
+
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
+
+OWN = Path(PROJECTS_DIRECTORY, "team")
+SERVICE = """
+  {name}:
+    image: swarmpy/hello:1
+    entrypoint: [env]
+    command: [sleep, 1d]
+    stop_grace_period: 0s
+    volumes: [{mounts}]
+    deploy: {{update_config: {{monitor: 0s}}, rollback_config: {{monitor: 0s}}}}
+"""
+
+
+@pytest.fixture(scope="module")
+def swarm():
+    with local_swarm(workers=0) as started:
+        yield started
+    shutil.rmtree(OWN, ignore_errors=True)
+
+
+@pytest.fixture
+def alice(swarm, tmp_path):
+    member = Member(tmp_path)
+    invitation = swarm.must("user", "add", "alice", "--role", "edit", "-n", "team", "--quiet")
+    member.run("user", "accept", invitation.strip())
+    return member
+
+
+def deploy(member, *flags, top="", code=0, **mounts):
+    services = "".join(SERVICE.format(name=name, mounts=text) for name, text in mounts.items())
+    Path(member.file).write_text(f"services:{services}{top}")
+    result = member.run("stack", "deploy", *flags, "-c", member.file, "team", code=code)
+    return result.stdout + result.stderr
+
+
+def shell(member, script, service="team_web"):
+    return member.run("service", "run", service, "--", "sh", "-c", script).stdout
+
+
+def test_an_ordinary_file_deploys_and_is_seeded_once(alice):
+    file = alice.home / "project/config/app.ini"
+    file.parent.mkdir()
+    file.write_text("a=1\n")
+    file.chmod(0o640)
+    os.chown(file, 1234, 1235)
+    mounts = "'./config:/config', './data:/data', '/etc/localtime:/etc/localtime:ro'"
+    assert "warning" not in deploy(alice, web=mounts)
+    script = "stat -c '%u:%g %a' /config/app.ini; echo b=2 >>/config/app.ini"
+    assert shell(alice, script) == "1234:1235 640\n"
+    assert "warning" not in deploy(alice, web=mounts)
+    alice.run("service", "update", "--env-add", "V=2", "team_web")
+    file.write_text("a=3\n")
+    assert "local content is not sent" in deploy(alice, web=f"{mounts}, './more:/more'")
+    alice.run("stack", "rollback", "team")
+    assert shell(alice, "cat /config/app.ini") == "a=1\nb=2\n"
+
+
+def test_the_remedies_of_one_error_work(alice):
+    (alice.home / "project/big").mkdir()
+    (alice.home / "project/big/file").write_bytes(bytes(2 << 20))
+    error = deploy(alice, web="'./big:/big', '/etc/localtime:/t', '/srv/x:/x'", code=2)
+    assert "3 bind mounts cannot work" in error
+    [upload] = re.findall(r"upload it to a volume: (.*); then", error)
+    environment = alice.environment | {"PATH": f"{Path(SWARMPY).parent}:{os.environ['PATH']}"}
+    subprocess.run(["sh", "-c", upload], env=environment, check=True, timeout=120)
+    mounts = "'team_big:/big', '/etc/localtime:/t:ro', './x:/x'"
+    deploy(alice, web=mounts, top="volumes: {team_big: {external: true}}")
+    assert shell(alice, "wc -c </big/file").strip() == str(2 << 20)
+
+
+def test_a_link_leads_no_mount_out_of_the_directory(swarm, alice, tmp_path):
+    def wait_for_error(service, text):
+        def errors():
+            return [
+                task["status"].get("error", "") for task in swarm.rows("service", "ps", service)
+            ]
+
+        until(lambda: any(text in one for one in errors()), 60, f"{service} fails with {text!r}")
+        assert swarm.tasks(service) == []
+
+    outside = tmp_path / "outside"
+    outside.mkdir()
+    deploy(alice, web="'./links:/links'")
+    shell(alice, f"ln -s {outside} /links/out; mkdir /links/real")
+    error = deploy(alice, web="'./links:/links'", link="'./links/out:/x'", code=1)
+    assert "inside the writable mount" in error
+
+    (alice.home / "project/links/out/seed").mkdir(parents=True)
+    (alice.home / "project/links/out/seed/file").write_text("x")
+    deploy(alice, "--detach", link="'./links/out:/x'")
+    wait_for_error("team_link", "links/out is a symbolic link")
+    deploy(alice, "--detach", seeded="'./links/out/seed:/x'")
+    wait_for_error("team_seeded", "links/out is a symbolic link")
+    assert list(outside.iterdir()) == []
+
+    # Pod security does not see a service outside the stack, so only the node can refuse this.
+    writer = ("--mount", f"type=bind,source={OWN}/links,target=/links", "--name", "writer")
+    swarm.must("service", "create", *writer, "swarmpy/hello:1")
+    deploy(alice, "--detach", inner="'./links/real:/x'")
+    wait_for_error("team_inner", f"can write to {OWN}/links")
+    swarm.must("service", "scale", "writer=0")
+    until(lambda: swarm.tasks("team_inner"), 90, "team_inner runs")
