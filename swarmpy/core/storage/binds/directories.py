@@ -46,7 +46,9 @@ def with_records(
     known.update(digests or {})
     others = [one for one in node.bind_directories if one.stack != stack]
     own = [
-        BindDirectory(stack=stack, path=one.path, name=one.name, local_digest=known.get(one.name))
+        BindDirectory(
+            stack=stack, path=one.path, name=one.name, local_digest=known.get(one.name, "")
+        )
         for one in sorted(directories)
         if one.node_id == node.id
     ]
