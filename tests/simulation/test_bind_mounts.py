@@ -5,6 +5,7 @@ from __future__ import annotations
 import grpc
 import pytest
 
+from swarmpy.core.cluster.capabilities import RELEASE_0_3
 from swarmpy.core.model.task import is_running
 from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.manifest.load import load_stack
@@ -158,11 +159,67 @@ def test_a_refused_deployment_creates_nothing(simulate):
         with pytest.raises(grpc.aio.AioRpcError, match="network 'absent' not found"):
             await shop.deploy(SHOP + "networks: {default: {name: absent, external: true}}")
         await shop.swarm.client().ApplyObjects(load_objects([("ns", BASELINE)]).builder.request())
-        for source in ("./data", "/srv/data"):
+        for source in ("/srv/data", "/var/lib/swarmpy-projects/blog/data"):
             with pytest.raises(grpc.aio.AioRpcError, match="violates PodSecurity"):
                 await shop.deploy(SHOP.replace("./data", source))
         await shop.deploy(SHOP.replace("./data:", ""))
         assert any(map(is_running, shop.tasks("shop_web")))
         assert shop.created() == {}
+
+    simulate(scenario)
+
+
+def test_a_seed_survives_a_rollback_under_baseline_and_no_other_path_is_revealed(simulate):
+    async def scenario(shop):
+        await shop.swarm.client().ApplyObjects(load_objects([("ns", BASELINE)]).builder.request())
+        file = "services: {db: {image: app, volumes: ['./conf:/c'], environment: {V: '%d'}}}"
+        await shop.deploy(file % 1)
+        [node] = shop.db_nodes()
+        files = shop.swarm.hosts[node].runtime.directories["/var/lib/swarmpy-projects/shop/conf"]
+        assert files == {"site": b"one"}
+        files["site"] = b"written"
+        await shop.deploy(file % 2)
+        assert (await shop.send(spec=StackSpec(name="shop"), revision=1))[1] == ["shop_db"]
+        assert (shop.db_nodes(), files) == ([node], {"site": b"written"})
+
+        errors = set()
+        for _ in ("missing", "present"):
+            with pytest.raises(grpc.aio.AioRpcError) as caught:
+                await shop.deploy(SHOP.replace("./data:/data", "/srv/x:/data"), dry_run=True)
+            errors.add(caught.value.details())
+            shop.swarm.hosts[node].runtime.paths["/srv/x"] = PATH_STATE_PRESENT
+        assert len(errors) == 1
+
+    simulate(scenario)
+
+
+def test_a_service_runs_on_the_node_with_its_device(simulate):
+    async def scenario(shop):
+        shop.swarm.hosts["w2"].runtime.paths["/dev/ttyUSB0"] = PATH_STATE_PRESENT
+        file = "services: {db: {image: app, devices: [/dev/ttyUSB0], deploy: {replicas: 2}}}"
+        deployed, _ = await shop.deploy(file)
+        assert list(deployed.bind_notes) == ["shop_db will run on w2, for /dev/ttyUSB0"]
+        assert shop.db_nodes() == ["w2", "w2"]
+        assert (await shop.deploy(file))[1] == []
+        await shop.deploy(file.replace("app", "other"))
+        await shop.send(spec=StackSpec(name="shop"), revision=1)
+        assert shop.db_nodes() == ["w2", "w2"]
+
+    simulate(scenario)
+
+
+def test_a_node_that_does_not_check_for_links_gets_no_task_under_baseline(simulate):
+    async def scenario(shop):
+        await shop.swarm.client().ApplyObjects(load_objects([("ns", BASELINE)]).builder.request())
+        async with shop.swarm.stores()["m1"].update() as tx:
+            with tx.nodes.edit("w1") as old:
+                old.description.capabilities[:] = sorted(RELEASE_0_3)
+        with pytest.raises(grpc.aio.AioRpcError, match="on all managers and on w1"):
+            await shop.deploy()
+        for host in shop.swarm.hosts.values():
+            host.runtime.paths[DATA] = PATH_STATE_PRESENT
+        await shop.deploy(SHOP.replace("replicas: 2", "mode: global"))
+        assert sorted(shop.db_nodes()) == ["m1", "w2"]  # w3 has a taint
+        assert any("upgrade w1" in task.pending_reason for task in shop.tasks("shop_db"))
 
     simulate(scenario)
