@@ -69,8 +69,8 @@ class AccountCalls(Calls):
 
         An existing user gets `role`, if one is given, and a new invitation in place of its open
         one; its credentials stay valid. The lifetimes default to 3 and 90 days. Without
-        `pod_security`, a namespace that has no level gets baseline. `addresses` replace the
-        managers' own in the invitation.
+        `pod_security`, a namespace that has no level gets baseline, unless the role only views.
+        `addresses` replace the managers' own in the invitation.
 
         Raises:
             PermissionDenied: the user would have a permission that the caller lacks.

@@ -91,7 +91,8 @@ class LeaderState:
         async with TaskGroup() as group:
             for controller_class in self._controllers:
                 controller = controller_class(self._ctx.store, self._ctx.clock, self._ctx.ids)
-                controller.kubernetes, controller.storage = self._ctx.kubernetes, self.storage
+                controller.kubernetes = self._ctx.kubernetes
+                controller.ask_nodes = self.storage.complete
                 group.create_task(controller.run(), name=controller_class.__name__)
             for name, job in self._jobs().items():
                 group.create_task(rerun_if_refused(job, self._ctx.clock, name), name=name)

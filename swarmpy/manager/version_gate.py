@@ -73,6 +73,14 @@ def managers_lacking(view: View, leader_id: str, capability: Capability) -> list
     return [] if lacking and capability.name in required_capabilities(view) else lacking
 
 
+def may_use(view: View, capability: Capability) -> bool:
+    """Return whether the leader may write a capability that is recorded with its first use."""
+    if any(capability.name in cluster.required_capabilities for cluster in view.clusters):
+        return True
+    managers = [node for node in view.nodes if gets_raft_log(node)]
+    return len(managers) == 1 or all(capability.name in _confirmed(node) for node in managers)
+
+
 def require_can_manage(view: View, name: str, capabilities: Collection[str]) -> None:
     """Raise WrongState unless a node with these capabilities can handle the swarm's state."""
     if missing := sorted(required_capabilities(view).difference(capabilities)):

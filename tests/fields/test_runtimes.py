@@ -46,6 +46,8 @@ from tests.fields.samples import UNUSED, Sample, fail_on, samples
 READ_BY = {
     "core/model/requests.py": "reservations.nano_cpus reservations.memory_bytes "
     "reservations.generic reservations.disk_bytes",
+    "core/storage/model.py": "data",
+    "core/model/binds.py": "device_node_ids",
     "core/scheduler": """
         priority constraints spread max_replicas_per_node strategy platforms.os
         platforms.architecture tolerations.key operator tolerations.value effect stay_s
@@ -71,9 +73,6 @@ READ_BY = {
     "agent/tasks/dependencies.py": "id",
 }
 """Another component -> the fields that it acts on, each given by the end of its name."""
-
-FOR_PLACEMENT = ["data", "device_node_ids"]
-"""Fields that decide where a task runs. Only the leader sets the second one."""
 
 WITHOUT_CONTAINERS = [
     *("image", "pull_policy", "no_entrypoint", "no_args", "mounts.no_copy"),  # there is no image
@@ -267,7 +266,7 @@ async def test_each_field_acts_or_gives_a_warning(
     where = f"{unsupported.runtime.upper()} in core/container/unsupported.py"
     problems = []
     for sample in samples():
-        if reader_of(sample) or sample.is_in(FOR_PLACEMENT):
+        if reader_of(sample):
             continue
         (before, _), (after, warnings) = await observe(sample.before), await observe(sample.after)
         acts, is_listed = before != after, is_warned_of(sample, unsupported, warnings)

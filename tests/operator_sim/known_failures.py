@@ -13,20 +13,6 @@ from tests.operator_sim.oracle import Violation
 EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
-    # 1. Data
-    "host-path-on-other-node": "missing-data path other-node",
-    "bind-volume-on-other-node": "missing-data device other-node",
-    "replicas-split-volume": "missing-data volume other-node several-replicas",
-    "compose-volume-ignored": "missing-data leftover other-node",
-    "pinned-ignores-compose-volume": "missing-data leftover pinned",
-    "anonymous-of-cron-job": "missing-data|deleted-data anonymous cron",
-    "anonymous-on-other-node": "missing-data anonymous other-node",
-    "anonymous-start-first": "missing-data|deleted-data anonymous start-first",
-    "anonymous-scaled-away": "missing-data|deleted-data anonymous scaled-down",
-    "anonymous-removed": "missing-data|deleted-data anonymous service-removed",
-    "anonymous-service-renamed": "other-data anonymous renamed",
-    "mount-source-changed": "other-data source-changed",
-    "renamed-service-overlaps": "two-writers same-node renamed",
     # 2. Deployments
     "rename-fails-requests": "failed-requests renamed",
     "port-change-fails-requests": "failed-requests port-changed",
@@ -59,13 +45,9 @@ KNOWN_FAILURES: dict[str, str] = {
     "repeated-failure-succeeds": "false-success history repeated",
     "migration-interrupted": "interrupted-migration",
     "rollback-to-crashing-version": "rollback-to-bad-version early-crash|late-crash|rare-crash",
-    "writable-project-directory": "refused writable-project-directory",
-    "viewer-blocks-deployments": "refused pod-security only-viewers",
-    "member-bind-directory": "refused pod-security bind-directory",
     # 3. Protection
     "rollback-reverts-protection": "protection-shrinks rollback",
     "stop-loses-writes": "recovery-loses-more stop",
-    "standby-with-second-mount": "standby-unusable second-mount",
     "standby-blocked-by-leftover": "standby-unusable leftover",
     "standby-with-pending-update": "standby-unusable unplaceable-update",
     "standby-without-quorum": "standby-unusable no-quorum",

@@ -5,14 +5,14 @@ import pytest
 from swarmpy.core.orchestrator import replacement
 from swarmpy.core.stack import services
 from swarmpy.core.status import service as service_status
+from swarmpy.core.storage import affinity, anonymous, host_paths, notes
 from swarmpy.core.storage.leases import decision
-from swarmpy.core.storage.notes import VolumeNote
 from swarmpy.core.storage.volumes import binding
 from swarmpy.manager.api import stacks
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.health import summary
+from swarmpy.manager.storage import preview
 from swarmpy.manager.storage.backups import retention
-from swarmpy.manager.storage.volumes import plain
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
 from tests.operator_sim.generate import generate
 from tests.operator_sim.known_failures import name_of
@@ -28,11 +28,15 @@ remove_stack = stacks.StackChanges.remove
 GUARDS = {
     "a volume is bound, or a warning says that it is not": (
         1, binding, "choose", lambda *_: binding.Choice(VOLUME_BINDING_PER_NODE),
-        plain, "volume_note", lambda volume, *_, **__: VolumeNote(volume),
+        notes, "volume_notes", lambda *_, **__: (),
     ),
     "stack rm keeps volumes": (
         1, stacks.StackChanges, "remove", lambda *args, **_: remove_stack(*args, volumes=True),
     ),
+    "a host path keeps its tasks": (1, host_paths, "keeps_own_model", lambda _: True),
+    "a departing writer is awaited": (1, affinity.DepartingWriters, "wait_reason", lambda *_: ""),
+    "a slot gets its anonymous volume": (1, anonymous, "may_mount", lambda *_: False),
+    "a changed source is announced": (1, preview, "data_warnings", lambda _: ()),
     "traffic is held": (2, balancers, "hold_s", lambda *_: 0.0),
     "the previous version returns": (2, replacement, "previous_version", lambda *_: None),
     "retention follows keep": (

@@ -214,7 +214,9 @@ def test_a_volume_with_a_copy_on_each_node_is_reported():
     async def scenario(site):
         await site.add()
         await site.declare(VOLUME_SCOPE_NODE, backup={"schedule": "@every 5s"})
-        await site.deploy(service_spec("db", replicas=2))
+        spec = service_spec("db", replicas=2)
+        spec.task.placement.max_replicas_per_node = 1
+        await site.deploy(spec)
         await site.swarm.run_for(10)
         assert "a separate copy on each node" in site.volume.backup.error
         assert site.saved() == []

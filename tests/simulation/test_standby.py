@@ -295,6 +295,7 @@ async def test_a_volume_with_a_copy_on_each_node_reports_that_it_has_no_standby(
     spec.volumes.add(name=f"{STACK}_cache", standby=scene.policy)
     web = spec.services.add()
     web.CopyFrom(service_spec(f"{STACK}_web", replicas=3))
+    web.task.placement.max_replicas_per_node = 1
     web.task.containers[0].mounts.add(source=f"{STACK}_cache", target="/cache")
     await scene.call("DeployStack", api.DeployStackRequest(spec=spec))
     await scene.swarm.run_for(10)

@@ -97,7 +97,9 @@ def simulate(scenario, managers=1):
 def test_a_node_scoped_volume_needs_a_node_and_only_its_tasks_stop():
     async def scenario(site):
         await site.declare(VOLUME_SCOPE_NODE)
-        await site.deploy(service_spec("db", replicas=2))
+        spec = service_spec("db", replicas=2)
+        spec.task.placement.max_replicas_per_node = 1
+        await site.deploy(spec)
         for call in (site.backup, site.restore):
             with pytest.raises(Ambiguous, match="exists on 2 nodes"):
                 await call()

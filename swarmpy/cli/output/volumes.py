@@ -10,12 +10,13 @@ from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.standby import standby_holder_ids
 from swarmpy.core.model.volumes import (
+    EXTERNAL_IDENTITY,
+    GENERATED_NAME,
     engine_name,
     follows_tasks,
     is_bound,
     nonlocal_data_reason,
 )
-from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
@@ -47,7 +48,9 @@ def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:
             detail = "; no node of the swarm has its data"
         elif volume.HasField("host_path"):
             detail = f", which is only a record; the files stay on {', '.join(places)}"
-        elif not is_removed_with(volume, volume.identity, volume.id):
+        elif volume.identity.startswith(EXTERNAL_IDENTITY) and not GENERATED_NAME.fullmatch(
+            volume.engine_name
+        ):
             name = engine_name(volume)
             detail = f"; a volume {name} that the swarm did not create stays on {', '.join(places)}"
         elif nonlocal_data_reason(volume.spec):

@@ -115,7 +115,7 @@ def _placements(
             if isinstance(placed, AssignTask):
                 for use in volume_uses(ready[placed.task_id], find):
                     if use.awaits_first_task:
-                        pinned[use.name] = _bound_to(use.declared, placed.node_id)
+                        pinned[use.declared.spec.name] = _bound_to(use.declared, placed.node_id)
         if len(pinned) == before:
             break
     for task_id in waiting:

@@ -142,7 +142,7 @@ class VolumeAffinityResolver:
                 if task.status.state == TASK_STATE_PENDING and occupies_slot(task)
             ]
             self._first = {
-                use.name: task
+                use.declared.spec.name: task
                 for task in pending
                 for use in volume_uses(task, self._state.find)
                 if use.awaits_first_task

@@ -13,7 +13,6 @@ start-first update, starts empty. Kubernetes pods and one-off tasks take no part
 
 from __future__ import annotations
 
-import posixpath
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
@@ -25,6 +24,7 @@ from swarmpy.core.model.task import is_live, should_run
 from swarmpy.core.model.volumes import is_moving, workload_of
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.storage.volumes.reattach import owner_id, stop_waiting
+from swarmpy.core.validation.mounts import mount_path
 from swarmpy.pb.dispatcher_pb2 import AnonymousVolumeReport
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import DATA_POLICY_DISPOSABLE, ContainerSpec, TaskSpec
@@ -50,7 +50,7 @@ def may_mount(spec: TaskSpec, target: str) -> bool:
     return container is not None and all(
         mount.type == MOUNT_TYPE_VOLUME and not mount.source
         for mount in container.mounts
-        if posixpath.normpath(mount.target) == path_of(target)
+        if mount_path(mount.target) == path_of(target)
     )
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -14,6 +13,7 @@ from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
 from swarmpy.core.storage.model import Data, Location, data_of, overlaps
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import budgets, has_budgets
+from swarmpy.core.validation.mounts import mount_path
 from swarmpy.pb.objects_pb2 import Node, Service, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
@@ -52,7 +52,7 @@ def _mounts(service: Service, find: VolumeLookup) -> dict[str, _Mounted]:
             owner = name if row is not None and row.spec.scope == VOLUME_SCOPE_SLOT else ""
             node_ids = row.node_ids if row is not None and data.path else ()
             identity = (data.key, data.mount.sub_path, owner, *node_ids)
-            found[posixpath.normpath(data.mount.target)] = _Mounted(data, row, identity)
+            found[mount_path(data.mount.target)] = _Mounted(data, row, identity)
     return found
 
 
@@ -170,14 +170,12 @@ def _anonymous_left(
 def _declared(service: Service) -> set[str]:
     """Return the paths of the anonymous volumes that the file names, and does not give up."""
     mounts = (data for data in data_of(service.spec.task) if not data.key and data.is_written)
-    return {
-        posixpath.normpath(data.mount.target) for data in mounts if data.location is Location.NODE
-    }
+    return {mount_path(data.mount.target) for data in mounts if data.location is Location.NODE}
 
 
 def _targets(service: Service) -> set[str]:
     containers = all_containers(service.spec.task)
-    return {posixpath.normpath(mount.target) for one in containers for mount in one.mounts}
+    return {mount_path(mount.target) for one in containers for mount in one.mounts}
 
 
 def _unused(

@@ -16,6 +16,7 @@ from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.standby import has_standby_on
 from swarmpy.core.model.volumes import VolumeLookup, bound_path, is_network_volume, no_volume
+from swarmpy.core.validation.mounts import mount_path
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_PRESENT
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.specs_pb2 import (
@@ -122,7 +123,7 @@ def data_of(spec: TaskSpec, find: VolumeLookup = no_volume) -> Iterator[Data]:
             if mount.type in {MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME}:
                 is_named = mount.type == MOUNT_TYPE_VOLUME and mount.source
                 volume = find(mount.source) if is_named else None
-                policy = container.data.get(posixpath.normpath(mount.target))
+                policy = container.data.get(mount_path(mount.target))
                 yield classify(mount, policy or DATA_POLICY_UNSPECIFIED, volume and volume.spec)
 
 

@@ -247,13 +247,13 @@ def unrecorded_path_notes(
 
 
 def policy_notes(
-    one: PlannedVolume,
-    group: Iterable[Volume],
+    volume: Volume,
     nodes: Collection[Node],
     repositories: Iterable[Repository],
+    group: Iterable[Volume] = (),
 ) -> Iterator[Note]:
     """Yield what a volume's backup and standby settings mean. `group` is its `data_group`."""
-    volume, spec = one.after, one.after.spec
+    spec = volume.spec
     fields = " and ".join(field for field in POLICY_FIELDS if spec.HasField(field))
     if fields and volume.binding == VOLUME_BINDING_PER_NODE:
         text = (

@@ -64,8 +64,8 @@ def validate_service_update(old: ServiceSpec, new: ServiceSpec) -> None:
     old_mode, new_mode = old.WhichOneof("mode"), new.WhichOneof("mode")
     if new_mode is not None and new_mode != old_mode:
         remedy = (
-            "use another name; or remove it first, which stops its tasks and deletes its anonymous "
-            f"volumes: swarmpy service rm {old.name}"
+            "use another name; or remove it first, which stops its tasks: "
+            f"swarmpy service rm {old.name}"
         )
         errors.reject(
             "mode", f"of service {old.name!r} cannot change from {old_mode} to {new_mode}", remedy

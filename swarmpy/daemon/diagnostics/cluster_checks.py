@@ -12,6 +12,7 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth import sso
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL
 from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.auth.users import only_views
 from swarmpy.core.model.node import is_incompatible
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import SwarmPyError
@@ -94,8 +95,9 @@ def pod_security_warnings(settings: Settings) -> list[str]:
 
 
 def unconfined_accounts(view: View) -> list[str]:
-    """Return the accounts, other than cluster administrators, that belong to or have permissions in
-    a namespace without a Pod Security level, and such users and groups of single sign-on.
+    """Return the accounts, other than cluster administrators and invited viewers, that belong to or
+    have permissions in a namespace without a Pod Security level, and such users and groups of
+    single sign-on.
     """
     if view.cluster.spec.default_pod_security:
         return []
@@ -104,7 +106,8 @@ def unconfined_accounts(view: View) -> list[str]:
     for account in view.accounts:
         rights = rights_of(view, account)
         namespaces = {grant.namespace for grant in rights.grants} or {namespace_of(view, account)}
-        if not rights.allows(EVERYTHING) and not namespaces <= labelled:
+        is_viewer = account.HasField("user") and only_views(rights.grants)
+        if not (rights.allows(EVERYTHING) or is_viewer or namespaces <= labelled):
             users.append(rights.user)
     bindings = [row.spec for row in view.role_bindings]
     subjects: list[tuple[str, tuple[str, ...]]] = [

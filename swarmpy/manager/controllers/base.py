@@ -11,11 +11,12 @@ import heapq
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 import structlog
 
 from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION, Action, Decision
+from swarmpy.core.storage.survey import Survey
 from swarmpy.errors import Conflict, OutcomeUnknown, StorageFull, SwarmPyError, WrongState
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
@@ -26,9 +27,6 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange, Watch
 from swarmpy.task_group import TaskGroup
-
-if TYPE_CHECKING:
-    from swarmpy.manager.brokers.storage import StorageBroker
 
 log = structlog.get_logger()
 
@@ -104,7 +102,7 @@ class Controller(ABC):
     tables: ClassVar[tuple[str, ...]]
     """The tables that the controller watches."""
     kubernetes: KubernetesBackend | None = None
-    storage: StorageBroker | None = None
+    ask_nodes: Callable[[Survey], Awaitable[None]] | None = None
     """The leader sets both before `run`."""
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:

@@ -40,6 +40,7 @@ from swarmpy.manager.storage.users import (
     tasks_of,
     volume_users,
 )
+from swarmpy.manager.version_gate import gets_raft_log
 from swarmpy.pb.objects_pb2 import Service, Task, Volume
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
@@ -179,11 +180,15 @@ class DataLocator(Controller):
                 has_paths = any(any(True for _ in bind_mounts(spec)) for spec in specs)
                 has_paths |= bool(names and self.store.view.volumes.by("kind", "binds_path"))
                 return [*names, HOST_PATHS] if has_paths else names
-            case _ if self._current_settings() != self._settings:
-                return self.keys(self.store.view)
             case _:
+                may_differ = change.table == "clusters" or any(map(gets_raft_log, rows))
+                if may_differ and self._current_settings() != self._settings:
+                    return self.keys(self.store.view)
+                has_paths = bool(self.store.view.services.among("has_bind_mount", ["yes"])) or bool(
+                    self.store.view.volumes.among("kind", ["host_path", "binds_path"])
+                )
                 states = {row.status.state for row in rows} if change.table == "nodes" else ()
-                return [HOST_PATHS] if len(states) > 1 or len(rows) == 1 else []
+                return [HOST_PATHS] if has_paths and (len(states) > 1 or len(rows) == 1) else []
 
     def affected_keys_for_tasks(
         self, service_id: str, changes: Sequence[RowChange]
@@ -197,7 +202,7 @@ class DataLocator(Controller):
             actions = tuple(_path_steps(view, survey))
         else:
             actions = binding_actions(view, key, survey, now_ms)
-        if survey.unasked and self.storage is not None:
+        if survey.unasked and self.ask_nodes is not None:
             self._survey.unasked |= survey.unasked
             self._waiting[key] = None
             return Decision()
@@ -206,7 +211,7 @@ class DataLocator(Controller):
         return Decision(actions, now_ms + VERIFY_MS if is_unverified else None)
 
     async def gather(self) -> Iterable[str]:
-        if not self._waiting or self.storage is None:
+        if not self._waiting or self.ask_nodes is None:
             if not self._has_work:
                 self._survey = Survey()  # facts soon become outdated
             return ()
@@ -217,6 +222,6 @@ class DataLocator(Controller):
         if not are_connected(self.store.view):
             connecting = self.store.until(are_connected, ("nodes",))
             await wait_for_either(connecting, self._clock.sleep(CONNECT_WAIT_S))
-        await self.storage.complete(self._survey)
+        await self.ask_nodes(self._survey)
         keys, self._waiting = self._waiting, {}
         return keys

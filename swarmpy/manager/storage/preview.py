@@ -156,7 +156,7 @@ class Preview:
         for one in self._volumes:
             yield from notes.volume_notes(one, will_move=self._will_move(one.after))
             group = filter(None, map(self.find, group_of([one.after], state).keys))
-            yield from notes.policy_notes(one, group, nodes.values(), view.repositories)
+            yield from notes.policy_notes(one.after, nodes.values(), view.repositories, group)
         if self._paths is not None:
             uses = [
                 use for key, use in path_uses(self._path_state).items() if key[0] in self._after

@@ -14,16 +14,14 @@ from swarmpy.core.model.volumes import (
     workloads_using,
 )
 from swarmpy.core.storage.volumes.binding import VolumeUsers
-from swarmpy.manager.version_gate import managers_lacking
+from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
 from swarmpy.store.view import View
 
 
 def records_locations(view: View) -> bool:
     """Return whether every manager can handle the rows of host paths and anonymous volumes."""
-    if any(DATA_LOCATIONS.name in cluster.required_capabilities for cluster in view.clusters):
-        return True
-    return not managers_lacking(view, "", DATA_LOCATIONS)
+    return may_use(view, DATA_LOCATIONS)
 
 
 def as_service(cron_job: CronJob) -> Service:

@@ -66,7 +66,7 @@ from swarmpy.runtime.host_resources import host_generic_resources
 from swarmpy.runtime.pause.docker import DockerHold
 from swarmpy.runtime.pause.pauses import Pauses
 from swarmpy.runtime.storage.btrfs.lazy import LazyPools
-from swarmpy.runtime.storage.host_paths import PathInspector, create_path
+from swarmpy.runtime.storage.host_paths import create_path
 from swarmpy.runtime.storage.survey import PathSurveyor
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
 
@@ -100,7 +100,6 @@ class DockerRuntime:
         self.image_store = DockerImageStore(self._engine)
         self._events = EventWatch(self._engine, node_id, clock)
         self._sampler = UsageSampler(self._engine, self._containers)
-        self._paths = PathInspector()
         self._surveyor = PathSurveyor()
         self._exits = ExitCauses(self._engine, clock)
         self._hold = DockerHold(self._engine, directory / "paused", clock)
@@ -166,7 +165,8 @@ class DockerRuntime:
         return await self._storage.inventory(measure=measure)
 
     async def inspect_paths(self, paths: Sequence[str]) -> Mapping[str, PathState.ValueType]:
-        return await self._paths.inspect(paths) if self._engine.is_local else {}
+        found = await self._surveyor.survey(paths) if self._engine.is_local else {}
+        return {path: facts.state for path, facts in found.items()}
 
     async def create_path(self, new: NewPath) -> None:
         if not self._engine.is_local:
@@ -322,7 +322,7 @@ class DockerRuntime:
         return await self._containers.anonymous_volumes.reports(names)
 
     async def survey(self, keys: Sequence[str]) -> Mapping[str, DataFacts]:
-        paths = {key: key for key in keys if key.startswith("/")}
+        paths = [key for key in keys if key.startswith("/")]
         names = [key for key in keys if key not in paths]
         found = await survey_volumes(self._engine, names) if names else {}
         return found | (await self._surveyor.survey(paths) if self._engine.is_local else {})

@@ -6,7 +6,6 @@ directory itself may be a link, because no task can replace it.
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
 import posixpath
@@ -14,7 +13,7 @@ import shutil
 import stat
 import zlib
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 
@@ -34,29 +33,8 @@ from swarmpy.pb.binds_pb2 import (
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping
 from swarmpy.runtime.storage.volume_tree import descriptor_path
 
-INSPECTION_TIMEOUT_S = 3.0
 UNFINISHED = ".swarmpy-new-"
 """Starts the name of a path while its content is being written."""
-
-
-class PathInspector:
-    """A path on an unresponsive network share is unknown, and occupies at most one thread."""
-
-    def __init__(self) -> None:
-        self._running: dict[str, asyncio.Future[PathState.ValueType]] = {}
-
-    async def inspect(self, paths: Sequence[str]) -> dict[str, PathState.ValueType]:
-        loop = asyncio.get_running_loop()
-        self._running = {path: one for path, one in self._running.items() if not one.done()}
-        for path in set(paths) - self._running.keys():
-            self._running[path] = loop.run_in_executor(None, path_state, path)
-        futures = {path: self._running[path] for path in paths}
-        if futures:
-            await asyncio.wait(futures.values(), timeout=INSPECTION_TIMEOUT_S)
-        return {
-            path: future.result() if future.done() else PATH_STATE_UNKNOWN
-            for path, future in futures.items()
-        }
 
 
 @contextmanager

@@ -7,7 +7,7 @@ import hashlib
 import os
 import re
 import stat
-from collections.abc import Callable, Mapping
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -53,17 +53,15 @@ def path_facts(path: str) -> DataFacts:
 class PathSurveyor:
     """A path on an unresponsive share is unknown, and occupies at most one thread."""
 
-    def __init__(self, inspect: Callable[[str], DataFacts] = path_facts) -> None:
-        self._inspect = inspect
+    def __init__(self) -> None:
         self._running: dict[str, asyncio.Future[DataFacts]] = {}
 
-    async def survey(self, paths: Mapping[str, str]) -> dict[str, DataFacts]:
-        """Return the facts of each path under its key."""
+    async def survey(self, paths: Sequence[str]) -> dict[str, DataFacts]:
         loop = asyncio.get_running_loop()
         self._running = {path: one for path, one in self._running.items() if not one.done()}
-        for path in set(paths.values()) - self._running.keys():
-            self._running[path] = loop.run_in_executor(None, self._inspect, path)
-        futures = {key: self._running[path] for key, path in paths.items()}
+        for path in set(paths) - self._running.keys():
+            self._running[path] = loop.run_in_executor(None, path_facts, path)
+        futures = {path: self._running[path] for path in paths}
         if futures:
             await asyncio.wait(futures.values(), timeout=TIMEOUT_S)
         unknown = DataFacts(state=PATH_STATE_UNKNOWN)

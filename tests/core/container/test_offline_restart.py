@@ -19,12 +19,11 @@ TMPFS = Volume(spec=VolumeSpec(options={"type": "tmpfs", "device": "tmpfs"}))
 HOST_PATH = Mount(type=MOUNT_TYPE_BIND, source="/mnt/data")
 
 
-def ban(mode="replicated", volumes=(), mounts=(), constraints=(), local=()):
+def ban(mode="replicated", volumes=(), mounts=(), constraints=()):
     task = Task(spec=task_spec(constraints=constraints), slot=0 if "global" in mode else 1)
     task.node_id = "n1"
     task.name = "db-0" if mode == "stateful" else ""
     task.spec.containers[0].mounts.extend(mounts)
-    task.local_volumes.extend(local)
     service = Service()
     getattr(service.spec, mode).SetInParent()
     return offline_restart_ban(task, service, volumes)
@@ -35,7 +34,6 @@ def ban(mode="replicated", volumes=(), mounts=(), constraints=(), local=()):
     [
         {},
         {"volumes": [BOUND]},
-        {"mounts": [Mount(source="undeclared")], "local": ["undeclared"]},
         {"volumes": [PER_NODE, TMPFS]},
         {"mode": "stateful", "volumes": [BOUND]},
         {"mode": "stateful", "constraints": ["node.hostname == a"]},

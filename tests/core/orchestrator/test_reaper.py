@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from swarmpy.core.model.actions import DeleteRow, DeleteTask, EndTask, SetDesiredState
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.orchestrator.eviction import ORPHANED_AFTER_MS, orphan_tasks
-from swarmpy.core.orchestrator.reaper import StackOwnedObject, is_slot_removed, reap, reap_stack
+from swarmpy.core.orchestrator.reaper import StackOwnedObject, reap, reap_stack
 from swarmpy.pb.objects_pb2 import Config, Network, Node, Secret, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec
 from swarmpy.pb.types_pb2 import (
@@ -211,22 +211,3 @@ def test_stopped_tasks_are_orphaned_when_their_node_has_been_down_for_a_day() ->
     row = task(on="down", state=TASK_STATE_RUNNING, desired=TASK_STATE_SHUTDOWN)
     decision = orphan_tasks("down", DOWN, [row], ORPHANED_AFTER_MS)
     assert pick(decision, EndTask)[0].error == "node down has been down for a day"
-
-
-@pytest.mark.parametrize(
-    ("replicas", "filled", "number", "is_removed"),
-    [
-        (2, [1, 2], 2, False),
-        (1, [1], 2, True),
-        (1, [2], 1, True),
-        (2, [2], 1, False),
-        (0, [], 1, True),
-    ],
-)
-def test_a_slot_exists_while_it_has_tasks_or_is_about_to_be_filled(
-    replicas: int, filled: list[int], number: int, is_removed: bool
-) -> None:
-    owner = Service()
-    owner.spec.replicated.replicas = replicas
-    tasks = [Task(slot=slot) for slot in filled]
-    assert is_slot_removed(number, owner, tasks) is is_removed

@@ -184,7 +184,7 @@ def test_two_services_do_not_share_a_volume_when_their_names_collide() -> None:
 
 def test_a_node_scoped_volume_does_not_restrict_placement() -> None:
     cluster = ToyCluster()
-    declare(cluster, VOLUME_SCOPE_NODE)
+    declare(cluster, VOLUME_SCOPE_NODE, per_node=True)
     cluster.deploy(service_spec("web", replicas=3, task=with_data()))
     cluster.settle()
     assert sorted(cluster.view.volumes.get("v-data").node_ids) == ["n1", "n2", "n3"]

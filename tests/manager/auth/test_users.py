@@ -8,6 +8,7 @@ import pytest
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL
+from swarmpy.daemon.diagnostics.cluster_checks import unconfined_accounts
 from swarmpy.errors import (
     AlreadyExists,
     DaemonUnreachable,
@@ -257,6 +258,15 @@ async def test_a_namespace_without_a_level_gets_baseline(label, default, flag, a
     added = await Users(ctx).add_user(request)
     assert (added.pod_security, added.changed_pod_security) == (applies, label != after)
     assert ctx.store.view.stacks.get("s").labels.get(ENFORCE_LABEL) == after
+
+
+async def test_a_viewer_changes_no_level_until_it_may_edit(swarm):
+    for role in ("view", ""):
+        await swarm.admin.add_user("al", "a", role=role)
+        assert level(swarm) is None
+    assert "system:serviceaccount:a:al" not in unconfined_accounts(swarm.store.view)
+    await swarm.admin.add_user("al", "a", role="edit")
+    assert level(swarm) == "baseline"
 
 
 async def test_an_admin_sets_only_the_default_level(swarm):

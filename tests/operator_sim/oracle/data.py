@@ -17,7 +17,10 @@ from tests.operator_sim.oracle.history import Data, History, last_result, volume
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
 from tests.operator_sim.scenario import STACK, Mount, Service
 
-OTHER_DATA = r"empty|separate copy|own copy|other data|stays? (on|behind)"
+OTHER_DATA = r"starts? (empty|on other data)"
+"""What announces that an edit leads to other data."""
+OTHER_COPY = r"separate (copy|directory)|find other data|cannot tell whether"
+"""What announces that tasks on different nodes do not share the data."""
 ACCIDENTS = {"power-cut", "unplug", "lose", "engine", "chaos"}
 """After these faults, a failover may lose what the standby does not have."""
 
@@ -75,7 +78,10 @@ def violations(history: History) -> Iterator[Violation]:
     by_data = uses_by_data(history)
     for data, uses in by_data.items():
         losses = [*_requested_losses(history, data), *_failover_losses(history, data, uses)]
-        yield from itertools.islice(_missing(history, uses, losses), 1)
+        if data.kind == "anonymous":
+            yield from _not_inherited(history, uses, losses)
+        else:
+            yield from itertools.islice(_missing(history, uses, losses), 1)
         yield from itertools.islice(_deleted(history, uses, losses), 1)
         yield from itertools.islice(_two_writers(history, uses), 1)
         yield from itertools.islice(_leftover_ignored(history, data, uses), 1)
@@ -147,13 +153,44 @@ def _missing(history: History, uses: list[Use], losses: list[Loss]) -> Iterator[
                 yield _missing_data(history, earlier, reader, message)
 
 
+def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Iterator[Violation]:
+    """Compare each task of a slot with the one that it replaces, which has written last.
+
+    A warning excuses a task only in the circumstances that it describes, and no later task.
+    """
+    for index, reader in enumerate(uses):
+        at_s = reader.task.started_s
+        before = [one for one in uses[:index] if one.writes_s and one.writes_s[0] < at_s]
+        if not before:
+            continue
+        # Of two tasks that overlap, an update keeps the later one unless that has ended first.
+        earlier = max(before, key=lambda one: (min(one.task.ended_s, at_s), one.task.started_s))
+        expected, found = _kept(earlier, at_s, losses), reader.found.get(earlier.file, 0)
+        if found >= expected:
+            continue
+        facts = _circumstances(history, earlier, at_s)
+        faults = history.faults(earlier.task.started_s, at_s)
+        topics = []
+        if earlier.task.ended_s > at_s and "start-first" in facts:
+            topics.append("starts empty in this update")
+        if earlier.task.node != reader.task.node:
+            if any(one.node in {"", earlier.task.node} for one in faults):
+                topics.append("node is down")
+            if "several-replicas" in facts:
+                topics.append("down, drained or unable")
+        message = f"{reader} found {found} of the {expected} records of {earlier}"
+        yield _missing_data(history, earlier, reader, message, "|".join(topics) or "$^")
+
+
 def _is_split(earlier: Use, later: Use) -> bool:
     """Return whether a task that only reads keeps running where it cannot see the writes."""
     keeps_running = earlier.task.ended_s > later.task.started_s + 10
     return not earlier.writes_s and keeps_running and earlier.task.node != later.task.node
 
 
-def _missing_data(history: History, earlier: Use, reader: Use, message: str) -> Violation:
+def _missing_data(
+    history: History, earlier: Use, reader: Use, message: str, topic: str = OTHER_COPY
+) -> Violation:
     at_s, message = reader.task.started_s, f"at {reader.mount.target}, {message}"
     row = volume_row(last_result(history.run, at_s), reader.data.name)
     periods = history.between(earlier.task.started_s, at_s)
@@ -166,7 +203,7 @@ def _missing_data(history: History, earlier: Use, reader: Use, message: str) -> 
     facts = _circumstances(history, earlier, at_s) | circumstances(
         "same-node" if earlier.task.node == reader.task.node else "other-node"
     )
-    return Violation(1, "missing-data", at_s, message, facts, Excuse(reader.names, OTHER_DATA))
+    return Violation(1, "missing-data", at_s, message, facts, Excuse(reader.names, topic))
 
 
 def _circumstances(history: History, use: Use, at_s: float) -> frozenset[str]:
@@ -288,5 +325,5 @@ def _leftover_ignored(history: History, data: Data, uses: list[Use]) -> Iterator
                     other_node=use.task.node != period.result.node,
                     pinned=any(file.volume(use.mount.source).is_pinned for file in history.files),
                 ),
-                Excuse(use.names, OTHER_DATA),
+                Excuse(use.names, OTHER_COPY),
             )

@@ -84,7 +84,7 @@ def add(  # noqa: PLR0913  # one parameter per option
         typer.Option(
             metavar="LEVEL",
             help="Level to enforce in the namespace: privileged, baseline or restricted. "
-            "Default: baseline, if it has no level.",
+            "Default: baseline, if it has no level and the role allows more than view.",
         ),
     ] = "",
     ttl: Annotated[

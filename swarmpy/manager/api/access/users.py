@@ -17,6 +17,7 @@ from swarmpy.core.auth.users import (
     check_user_name,
     excess,
     member_permission,
+    only_views,
 )
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import AlreadyExists, InvalidInput, NotFound, PermissionDenied, TokenRefused
@@ -105,7 +106,7 @@ class Users:
                         credential_ttl_s=request.credential_ttl_s or CREDENTIAL_TTL_S,
                     )
                 )
-            level, is_changed = _set_pod_security(tx, stack, request.pod_security)
+            level, is_changed = _set_pod_security(tx, stack, request)
             identity = NodeIdentity.read(certificate_pem, key_pem, roots_pem)
             return AddUserResponse(
                 user=User(account_id=account_id),
@@ -321,12 +322,17 @@ def _require_no_escalation(view: View, stack: Stack, request: AddUserRequest) ->
         )
 
 
-def _set_pod_security(tx: Transaction, stack: Stack, wanted: str) -> tuple[str, bool]:
+def _set_pod_security(tx: Transaction, stack: Stack, request: AddUserRequest) -> tuple[str, bool]:
     """Return the level that applies to members, and whether the namespace's label was changed."""
     labelled = level_of(stack.labels, ENFORCE_LABEL)
     default = tx.view.cluster.spec.default_pod_security
     current = labelled or ("" if default == PRIVILEGED else default)
-    if not wanted and current:
+    wanted = request.pod_security
+    bound = rights_of_user(tx.view, f"{USER_PREFIX}{stack.name}:{request.name}").grants
+    grants = [grant for grant in bound if grant.namespace in {"", stack.name}]
+    if request.role:
+        grants.append(Grant(stack.name, _find_role(tx.view, stack, request.role)[1]))
+    if not wanted and (current or only_views(grants)):
         return current, False
     level = wanted or BASELINE
     if level == labelled:

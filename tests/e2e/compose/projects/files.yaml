@@ -50,7 +50,7 @@ configs:
 - {in: image, run: "echo state >/state/file; echo written", prints: written}
 - {in: borrower, run: cat /named/file, prints: named}
 - {in: lender, run: "echo anonymous >/anonymous/file; echo written", prints: written}
-- {in: borrower, run: "cat /anonymous/file || echo missing", prints: anonymous, swarm: missing, warning: are not shared}
+- {in: borrower, run: "cat /anonymous/file || echo missing", prints: anonymous}
 - up: {RELEASE: "2"}
 - {in: app, run: "echo $RELEASE; cat /named/file /anonymous/file", prints: 2 named anonymous}
 - {in: image, run: "echo $RELEASE; cat /state/file", prints: 2 state}
