@@ -180,17 +180,30 @@ async def anonymous_volumes_pass_to_the_next_task_of_the_slot(host):
 
 
 @check
-async def a_slots_volumes_are_removed_only_when_no_container_mounts_them(host):
+async def an_anonymous_volume_is_reported_with_its_slot_until_it_is_removed(host):
+    async def reported():
+        found = await host.runtime.anonymous_volumes()
+        return next(((one, identity) for one, identity in found if one.target == "/image"), None)
+
     first = await host.run(host.task())
+    report, identity = await reported()
+    assert (report.service_id, report.slot, report.task_id) == (*SLOT, first.id)
+    assert report.mounted
     await host.write(first, "/image", ROW)
     await host.stop(first)
-    await host.runtime.remove_anonymous_volumes(SLOT)
-    assert await host.runtime.anonymous_volume_slots() == {SLOT}
-
     await host.runtime.remove(first.id)
-    await host.runtime.remove_anonymous_volumes(SLOT)
-    assert not await host.runtime.anonymous_volume_slots()
-    assert await host.read(await host.run(host.task()), "/image") == {}
+    report, later = await reported()
+    assert (report.empty, report.mounted, later) == (False, False, identity)
+
+    heir = host.task(slot=7)
+    heir.anonymous_volumes["/image"] = report.name
+    assert await host.read(await host.run(heir), "/image") == ROW
+    fresh = host.task(slot=7)
+    fresh.anonymous_volumes["/image"] = ""
+    await host.stop(heir)
+    assert await host.read(await host.run(fresh), "/image") == {}
+    await host.runtime.remove_volume(Volume(id="v", engine_name=report.name))
+    assert report.name not in [one.name for one, _ in await host.runtime.anonymous_volumes()]
 
 
 @check
@@ -219,7 +232,7 @@ async def a_kubernetes_pod_keeps_no_anonymous_volumes(host):
         await host.runtime.start(task.id, "main")
         assert await host.read(task, "/image") == {}
         await host.write(task, "/image", ROW)
-    assert not await host.runtime.anonymous_volume_slots()
+    assert not await host.runtime.anonymous_volumes()
 
 
 @check

@@ -1,13 +1,10 @@
-"""How the nodes pass on a slot's anonymous volumes, and when they remove them."""
+"""How the nodes pass on a slot's anonymous volumes. test_data.py has the leader's part."""
 
 import pytest
 
-from swarmpy.core.model.slots import slot_id
 from swarmpy.core.model.task import is_running
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
-    RemoveServiceRequest,
-    ScaleServiceRequest,
     UpdateServiceRequest,
 )
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST, UPDATE_ORDER_STOP_FIRST
@@ -49,41 +46,5 @@ def test_an_update_keeps_the_data_or_the_task_has_a_warning(order, found):
         assert new.id != old.id
         assert runtime.files_at(new.id, "/data") == found
         assert any("/data starts empty" in text for text in new.status.warnings) == (not found)
-
-    simulate(scenario)
-
-
-def test_they_are_removed_with_a_slot_that_is_scaled_away():
-    async def scenario(swarm):
-        view, runtime = await deploy(swarm, 2)
-        assert [task.status.has_anonymous_volumes for task in view.tasks] == [True, True]
-        request = ScaleServiceRequest(service="cache", replicas=1)
-        await swarm.client().ScaleService(request, timeout=15)
-        await swarm.run_for(20)
-        [task] = view.tasks
-        assert runtime.anonymous_slots == {slot_id(task)}
-
-    simulate(scenario)
-
-
-def test_they_outlast_the_task_history_and_go_with_the_service_while_the_node_is_down():
-    async def scenario(swarm):
-        view, runtime = await deploy(swarm, 1)
-        for version in range(8):
-            spec = cache("m1", image=f"demo:{version}")
-            await swarm.client().UpdateService(
-                UpdateServiceRequest(service="cache", spec=spec), timeout=15
-            )
-            await swarm.run_for(3)
-        await swarm.run_for(70)
-        assert not view.tasks.by("node_id", "w1")
-        assert runtime.anonymous_slots
-
-        await swarm.stop("w1")
-        await swarm.client().RemoveService(RemoveServiceRequest(service="cache"), timeout=15)
-        await swarm.run_for(30)
-        assert not swarm.hosts["m1"].runtime.anonymous_slots
-        swarm.restart("w1")
-        await swarm.until(lambda: not runtime.anonymous_slots, 20, "w1 has removed the volume")
 
     simulate(scenario)

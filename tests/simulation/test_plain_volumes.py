@@ -1,7 +1,5 @@
 """Volumes without a scope in a simulated swarm: a task starts on its predecessor's data."""
 
-from dataclasses import replace
-
 import pytest
 
 from swarmpy.core.model.task import is_serving
@@ -25,7 +23,6 @@ from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_FAILED
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
-from swarmpy.testing.fake_runtime import FakeRuntime
 from swarmpy.testing.settled import unfinished_work
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
@@ -189,18 +186,14 @@ async def test_a_volume_that_is_only_mounted_is_bound_too_and_can_be_declared_la
     assert (scene.nodes(), scene.read(), scene.volume.implicit) == ([other(node)], b"row", False)
 
 
-def test_a_mounted_name_with_external_storage_is_not_bound(monkeypatch):
-    local = FakeRuntime.stored_volumes
-
-    async def on_nfs(runtime):
-        return [replace(volume, is_local=False) for volume in await local(runtime)]
-
-    async def scenario(scene):
-        await scene.call("CreateService", api.CreateServiceRequest(spec=user()), wait_s=20)
-        assert (len(scene.nodes()), list(scene.view.volumes)) == (1, [])
-
-    monkeypatch.setattr(FakeRuntime, "stored_volumes", on_nfs)
-    simulated(scenario)()
+@simulated
+async def test_a_mounted_name_with_external_storage_is_not_bound(scene):
+    for node in WORKERS:
+        data = scene.swarm.hosts[node].runtime.volume_data
+        data.create_external("s_data", options={"type": "nfs"})
+    await scene.call("CreateService", api.CreateServiceRequest(spec=user(replicas=2)))
+    assert (scene.nodes(), scene.volume.binding) == (["w1", "w2"], o.VOLUME_BINDING_SHARED)
+    assert [dict(task.volumes) for task in scene.tasks()] == [{}, {}]
 
 
 @simulated
@@ -350,12 +343,17 @@ def through_docker_api():
     return spec
 
 
+def spread():
+    spec = user(replicas=2)
+    spec.task.placement.max_replicas_per_node = 1
+    return spec
+
+
 NOT_BOUND = {
     "an explicit scope": ([user()], {"per_node": True}, 0),
     "NFS": ([user()], {"options": {"type": "nfs", "device": ":/x"}}, 0),
-    "only readers": ([user(read_only=True)], {}, 0),
     "the Docker API": ([through_docker_api()], {}, 0),
-    "several replicas": ([user(replicas=2)], {}, PER_NODE),
+    "one replica for each node": ([spread()], {}, PER_NODE),
     "a global service": ([user(), user("agent", replicas=None)], {}, PER_NODE),
     "conflicting constraints": ([user("db", on("w1")), user("web", on("w2"))], {}, PER_NODE),
 }
@@ -448,7 +446,7 @@ def test_the_scope_changes_in_place(first):
 
 @simulated
 async def test_a_volume_in_use_on_several_nodes_cannot_be_pinned(scene):
-    await scene.deploy(user(replicas=2))
+    await scene.deploy(spread())
     with pytest.raises(StateConflict, match="separate copies of it on 2 nodes"):
         await scene.deploy(user(replicas=2), scope=VOLUME_SCOPE_PINNED)
 

@@ -369,7 +369,7 @@ async def test_all_volumes_of_a_task_fail_over_and_each_needs_a_standby_for_that
     scene.source = standby
     await protected(scene)
     await lose_source(scene)
-    with pytest.raises(WrongState, match="also need volume 'index', which has no standby"):
+    with pytest.raises(WrongState, match="also need volume index, which has no standby"):
         await fail_over(scene, force=True)
     scene.swarm.restart(scene.source)
     await set_standby(scene, POLICY, "index")

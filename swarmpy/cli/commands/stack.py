@@ -36,7 +36,7 @@ from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
-from swarmpy.cli.output.volumes import listed_volumes, report_removed
+from swarmpy.cli.output.volumes import listed_volumes, report_removed, warn_if_renamed
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
@@ -172,6 +172,8 @@ def deploy(
     loaded, builder = _load(name, files, profiles, flags)
     with SyncClient.connect() as client:
         response = _submit(client, loaded, flags, builder)
+        if name is None:
+            warn_if_renamed(client, response.stack.name, response.changes)
         for change in response.changes:
             render.echo(f"{change.action:9} {change.kind} {change.name}")
         for note in response.bind_notes:
@@ -275,6 +277,8 @@ def _show_plan(
         loaded, builder = _load(name, files, profiles, flags)
         with SyncClient.connect() as client:
             response = _submit(client, loaded, flags, builder)
+            if name is None:
+                warn_if_renamed(client, response.stack.name, response.changes)
     differs = show_changes(response.changes)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")

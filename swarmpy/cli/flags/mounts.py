@@ -10,7 +10,8 @@ import typer
 from swarmpy.cli.flags.base import merge
 from swarmpy.cli.flags.parse import long_form, size_bytes
 from swarmpy.cli.go_flags import BOOLEANS
-from swarmpy.core.validation.mounts import DATA_POLICIES, effective_tmpfs_options, mount_path
+from swarmpy.core.model.pod import mount_path
+from swarmpy.core.validation.mounts import DATA_POLICIES, effective_tmpfs_options
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME, Mount
 

@@ -27,10 +27,10 @@ from swarmpy.cli.flags.ports import is_loopback, ports
 from swarmpy.cli.flags.service import ChangeFlags, SpecFlags
 from swarmpy.cli.flags.unsupported import REGISTRY_AUTH_WARNING
 from swarmpy.cli.output.messages import warn
+from swarmpy.core.model.pod import mount_path
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.model.service import SCALABLE_MODES, resize
 from swarmpy.core.update.strategies import clear_batch_settings, set_update_all_at_once
-from swarmpy.core.validation.mounts import mount_path
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
@@ -18,6 +18,7 @@ from swarmpy.core.model.volumes import (
     nonlocal_data_reason,
 )
 from swarmpy.errors import PermissionDenied
+from swarmpy.pb.control_pb2 import StackChange
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 
@@ -28,6 +29,23 @@ def listed_volumes(client: SyncClient, *, node: str = "", stack: str = "") -> li
         return [summary.volume for summary in client.volumes(node=node, stack=stack)]
     except PermissionDenied:
         return []
+
+
+def warn_if_renamed(client: SyncClient, stack: str, changes: Sequence[StackChange]) -> None:
+    """Warn if a new stack, named after its directory, may be another one under a new name."""
+    new = {one.name.removeprefix(f"{stack}_") for one in changes if one.kind == "volume"}
+    if not new or any(one.action != "created" for one in changes):
+        return
+    others: dict[str, set[str]] = {}
+    for volume in filter(is_bound, listed_volumes(client)):
+        for key in (key for key in new if volume.spec.name.endswith(f"_{key}") and volume.stack_id):
+            others.setdefault(volume.spec.name.removesuffix(f"_{key}"), set()).add(key)
+    if same := sorted(name for name, keys in others.items() if keys == new and name != stack):
+        render.warn(
+            f"{stack} is a new stack with its own volumes; if its directory was called "
+            f"{' or '.join(same[:3])}, the data stays in that stack's volumes; to keep using it, "
+            f"add `name: {same[0]}` to the Compose file"
+        )
 
 
 def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:

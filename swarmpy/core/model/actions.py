@@ -273,8 +273,6 @@ class BindVolume:
     volume: Volume
     task_ids: tuple[str, ...]
     """The tasks that have mounted it while it was not recorded."""
-    source: str = ""
-    """Its key in `Task.volumes`, if that is not its name."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,8 @@ containers of a pod share a sandbox (network and IPC namespaces) that outlives e
 
 from __future__ import annotations
 
+import posixpath
+import re
 from collections.abc import Iterable, Iterator
 
 from swarmpy.pb.specs_pb2 import (
@@ -62,6 +64,11 @@ def all_containers(spec: TaskSpec) -> Iterator[ContainerSpec]:
     """Yield every container of a task, init containers first."""
     yield from spec.init_containers
     yield from spec.containers
+
+
+def mount_path(target: str) -> str:
+    """Return the normalized form of a mount's target, which is its key in `ContainerSpec.data`."""
+    return posixpath.normpath(re.sub("^/+", "/", target))
 
 
 def has_sub_paths(spec: TaskSpec) -> bool:

@@ -33,6 +33,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import has_completed, is_serving, occupies_slot, should_run
 from swarmpy.core.status.replicas import Replicas, ReplicaState, failing_task_id, is_updated
+from swarmpy.core.storage.writers import takes_over_data
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
@@ -155,8 +156,9 @@ def record_dependencies(
     if is_restored(service) or any(is_current_version(service, task) for task in tasks):
         return [SetDependencyStatus(service.id, met)]
     failures = dict(_rolled_back(service, find, deployed))
-    for dependency in unmet_dependencies(service, find, tasks_of, node_of):
-        name = dependency.service
+    unmet = (one.service for one in unmet_dependencies(service, find, tasks_of, node_of))
+    # One that takes over this service's data waits for it, so this one cannot wait too.
+    for name in (name for name in unmet if not takes_over_data(find(name), service, tasks)):
         if (other := find(name)) is not None:
             failures.setdefault(name, _failure(other, list(tasks_of(other))))
         elif not tasks:

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, count, islice
 
-from swarmpy.core.model.actions import Action, CreateTask, Decision, batch_steps
+from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
 from swarmpy.core.model.slots import Slot, SlotKey, occupied_slots
 from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import (
@@ -23,6 +23,7 @@ from swarmpy.core.orchestrator.eviction import (
 from swarmpy.core.orchestrator.reaper import removal_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, new_tasks
 from swarmpy.pb.objects_pb2 import Node, Service, Task
+from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
 
 def reconcile(
@@ -50,7 +51,7 @@ def reconcile(
     may_fill = may_start and can_create_tasks(service)
     return batch_steps(
         chain(
-            (step for slot in surplus for step in removal_steps(slot.tasks)),
+            (step for slot in surplus for step in _vacate(slot, is_stop=not desired)),
             eviction_steps(service, kept, nodes, now_ms, find_volume),
             _fill(service, occupied, desired - len(occupied)) if may_fill else (),
         ),
@@ -65,6 +66,13 @@ def reconcile(
             default=None,
         ),
     )
+
+
+def _vacate(slot: Slot, *, is_stop: bool) -> Iterator[tuple[Action, ...]]:
+    """Scaling to 0 is how a service is stopped, so its tasks stay as history, with their logs."""
+    if not is_stop or slot.tasks[-1].spec.HasField("pod"):
+        return removal_steps(slot.tasks)
+    return ((SetDesiredState(task.id, TASK_STATE_SHUTDOWN),) for task in slot.holders)
 
 
 def _fill(

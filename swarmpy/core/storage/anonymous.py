@@ -19,12 +19,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from swarmpy.core.model.actions import Action, BindVolume, DeleteRow, RemoveVolume
 from swarmpy.core.model.events import node_name, volume_event
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.model.task import is_live, should_run
 from swarmpy.core.model.volumes import is_moving, workload_of
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.storage.volumes.reattach import owner_id, stop_waiting
-from swarmpy.core.validation.mounts import mount_path
 from swarmpy.pb.dispatcher_pb2 import AnonymousVolumeReport
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import DATA_POLICY_DISPOSABLE, ContainerSpec, TaskSpec
@@ -125,7 +124,7 @@ def observe(
     one.mounted = report.mounted
     if changed != row:
         users = (task.id,) if task is not None and is_new_user and is_live(task) else ()
-        yield BindVolume(changed, users, report.name)
+        yield BindVolume(changed, users)
 
 
 def _new_row(report: AnonymousVolumeReport, identity: str, node_id: str, owner: Task) -> Volume:

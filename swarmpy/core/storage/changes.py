@@ -7,13 +7,12 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from swarmpy.core.model.events import node_name
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.model.volumes import VolumeLookup, is_derived, path_key
 from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
 from swarmpy.core.storage.model import Data, Location, data_of, overlaps
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import budgets, has_budgets
-from swarmpy.core.validation.mounts import mount_path
 from swarmpy.pb.objects_pb2 import Node, Service, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
@@ -47,7 +46,7 @@ def _mounts(service: Service, find: VolumeLookup) -> dict[str, _Mounted]:
     """Return a workload's named volumes and host paths by mount path."""
     name, found = service.spec.name, {}
     for data in data_of(service.spec.task, find):
-        if data.key and data.location is not Location.NOWHERE:
+        if data.key:
             row = find(path_key(name, data.mount.source) if data.path else data.key)
             owner = name if row is not None and row.spec.scope == VOLUME_SCOPE_SLOT else ""
             node_ids = row.node_ids if row is not None and data.path else ()
@@ -81,6 +80,8 @@ def data_warnings(change: DataChange) -> Iterator[str]:
 
 def _has_data(old: _Mounted) -> bool:
     row = old.row
+    if old.data.location is Location.NOWHERE:
+        return False
     return row is None or bool(row.node_ids or old.data.path) or row.spec.scope == VOLUME_SCOPE_SLOT
 
 

@@ -22,7 +22,6 @@ from typing import NamedTuple
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down, is_ready
-from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import VolumeLookup, is_bound
@@ -36,7 +35,7 @@ from swarmpy.core.storage.model import (
     overlaps,
 )
 from swarmpy.core.storage.survey import Survey, copies_in
-from swarmpy.core.storage.volumes.binding import BINDINGS, concurrency, sharing_obstacle
+from swarmpy.core.storage.volumes.binding import BINDINGS, concurrency, last_nodes, sharing_obstacle
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.objects_pb2 import (
@@ -210,7 +209,7 @@ class _Locator:
         ran = [
             one for one in use.workload.tasks if one.status.started_at_ms and _has_mount(one, use)
         ]
-        return sorted(running) or [max(ran, key=oldest_first).node_id] if running or ran else []
+        return sorted(running) or last_nodes(ran)
 
     def _row_for(self, use: PathUse, ran_on: Sequence[str], new: Iterable[PathUse]) -> Volume:
         path, eligible = use.data.path, self._eligible(use)

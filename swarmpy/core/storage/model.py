@@ -13,10 +13,9 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.model.standby import has_standby_on
 from swarmpy.core.model.volumes import VolumeLookup, bound_path, is_network_volume, no_volume
-from swarmpy.core.validation.mounts import mount_path
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_PRESENT
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.specs_pb2 import (

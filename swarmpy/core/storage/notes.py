@@ -53,6 +53,13 @@ from swarmpy.pb.objects_pb2 import (
 class Note(NamedTuple):
     text: str
     is_warning: bool = False
+    is_listed: bool = True
+    """A plan lists it among its notes, and does not warn."""
+
+
+def warning(text: str) -> Note:
+    """Return a note that is a warning in a plan too."""
+    return Note(text, is_warning=True, is_listed=False)
 
 
 class PlannedVolume(NamedTuple):
@@ -130,7 +137,7 @@ def volume_notes(one: PlannedVolume, *, will_move: bool) -> Iterator[Note]:
         and not (planned.node_ids or planned.binding in BINDINGS.values())
     ):
         text = f"no node has the external volume {name}, so it starts empty; check its name"
-        yield Note(text, is_warning=True)
+        yield warning(text)
     where = _names(nodes, planned.node_ids) or "the node of its first task"
     if will_move:
         yield Note(f"volume {name} moves away from {where}, with {services}")
@@ -158,7 +165,7 @@ def _silent_nodes(what: str, facts: Collection[str], nodes: Mapping[str, Node]) 
     if facts and (silent := nodes.keys() - facts):
         where = _names(nodes, silent)
         text = f"cannot tell whether {where} already has data of {what}; any there is not used"
-        yield Note(text, is_warning=True)
+        yield warning(text)
 
 
 def path_notes(
@@ -185,7 +192,7 @@ def path_notes(
                 "a task that changes its node finds other data; to accept that, mark it as "
                 "disposable in x-swarmpy.data"
             )
-            yield Note(text, is_warning=True)
+            yield warning(text)
         elif row.binding == VOLUME_BINDING_BOUND:
             yield from _bound_path_notes(what, row, own, by_row.values(), nodes)
             if not row.id and not any(use.data.mount.node_ids for use in own):
@@ -218,13 +225,13 @@ def _bound_path_notes(
             f"{users} and {', '.join(sorted(apart))} each see a separate copy of {what}, because "
             "they are not on one node; to share it, constrain them to the node that has the data"
         )
-        yield Note(text, is_warning=True)
+        yield warning(text)
     for name in sorted(elsewhere) if row.node_ids else ():
         text = (
             f"{name} sees a separate copy of {what} until it restarts on {where}; if this "
             f"deployment does not change it: swarmpy service update --force {name}"
         )
-        yield Note(text, is_warning=True)
+        yield warning(text)
 
 
 def unrecorded_path_notes(
@@ -243,7 +250,7 @@ def unrecorded_path_notes(
                     f"{service.spec.name} can start on another node and find other data in "
                     f"{data.path}, because {reason}; constrain it to one node"
                 )
-                yield Note(text, is_warning=True)
+                yield warning(text)
 
 
 def policy_notes(
@@ -273,7 +280,7 @@ def policy_notes(
         yield Note(text, is_warning=True)
     elif problem := failover_obstacle(group):
         text = f"volume {spec.name} gets a standby copy, but {problem.error}; {problem.remedy}"
-        yield Note(text, is_warning=True)
+        yield warning(text)
     else:
         yield Note(_standby_text(volume))
 

@@ -105,6 +105,15 @@ class DepartingWriters:
         return {row.spec.name for row in rows if row is not None}
 
 
+def takes_over_data(heir: Service | None, service: Service, tasks: Iterable[Task]) -> bool:
+    """Return whether `heir` mounts data that a service's tasks write, and its new spec gives up."""
+    running = (task for task in tasks if is_live(task) and has_node(task))
+    kept = persistent_sources(service.spec.task)
+    written = {key for task in running for key in written_keys(task.spec)}
+    given_up = (key for key in written if not shared_source([key], kept))
+    return heir is not None and bool(shared_source(given_up, persistent_sources(heir.spec.task)))
+
+
 def persistent_sources(spec: TaskSpec) -> set[str]:
     """Return the named volumes and the host paths that a task mounts."""
     return {

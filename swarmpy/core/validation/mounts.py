@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import posixpath
 import re
 from collections.abc import Collection, Iterable
 
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.pb.specs_pb2 import (
     DATA_POLICY_DISPOSABLE,
@@ -34,11 +33,6 @@ TMPFS_OPTION = re.compile(
 """
 TMPFS_CHOICES = "an option such as exec, suid, dev, noatime, uid=1000, gid=1000 or nr_inodes=10k"
 TMPFS_DEFAULTS = frozenset({"", "defaults", "noexec", "nosuid", "nodev", "private", "rprivate"})
-
-
-def mount_path(target: str) -> str:
-    """Return the normalized form of a mount's target, which is its key in `ContainerSpec.data`."""
-    return posixpath.normpath(re.sub("^/+", "/", target))
 
 
 def effective_tmpfs_options(options: Iterable[str]) -> list[str]:

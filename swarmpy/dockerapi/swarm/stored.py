@@ -17,8 +17,8 @@ from typing import Any
 
 from google.protobuf.message import Message
 
+from swarmpy.core.model.pod import mount_path
 from swarmpy.core.model.service import resize
-from swarmpy.core.validation.mounts import mount_path
 from swarmpy.dockerapi.swarm.from_native import from_native, mode_of
 from swarmpy.dockerapi.swarm.schema import Json, decode_service_spec
 from swarmpy.dockerapi.swarm.to_native import STACK_LABEL, to_native

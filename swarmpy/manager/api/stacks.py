@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
@@ -384,7 +385,7 @@ class Stacks:
             preview = _preview(tx, spec, survey)
             notes = list(dict.fromkeys(preview.notes()))
             for note in notes:
-                if note.is_warning:
+                if note.is_warning and not (request.dry_run and note.is_listed):
                     warn(note.text)
             forecasts = self._forecast(tx, planned, preview) if request.dry_run else []
             return DeployStackResponse(
@@ -392,7 +393,7 @@ class Stacks:
                 changes=planned.changes,
                 index=index,
                 forecasts=forecasts,
-                volume_notes=[note.text for note in notes] if request.dry_run else (),
+                volume_notes=[note.text for note in notes if note.is_listed and request.dry_run],
                 kept_content=bool(request.keep_content),
                 bind_notes=() if binds is None else binds.notes,
                 planned_binds=True,
@@ -524,7 +525,7 @@ class Stacks:
 
 def _preview(tx: Transaction, spec: StackSpec, survey: Survey) -> Preview:
     """Return where the data of a stack that is written to `tx` will be. Raises as `check`."""
-    preview = Preview(tx.view, spec, survey, (row for _, row in tx.volumes.written()))
+    preview = Preview(tx.view, spec, survey, (deepcopy(row) for _, row in tx.volumes.written()))
     preview.check()
     for row in preview.adopted():
         with tx.volumes.edit(row.id) as volume:

@@ -454,7 +454,10 @@ def _store_binding(tx: Transaction, action: BindVolume, ids: IdSource) -> None:
         tx.volumes.create(volume)
     for task_id in action.task_ids:
         with tx.tasks.edit(task_id) as task:
-            task.volumes[action.source or volume.spec.name] = volume.id
+            if volume.HasField("anonymous"):
+                task.anonymous_volumes[volume.anonymous.target] = volume.engine_name
+            source = volume.engine_name if volume.HasField("anonymous") else volume.spec.name
+            task.volumes[source] = volume.id
 
 
 def _edit_other(

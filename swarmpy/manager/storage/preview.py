@@ -134,7 +134,9 @@ class Preview:
         """Give a forecast's task the anonymous volumes of its slot."""
         task.stack_name = self._stack
         rows = self._view.volumes.by("anonymous_slot", f"{task.service_name}.{task.slot}")
+        state = task.status.state
         assign_volumes(task, rows, ())
+        task.status.state = state
 
     def adopted(self) -> Iterator[Volume]:
         """Yield the new pinned volumes that use data which the nodes already have."""
@@ -165,7 +167,7 @@ class Preview:
             is_recorded = records_locations(view) or not self._path_state.nodes
             yield from notes.unrecorded_path_notes(self._after.values(), self.find, is_recorded)
         change = DataChange(self._before, self._after, self._stored, self.find, self._kept(), nodes)
-        yield from (notes.Note(text, is_warning=True) for text in data_warnings(change))
+        yield from map(notes.warning, data_warnings(change))
 
     def _kept(self) -> list[Volume]:
         """Return the stack's anonymous volumes, and its other data that no other stack uses."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from dataclasses import replace
 
-from swarmpy.core.validation.mounts import mount_path
+from swarmpy.core.model.pod import mount_path
 from swarmpy.manifest.reader import EXTENSION, is_null_node
 from swarmpy.manifest.tree import (
     RESET,

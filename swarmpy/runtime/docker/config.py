@@ -16,10 +16,10 @@ from typing import Any, TypeAlias
 from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.step import stop_grace_period_s
 from swarmpy.core.container.template import STACK_LABEL
+from swarmpy.core.model.pod import mount_path
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.network.attachments import is_attachment
-from swarmpy.core.validation.mounts import mount_path
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Network, NetworkAddress, Task
 from swarmpy.pb.specs_pb2 import BlockIo, ContainerSpec, DeviceRate, DeviceRequest, HostOptions

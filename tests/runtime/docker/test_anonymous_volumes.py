@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 from docker import APIClient
 
-from swarmpy.core.model.slots import SlotId
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
@@ -92,7 +91,7 @@ def node(docker_runtime, engine, node_id, image):
 
 
 @pytest.mark.engine
-async def test_volumes_belong_to_the_slot_and_outlive_its_containers(node):
+async def test_volumes_belong_to_the_slot_and_outlive_its_containers(node, engine):
     first, second, third, replica = node.task(), node.task(), node.task(), node.task(slot=2)
     volumes = await node.run(first)
     assert volumes.keys() == {"/data", "/cache"}
@@ -108,11 +107,16 @@ async def test_volumes_belong_to_the_slot_and_outlive_its_containers(node):
     assert await node.prepare(third) == volumes
 
     await node.runtime.remove(third.id)
-    await node.runtime.remove_anonymous_volumes(SlotId("s1", 1))
-    assert not node.existing(volumes)
-    assert await node.runtime.anonymous_volume_slots() == {SlotId("s1", 2)}
+    found = await node.runtime.anonymous_volumes()
+    assert {(one.slot, one.name) for one, _ in found} == {
+        *((1, name) for name in volumes.values()),
+        *((2, name) for name in of_replica.values()),
+    }
+    (Path(engine.inspect_volume(volumes["/data"])["Mountpoint"]) / "row").touch()
     await node.runtime.remove_all()
-    assert not node.existing(of_replica)
+    assert not node.existing(of_replica), "they are empty"
+    assert node.existing(volumes) == {volumes["/data"]}
+    engine.remove_volume(volumes["/data"])
 
 
 @pytest.mark.engine
@@ -130,7 +134,7 @@ async def test_after_a_start_first_update_the_survivor_has_the_slots_volumes(nod
         await node.runtime.remove(task.id)
     kept, superseded = (of_new, of_old) if succeeds else (of_old, of_new)
     assert await node.prepare(node.task()) == kept
-    assert not node.existing(superseded)
+    assert node.existing(superseded) == set(superseded.values())
 
 
 @pytest.mark.engine

@@ -251,7 +251,8 @@ def reconcile(volume: Volume, users: VolumeUsers, state: BindingState) -> tuple[
         return ()
     tasks = users.tasks()
     written = {task.node_id for task in tasks if task.status.started_at_ms}
-    if written.intersection(changed.candidate_node_ids) and written.isdisjoint(changed.node_ids):
+    is_elsewhere = changed.node_ids and written.isdisjoint(changed.node_ids)
+    if is_elsewhere and written.intersection(changed.candidate_node_ids):
         return ()  # a task waits to start on an empty copy, and may never do so
     running = [task for task in tasks if is_live(task) and has_node(task)]
     is_of_driver = changed.implicit and changed.binding == VOLUME_BINDING_SHARED
@@ -317,13 +318,20 @@ def _keep_one_node(volume: Volume, users: VolumeUsers, now_ms: int) -> None:
     """
     copies = list(volume.node_ids)
     ran = [task for task in users.tasks() if task.status.started_at_ms and task.node_id in copies]
-    latest = [max(ran, key=oldest_first).node_id] if ran else []
+    latest = last_nodes(ran) if len(last_nodes(ran)) == 1 else []
     volume.node_ids[:] = users.node_ids() or latest or (copies if len(copies) == 1 else [])
     volume.candidate_node_ids[:] = [key for key in copies if key not in volume.node_ids]
     has_run = any(task.node_id in volume.node_ids for task in ran)
     volume.identity = ANY_IDENTITY if has_run else volume.identity
     if volume.candidate_node_ids:
         volume.confirmed_at_ms = now_ms  # so that none is reattached automatically
+
+
+def last_nodes(tasks: Sequence[Task]) -> list[str]:
+    """Return the nodes on which the slots of the service with the newest task ran last."""
+    newest = max(tasks, key=oldest_first, default=Task())
+    own = (task for task in sorted(tasks, key=oldest_first) if task.service_id == newest.service_id)
+    return sorted(set({task.slot: task.node_id for task in own}.values()))
 
 
 def _unbound(volume: Volume) -> Volume:

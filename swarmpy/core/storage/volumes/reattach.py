@@ -102,8 +102,9 @@ def reconcile(
         if is_ready(holders[0]):
             yield from reattach(volume, holders[0], nodes, tasks, now_ms)
     elif holders:
+        cause = "its node is gone" if volume.node_ids else "it has no node"
         message = (
-            f"its node is gone, and its data is on {_names(holders)}; choose the node that has the "
+            f"{cause}, and its data is on {_names(holders)}; choose the node that has the "
             f"current data: swarmpy volume reattach {volume.spec.name} NODE"
         )
         yield events.volume_event(volume, "VolumeStranded", message, warning=True)

@@ -124,7 +124,7 @@ def _cause(service: Service, node: Node, state: ClusterState) -> str:
     outdated = [task for task in tasks if not is_current_version(service, task)]
     is_updating = not (update_pause_reason(service) or awaits_dependencies(service))
     spec = service.spec.task if is_updating or not outdated else outdated[0].spec
-    if (not tasks or is_job_finished(service)) and not is_drained(node):
+    if (not tasks or (is_job_finished(service) and not outdated)) and not is_drained(node):
         return ""
     if reason := eviction_reason(spec, node, state.now_ms):
         return reason

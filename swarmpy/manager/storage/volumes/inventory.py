@@ -113,7 +113,8 @@ def _candidate_changes(
     """Yield a volume with the identity that the node now has, or with None if it has no data."""
     held = {row.id: row for row in _held(view, inventory)}
     for row in view.volumes.by("candidate_node_id", node_id):
-        if row.id not in held and not row.HasField("host_path"):
+        # Those of a volume without a node come from a survey, which may be newer than this.
+        if row.id not in held and row.node_ids and not row.HasField("host_path"):
             yield row, None
     for row in held.values():
         left_by_moves = (copy.node_id for copy in row.copies if copy.has_volume)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from difflib import get_close_matches
 from itertools import islice
 
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.validation.container import PROPAGATIONS
 from swarmpy.core.validation.mounts import (
     DATA_POLICIES,
@@ -16,7 +16,6 @@ from swarmpy.core.validation.mounts import (
     TMPFS_DEFAULTS,
     TMPFS_OPTION,
     effective_tmpfs_options,
-    mount_path,
 )
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import read_mode

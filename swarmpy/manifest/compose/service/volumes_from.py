@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 from graphlib import CycleError, TopologicalSorter
 from typing import NamedTuple
 
-from swarmpy.core.validation.mounts import mount_path
+from swarmpy.core.model.pod import mount_path
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.service.container_names import unknown_container
 from swarmpy.manifest.compose.service.hooks import PRE_START_PREFIX

@@ -1,0 +1,465 @@
+"""Promise 1 for every kind of mount: a task finds what its predecessor wrote, or it waits."""
+
+import pytest
+
+from swarmpy.core.model.task import has_node, is_live
+from swarmpy.errors import InUse, WrongState
+from swarmpy.pb import control_pb2 as api
+from swarmpy.pb import objects_pb2 as o
+from swarmpy.pb import specs_pb2 as s
+from swarmpy.pb import types_pb2 as t
+from swarmpy.rpc import call_warnings
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
+from swarmpy.testing.builders import service_spec, task_spec
+from swarmpy.testing.settled import unfinished_work
+from swarmpy.testing.simulation import Swarm
+from swarmpy.testing.virtual_loop import run
+from tests.simulation.test_plain_volumes import WORKERS, Scene, on, other
+
+pytestmark = pytest.mark.slow
+
+ROW = {"row": b"1"}
+PATH, ANONYMOUS = "/srv/db", ""
+VOLUMES = [
+    s.VolumeSpec(name="s_data"),
+    s.VolumeSpec(name="s_other"),
+    s.VolumeSpec(name="s_pinned", scope=s.VOLUME_SCOPE_PINNED),
+    s.VolumeSpec(name="s_disk", options={"type": "none", "o": "bind", "device": PATH}),
+    s.VolumeSpec(name="s_sized", options={"size": "1g"}),
+]
+KINDS = ["s_data", "s_pinned", "s_sized", "s_disk", PATH, ANONYMOUS]
+ON_HOST = ["s_disk", PATH]
+
+
+def user(source, name="db", *constraints, replicas=1, version=1, read_only=False, policy=0):
+    task = task_spec(f"demo:{version}", constraints=["node.role == worker", *constraints])
+    kind = t.MOUNT_TYPE_BIND if source.startswith("/") else t.MOUNT_TYPE_VOLUME
+    container = task.containers[0]
+    container.mounts.add(type=kind, source=source, target="/data", read_only=read_only)
+    if policy:
+        container.data["/data"] = policy
+    return service_spec(f"s_{name}", replicas=replicas, task=task)
+
+
+def crowd(node):
+    return service_spec("s_crowd", replicas=4, task=task_spec(constraints=[on(node)]))
+
+
+class DataScene(Scene):
+    def runtime(self, node):
+        return self.swarm.hosts[node].runtime
+
+    async def apply(self, *services, dry_run=False, wait_s=10):
+        """Deploy the stack, and return its notes and warnings as one text."""
+        sources = {mount.source for one in services for mount in one.task.containers[0].mounts}
+        volumes = [volume for volume in VOLUMES if volume.name in sources]
+        spec = s.StackSpec(name="s", services=services, volumes=volumes)
+        self.warnings = []
+        with convert_grpc_errors(), call_warnings.handled_by(self.warnings.append):
+            call = self.swarm.client().DeployStack(
+                api.DeployStackRequest(spec=spec, dry_run=dry_run), timeout=30
+            )
+            self.response = await call_warnings.received(call)
+        await self.swarm.run_for(0 if dry_run else wait_s)
+        return "\n".join((*self.warnings, *self.response.volume_notes))
+
+    def files(self, name="db"):
+        [task] = self.tasks(name)
+        return self.runtime(task.node_id).files_at(task.id, "/data")
+
+    def fill(self, name="db"):
+        self.files(name).update(ROW)
+        return self.nodes(name)[0]
+
+    def anonymous(self):
+        return self.view.volumes.by("kind", "anonymous")
+
+    async def reattach(self, volume, node):
+        await self.call("ReattachVolume", api.ReattachVolumeRequest(volume=volume, node=node))
+
+    async def remove_stack(self, **options):
+        return await self.call("RemoveStack", api.RemoveStackRequest(stack="s", **options), 25)
+
+
+def simulate(scenario):
+    async def main(_rng):
+        async with Swarm(1, managers=1, workers=3) as swarm:
+            for host in swarm.hosts.values():
+                host.runtime.has_other_paths = False
+                host.runtime.directories[PATH] = {}
+            await scenario(DataScene(swarm))
+            assert not list(unfinished_work(swarm.stores()["m1"], swarm.hosts["m1"].clock))
+
+    run(main, 1)
+
+
+def simulated(scenario):
+    return lambda: simulate(scenario)
+
+
+def for_each(*values):
+    def decorate(scenario):
+        @pytest.mark.parametrize("value", values)
+        def test(value):
+            simulate(lambda scene: scenario(scene, value))
+
+        return test
+
+    return decorate
+
+
+@for_each(*KINDS)
+async def test_the_data_outlasts_updates_a_stop_and_the_removal_of_the_stack(scene, source):
+    await scene.apply(user(source))
+    node = scene.fill()
+    for spec in (user(source, version=2), user(source, replicas=0), user(source, version=3)):
+        await scene.apply(spec, crowd(node))
+    assert (scene.nodes(), scene.files()) == ([node], ROW)
+    await scene.apply(crowd(node), wait_s=90)
+    await scene.remove_stack()
+    await scene.apply(crowd(node))
+    await scene.apply(user(source), crowd(node), dry_run=True)
+    assert [dict(one.nodes) for one in scene.response.forecasts] == [{node: 1}]
+    await scene.apply(user(source), crowd(node))
+    assert (scene.nodes(), scene.files(), scene.problems()) == ([node], ROW, {})
+
+
+@for_each(*KINDS[:-1])
+async def test_a_task_waits_while_the_node_of_its_data_is_down(scene, source):
+    await scene.apply(user(source))
+    node = scene.fill()
+    await scene.swarm.stop(node)
+    await scene.swarm.run_for(90)
+    assert {task.node_id for task in scene.view.tasks if is_live(task)} == {node}
+    assert node in scene.problems()["VolumeUnreachable"].cause
+    scene.swarm.restart(node)
+    await scene.swarm.run_for(20)
+    assert (scene.files(), scene.problems()) == (ROW, {})
+
+
+@for_each("s_data", *ON_HOST)
+async def test_replicas_and_a_reader_share_one_copy(scene, source):
+    services = user(source, replicas=3), user(source, "proxy", read_only=True)
+    plan = await scene.apply(*services, dry_run=True)
+    assert "s_db, s_proxy will run there" in plan
+    assert ("scope: node" in plan) == (source == "s_data")
+    await scene.apply(*services)
+    assert scene.nodes() == scene.nodes("proxy") * 3
+
+
+@simulated
+async def test_a_reader_below_a_written_path_runs_with_the_writer(scene):
+    for node in WORKERS:
+        scene.runtime(node).directories[f"{PATH}/public"] = {}
+    await scene.apply(user(PATH), user(f"{PATH}/public", "proxy", replicas=2, read_only=True))
+    assert scene.nodes("proxy") == scene.nodes() * 2
+
+
+def leave(scene, node, source, files):
+    runtime = scene.runtime(node)
+    is_path = source in ON_HOST
+    (runtime.directories[PATH] if is_path else runtime.volume_data.create_external(source)).update(
+        files
+    )
+
+
+@for_each("s_data", "s_pinned", "s_external", *ON_HOST)
+async def test_the_first_task_goes_to_the_data_that_a_node_already_has(scene, source):
+    await scene.apply(crowd("w2"))
+    leave(scene, "w2", source, ROW)
+    leave(scene, "w1", source, {})
+    assert "w2" in await scene.apply(user(source), crowd("w2"), dry_run=True)
+    await scene.apply(user(source), crowd("w2"))
+    assert (scene.nodes(), scene.files(), scene.problems()) == (["w2"], ROW, {})
+
+
+@for_each("s_data", "s_pinned", PATH)
+async def test_several_copies_stop_the_deployment_until_one_is_chosen(scene, source):
+    leave(scene, "w1", source, {"old": b""})
+    leave(scene, "w2", source, ROW)
+    with pytest.raises(WrongState, match="different data on w1, w2") as raised:
+        await scene.apply(user(source))
+    assert f"swarmpy volume reattach {source} NODE" in raised.value.remedy
+    assert not scene.view.stacks
+    await scene.reattach(source, "w2")
+    await scene.apply(user(source))
+    assert (scene.nodes(), scene.files()) == (["w2"], ROW)
+
+
+@for_each("s_data", PATH)
+async def test_a_created_service_waits_for_the_choice(scene, source):
+    leave(scene, "w1", source, {"old": b""})
+    leave(scene, "w2", source, ROW)
+    await scene.call("CreateService", api.CreateServiceRequest(spec=user(source)))
+    assert not any(map(has_node, scene.view.tasks))
+    assert "volume reattach" in scene.problems()["VolumeUnreachable"].remedy
+    await scene.reattach(source, "w2")
+    assert (scene.nodes(), scene.files()) == (["w2"], ROW)
+
+
+@for_each("network", "shared", "disposable", "system")
+async def test_these_paths_tie_no_task_to_a_node(scene, kind):
+    policy = {"shared": s.DATA_POLICY_SHARED, "disposable": s.DATA_POLICY_DISPOSABLE}.get(kind, 0)
+    path = "/var/log" if kind == "system" else PATH
+    for node in scene.swarm.hosts:
+        scene.runtime(node).directories[path] = dict(ROW)
+        scene.runtime(node)._mounts.host_paths.network_paths |= (
+            {"/srv"} if kind == "network" else set()
+        )
+    await scene.apply(user(path, replicas=2, policy=policy))
+    assert (scene.nodes(), scene.warnings) == (["w1", "w2"], [])
+
+
+@simulated
+async def test_the_file_can_say_that_a_network_path_is_local(scene):
+    for node in scene.swarm.hosts:
+        scene.runtime(node)._mounts.host_paths.network_paths.add("/srv")
+    await scene.apply(user(PATH, replicas=2, policy=s.DATA_POLICY_LOCAL))
+    assert len(set(scene.nodes())) == 1
+
+
+@simulated
+async def test_a_policy_on_a_volume_unbinds_it_and_its_removal_binds_it_again(scene):
+    await scene.apply(user("s_data"))
+    node = scene.fill()
+    await scene.apply(user("s_data", policy=s.DATA_POLICY_DISPOSABLE))
+    assert (scene.volume.binding, scene.warnings) == (o.VOLUME_BINDING_DISPOSABLE, [])
+    await scene.apply(user("s_data"))
+    assert (scene.volume.binding, scene.nodes(), scene.files()) == (
+        o.VOLUME_BINDING_BOUND,
+        [node],
+        ROW,
+    )
+
+
+@simulated
+async def test_users_of_a_path_that_cannot_share_a_node_each_keep_their_copy(scene):
+    await scene.apply(user(PATH, "db", on("w1")), user(PATH, "web", on("w2")))
+    assert any("separate copy of /srv/db" in text for text in scene.warnings)
+    scene.fill("web")
+    await scene.apply(user(PATH, "db"), user(PATH, "web"), crowd("w2"))
+    assert (scene.nodes(), scene.nodes("web"), scene.files("web")) == (["w1"], ["w2"], ROW)
+
+
+@simulated
+async def test_a_constraint_leads_away_from_a_path_only_to_a_copy_of_it(scene):
+    await scene.apply(user(PATH, "db", on("w1")))
+    scene.fill()
+    with pytest.raises(WrongState, match="/srv/db is on w1, where the constraints of s_db"):
+        await scene.apply(user(PATH, "db", on("w2")))
+    leave(scene, "w2", PATH, ROW)
+    assert "its earlier data stays in /srv/db on w1" in await scene.apply(
+        user(PATH, "db", on("w2"))
+    )
+    assert (scene.nodes(), scene.files()) == (["w2"], ROW)
+
+
+@simulated
+async def test_a_path_is_reattached_only_while_nothing_writes_to_it(scene):
+    await scene.apply(user(PATH))
+    node = scene.fill()
+    with pytest.raises(InUse):
+        await scene.reattach(PATH, other(node))
+    await scene.set_node(node, t.AVAILABILITY_DRAIN)
+    assert scene.nodes() == []
+    leave(scene, other(node), PATH, ROW)
+    await scene.reattach(PATH, other(node))
+    assert (scene.nodes(), scene.files()) == ([other(node)], ROW)
+
+
+@simulated
+async def test_running_users_of_a_path_are_recorded_where_they_run(scene):
+    await scene.set_per_node_volumes(True)
+    await scene.apply(user(PATH), user(PATH, "web"))
+    before = {task.id: task.node_id for task in scene.view.tasks}
+    assert set(before.values()) == set(WORKERS)
+    await scene.set_per_node_volumes(False)
+    assert {task.id: task.node_id for task in scene.view.tasks} == before
+    node = scene.fill()
+    await scene.apply(user(PATH, version=2), user(PATH, "web"), crowd(node))
+    assert (scene.nodes(), scene.nodes("web"), scene.files()) == ([node], [other(node)], ROW)
+
+
+@simulated
+async def test_a_volume_joins_the_node_of_a_path_that_a_service_adds(scene):
+    await scene.apply(user("s_data"))
+    node = scene.fill()
+    leave(scene, other(node), PATH, ROW)
+    both = user("s_data")
+    both.task.containers[0].mounts.add(type=t.MOUNT_TYPE_BIND, source=PATH, target="/media")
+    await scene.apply(both, wait_s=30)
+    assert (scene.nodes(), scene.files()) == ([other(node)], ROW)
+
+
+# --- anonymous volumes
+
+
+@simulated
+async def test_a_single_replica_takes_its_anonymous_volume_along_on_a_drain(scene):
+    await scene.apply(user(ANONYMOUS))
+    node = scene.fill()
+    await scene.set_node(node, t.AVAILABILITY_DRAIN)
+    await scene.swarm.run_for(30)
+    assert (scene.nodes(), scene.files(), scene.problems()) == ([other(node)], ROW, {})
+    assert not scene.runtime(node).volumes
+    await scene.apply(user(ANONYMOUS, version=2))
+    assert scene.files() == ROW
+
+
+@simulated
+async def test_an_outage_leaves_an_anonymous_volume_behind_and_says_so(scene):
+    assert "node is down, it starts on another node" in await scene.apply(user(ANONYMOUS))
+    node = scene.fill()
+    await scene.swarm.stop(node)
+    await scene.swarm.run_for(60)
+    assert (scene.nodes(), scene.files()) == ([other(node)], {})
+    scene.files()["later"] = b""
+    scene.swarm.restart(node)
+    await scene.swarm.run_for(20)
+    [old] = (row for row in scene.anonymous() if row.anonymous.superseded)
+    assert f"reattach {old.spec.name} {node}" in scene.problems()["DataLeftBehind"].remedy
+
+    await scene.apply(user(ANONYMOUS, "db", on(node)), wait_s=30)
+    assert (scene.nodes(), scene.files()) == ([node], {"later": b""})
+    with pytest.raises(InUse):
+        await scene.reattach(old.spec.name, node)
+    await scene.apply(user(ANONYMOUS, replicas=0))
+    await scene.reattach(old.spec.name, node)
+    await scene.apply(user(ANONYMOUS))
+    assert (scene.files(), scene.problems()) == (ROW, {})
+
+
+@simulated
+async def test_each_replica_finds_its_anonymous_volume_after_scaling(scene):
+    def contents():
+        tasks = scene.tasks()
+        return {one.slot: scene.runtime(one.node_id).files_at(one.id, "/data") for one in tasks}
+
+    await scene.apply(user(ANONYMOUS, replicas=3))
+    for slot, files in contents().items():
+        files[str(slot)] = b""
+    await scene.apply(user(ANONYMOUS), wait_s=90)
+    assert contents() == {1: {"1": b""}}
+    await scene.apply(user(ANONYMOUS, replicas=3))
+    assert contents() == {slot: {str(slot): b""} for slot in (1, 2, 3)}
+
+
+@for_each("empty", "disposable", "--volumes", "volume rm")
+async def test_when_an_anonymous_volume_is_deleted(scene, why):
+    policy = s.DATA_POLICY_DISPOSABLE if why == "disposable" else 0
+    await scene.apply(user(ANONYMOUS, policy=policy))
+    node = scene.nodes()[0] if why == "empty" else scene.fill()
+    response = await scene.remove_stack(volumes=why == "--volumes")
+    if why == "volume rm":
+        [row] = scene.anonymous()
+        assert f"{row.spec.name} stays on {node}" in response.volume_notes[0]
+        await scene.call("RemoveVolume", api.RemoveVolumeRequest(volume=row.spec.name))
+    await scene.swarm.run_for(20)
+    assert (list(scene.view.volumes), scene.runtime(node).volumes) == ([], {})
+
+
+@simulated
+async def test_start_first_warns_and_keeps_the_old_anonymous_volume(scene):
+    await scene.apply(user(ANONYMOUS))
+    scene.fill()
+    update = user(ANONYMOUS, version=2)
+    update.update.order = t.UPDATE_ORDER_START_FIRST
+    [old] = scene.anonymous()
+    plan = await scene.apply(update, dry_run=True)
+    assert "/data of s_db starts empty in this update" in plan
+    await scene.apply(update, wait_s=30)
+    assert (scene.files(), scene.problems()) == ({}, {})
+    await scene.apply(user(old.spec.name, version=3), wait_s=30)
+    assert scene.files() == ROW
+
+
+@simulated
+async def test_a_renamed_service_can_mount_the_anonymous_volume_that_the_warning_names(scene):
+    await scene.apply(user(ANONYMOUS))
+    scene.fill()
+    [row] = scene.anonymous()
+    plan = await scene.apply(user(ANONYMOUS, "postgres"), dry_run=True)
+    assert (
+        f"/data starts empty; the data of its anonymous volume stays in volume {row.spec.name}"
+        in plan
+    )
+    await scene.apply(user(row.spec.name, "postgres"))
+    assert (scene.warnings, scene.files("postgres"), scene.anonymous()) == ([], ROW, [])
+
+
+# --- other data than before, and departing writers
+
+
+@for_each(
+    *((old, "s_other") for old in ("s_data", PATH, ANONYMOUS)),
+    ("s_data", PATH),
+    ("s_data", ANONYMOUS),
+)
+async def test_a_changed_source_is_announced_with_the_place_of_the_old_data(scene, sources):
+    old, new = sources
+    await scene.apply(user(old))
+    node = scene.fill()
+    for dry_run in (True, False):
+        await scene.apply(user(new), dry_run=dry_run)
+        [text] = (one for one in scene.warnings if one.startswith("/data of s_db starts"))
+        assert f"{old} on {node}; to keep using that" in text
+
+
+@simulated
+async def test_the_same_path_behind_a_volume_is_no_change(scene):
+    await scene.apply(user(PATH))
+    node = scene.fill()
+    await scene.apply(user("s_disk"), crowd(node))
+    assert (scene.warnings, scene.files()) == ([], ROW)
+
+
+@simulated
+async def test_a_new_volume_beside_the_data_of_a_removed_stack_is_announced(scene):
+    await scene.apply(user("s_data"))
+    node = scene.fill()
+    await scene.remove_stack()
+    assert f"stays in volume s_data on {node}" in await scene.apply(user("s_other"))
+
+
+@for_each("s_data", PATH, "network", "handover")
+async def test_a_new_service_starts_only_after_the_departing_writer_has_stopped(scene, kind):
+    source = kind if kind in KINDS else PATH
+    for node in scene.swarm.hosts if kind == "network" else ():
+        scene.runtime(node)._mounts.host_paths.network_paths.add("/srv")
+    slow = user(source)
+    slow.task.containers[0].labels["fake.stop_s"] = "100"
+    slow.task.containers[0].stop_grace_s = 20
+    await scene.apply(slow)
+    [old] = scene.tasks()
+    stays = service_spec("s_db", task=task_spec("demo:2"))
+    stays.depends_on.add(service="s_postgres")
+    await scene.apply(user(source, "postgres"), *[stays] * (kind == "handover"), wait_s=10)
+    assert old.id in scene.runtime(old.node_id).running()
+    [waiting] = (task for task in scene.view.tasks if task.service_name == "s_postgres")
+    assert "s_db.1 to stop" in waiting.pending_reason
+    await scene.swarm.run_for(30)
+    assert len(scene.tasks("postgres")) == 1
+
+
+@simulated
+async def test_a_service_that_shares_the_data_does_not_wait_for_another_ones_update(scene):
+    slow = user("s_data")
+    slow.task.containers[0].labels["fake.stop_s"] = "100"
+    slow.task.containers[0].stop_grace_s = 60
+    await scene.apply(slow)
+    await scene.apply(user("s_data", version=2), user("s_data", "web"))
+    assert (len(scene.tasks()), len(scene.tasks("web"))) == (0, 1)
+    await scene.swarm.run_for(70)
+
+
+@for_each(PATH, "s_other")
+async def test_a_standby_that_a_second_mount_makes_useless_is_not_promised(scene, source):
+    spec = s.StackSpec(name="s", services=[user(source)], volumes=[VOLUMES[1]])
+    spec.services[0].task.containers[0].mounts.add(source="s_data", target="/records")
+    spec.volumes.add(name="s_data").standby.SetInParent()
+    warnings = []
+    with call_warnings.handled_by(warnings.append):
+        call = scene.swarm.client().DeployStack(api.DeployStackRequest(spec=spec, dry_run=True))
+        response = await call_warnings.received(call)
+    assert not any("fails over" in note for note in response.volume_notes)
+    assert any("cannot fail over" in text and source in text for text in warnings)
