@@ -5,7 +5,7 @@
 
 The record stays in the volume until the node has confirmed the removal, however long the node is
 down. If the node is removed first, the record of a full copy stays, so that the volume is not
-reattached to outdated data when that host joins again (allocator/volume_reattach.py).
+reattached to outdated data when that host joins again (reattach.py).
 """
 
 from __future__ import annotations

@@ -258,7 +258,7 @@ def _check_source(volumes: Sequence[Volume], move: VolumeMove, state: ClusterSta
     if source is None and not is_verified(move):
         raise WrongState(
             "the source node was removed",
-            remedy="join its host again, and reattach the volume (docs/guides/stateful.md)",
+            remedy="join its host again, and reattach the volume (docs/guides/volumes.md)",
         )
     is_stopped = move.phase in {MOVE_PHASE_SYNCING, MOVE_PHASE_COMMITTING}
     if is_stopped and any(writers(volume, state.tasks_on) for volume in volumes):
