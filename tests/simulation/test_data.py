@@ -10,7 +10,7 @@ from swarmpy.pb import specs_pb2 as s
 from swarmpy.pb import types_pb2 as t
 from swarmpy.rpc import call_warnings
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
-from swarmpy.testing.builders import service_spec, task_spec
+from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
 from swarmpy.testing.settled import unfinished_work
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
@@ -463,3 +463,30 @@ async def test_a_standby_that_a_second_mount_makes_useless_is_not_promised(scene
         response = await call_warnings.received(call)
     assert not any("fails over" in note for note in response.volume_notes)
     assert any("cannot fail over" in text and source in text for text in warnings)
+
+
+@simulated
+async def test_a_rollback_does_not_return_to_deleting_slot_volumes(scene):
+    async def deploy(replicas, when_scaled, **request):
+        service = stateful_spec("s_db", replicas=replicas, task=user("s_data").task)
+        volume = s.VolumeSpec(name="s_data", scope=s.VOLUME_SCOPE_SLOT, when_scaled=when_scaled)
+        spec = s.StackSpec(name="s", services=[service], volumes=[volume])
+        await scene.call("DeployStack", api.DeployStackRequest(spec=spec, **request), 30)
+
+    await deploy(1, s.VOLUME_RETENTION_DELETE)
+    await deploy(2, s.VOLUME_RETENTION_RETAIN)
+    await deploy(0, 0, revision=1)
+    assert len(scene.tasks()) == 1
+    assert scene.view.volumes.by("name", "s_data-s_db-1")
+
+
+@simulated
+async def test_the_anonymous_volume_of_a_stopped_service_moves_once_to_a_suitable_node(scene):
+    await scene.apply(user(ANONYMOUS, replicas=2))
+    [first] = (task for task in scene.tasks() if task.slot == 1)
+    scene.runtime(first.node_id).files_at(first.id, "/data").update(ROW)
+    await scene.apply(user(ANONYMOUS, replicas=0))
+    await scene.set_node(first.node_id, t.AVAILABILITY_DRAIN)
+    await scene.apply(user(ANONYMOUS), wait_s=60)
+    assert (scene.nodes(), scene.files()) == ([other(first.node_id)], ROW)
+    assert len(scene.events("VolumeMoveStarted")) == 1

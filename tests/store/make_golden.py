@@ -108,7 +108,48 @@ BOUND_ROWS = [
     ),
 ]
 
+DERIVED_VOLUME_ROWS = VOLUME_ROWS.with_name("volume-rows-format-3.pb")
+DERIVED_ROWS = [
+    Volume(
+        id="v1",
+        spec=VolumeSpec(name="/srv/db", options={"device": "/srv/db"}),
+        node_ids=["n1"],
+        binding="VOLUME_BINDING_BOUND",
+        host_path={
+            "path": "/srv/db",
+            "users": [
+                {"workload": "s_db", "source": "/srv/db/a", "constraints": ["a==b"], "local": True}
+            ],
+            "stack": "s",
+            "hostname": "one",
+            "unverified": True,
+        },
+    ),
+    *(
+        Volume(
+            id=flag,
+            engine_name="ab" * 32,
+            anonymous={
+                "stack": "s",
+                "workload": "s_db",
+                "slot": 2,
+                "target": "/data",
+                "task_id": "t1",
+                "task_sequence": 7,
+                flag: True,
+            },
+        )
+        for flag in ("superseded", "optional", "stranded", "disposable", "empty", "mounted")
+    ),
+    Volume(id="v2", binding="VOLUME_BINDING_SHARED"),
+    Volume(id="v3", binding="VOLUME_BINDING_DISPOSABLE"),
+]
+
 if __name__ == "__main__":
-    for path, rows in (VOLUME_ROWS, ROWS), (BOUND_VOLUME_ROWS, BOUND_ROWS):
+    for path, rows in (
+        (VOLUME_ROWS, ROWS),
+        (BOUND_VOLUME_ROWS, BOUND_ROWS),
+        (DERIVED_VOLUME_ROWS, DERIVED_ROWS),
+    ):
         if not path.exists():
             path.write_bytes(Changes(volume=rows).SerializeToString())

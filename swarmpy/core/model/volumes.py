@@ -468,7 +468,7 @@ def _unavailable_reason(use: VolumeUse) -> str:
             f"volume {use.name} belongs to another service; rename volume {use.source} or this "
             "service"
         )
-    if use.is_optional and not is_held(use.declared):
+    if use.is_optional and not (is_held(use.declared) or use.declared.HasField("copy_check")):
         return ""
     if use.volume is None and use.declared.claim.awaits_binding:
         return f"its claim from the template {use.source} is not bound yet (kubectl get pv)"

@@ -34,6 +34,7 @@ from swarmpy.core.model.actions import (
     batch_steps,
 )
 from swarmpy.core.model.node import is_down, is_drained, is_schedulable
+from swarmpy.core.model.service import desired_replicas
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import (
     has_node,
@@ -203,7 +204,9 @@ def _evict_within_budget(
     service: Service, slot: Slot, task: Task, budget: RemainingBudget, now_ms: int
 ) -> tuple[Action, ...]:
     """Return the actions that evict a serving task within the budget, or none if it must wait."""
-    if not budget.uses_surge or any(mounted_volumes(task.spec)) or written_keys(task.spec):
+    is_single = any(task.anonymous_volumes.values()) and desired_replicas(service) == 1
+    has_data = is_single or any(mounted_volumes(task.spec)) or written_keys(task.spec)
+    if has_data or not budget.uses_surge:
         return (_stop(task), _create_replacement(slot, task)) if budget.take_unavailable() else ()
     replacements = surge_replacements(slot, task)
     if not replacements:

@@ -46,10 +46,10 @@ def _left_behind(
 ) -> Iterator[Problem]:
     if is_left_behind(volume) and is_needed:
         one, name, node_id = volume.anonymous, volume.spec.name, volume.node_ids[0]
-        where = node_name(nodes.get(node_id), node_id)
+        where = node_name(nodes[node_id], node_id) if node_id in nodes else "NODE"
         cause = (
             f"{one.workload} has started on another node without its data at "
-            f"{path_of(one.target)}, which is on {where}"
+            f"{path_of(one.target)}, which is on {where if node_id in nodes else 'a removed node'}"
         )
         remedy = (
             f"to return to that data, scale {one.workload} to 0 and run: swarmpy volume reattach "

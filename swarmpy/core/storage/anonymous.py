@@ -20,7 +20,8 @@ from swarmpy.core.model.actions import Action, BindVolume, DeleteRow, RemoveVolu
 from swarmpy.core.model.events import node_name, volume_event
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import all_containers, mount_path
-from swarmpy.core.model.task import is_live, should_run
+from swarmpy.core.model.service import desired_slots, is_stateful
+from swarmpy.core.model.task import is_live, occupies_slot, should_run
 from swarmpy.core.model.volumes import is_moving, workload_of
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.storage.volumes.reattach import owner_id, stop_waiting
@@ -157,43 +158,60 @@ def reconcile(
     named = {
         name for one in by_id.values() if is_live(one) for name in one.anonymous_volumes.values()
     }
-    superseded = set(_superseded(rows, by_id.get))
+    superseded, needed_slot = (
+        set(_superseded(rows, by_id.get)),
+        _needed_slot(workload, by_id.values()),
+    )
     for row in rows:
         one, task = row.anonymous, by_id.get(row.anonymous.task_id)
         node, changed = nodes.get(owner_id(row)), _copy(row)
         is_unused = task is None and row.engine_name not in named and not is_moving(row)
         if row.spec.name in mounted_by_name:
             changed.ClearField("anonymous")  # from now on, it is an ordinary volume
-        elif is_unused and row.missing and (one.superseded or workload is None):
+        elif is_unused and _is_gone(row) and (one.superseded or workload is None):
             yield (DeleteRow("volumes", row.id),)
             continue
         elif is_unused and (one.disposable or (one.empty and not one.mounted and not row.missing)):
             yield (RemoveVolume(row.id),)
             continue
         else:
-            _update(changed, workload, node, task, is_superseded=row.id in superseded)
+            is_mounted = (
+                workload is None
+                or may_mount(workload.spec.task, one.target)
+                or row.engine_name in named
+            )
+            is_needed = one.slot == needed_slot and is_mounted
+            _update(changed, node, task, is_needed=is_needed, is_superseded=row.id in superseded)
         if changed != row:
             is_released = changed.anonymous.optional and not one.optional
             stops = stop_waiting(row, by_id.values()) if is_released else ()
             yield BindVolume(changed, ()), *stops, *_stranded_events(row, changed, node)
 
 
+def _is_gone(row: Volume) -> bool:
+    return bool(row.missing) and not row.HasField("copy_check")
+
+
+def _needed_slot(workload: Service | None, tasks: Iterable[Task]) -> int | None:
+    """Return the slot whose volumes a workload cannot start without: that of its only replica."""
+    if workload is None:
+        return 1
+    count = concurrency(workload)
+    slots = {task.slot for task in tasks if occupies_slot(task)} or {
+        desired_slots(workload).start if is_stateful(workload) else 1
+    }
+    return min(slots) if count is not None and count <= 1 else None
+
+
 def _update(
-    row: Volume,
-    workload: Service | None,
-    node: Node | None,
-    task: Task | None,
-    *,
-    is_superseded: bool,
+    row: Volume, node: Node | None, task: Task | None, *, is_needed: bool, is_superseded: bool
 ) -> None:
     one, is_lost = row.anonymous, node is None or is_down(node)
     if not one.superseded:
         is_back = task is not None and is_live(task) and should_run(task)
         one.stranded = bool(one.slot) and (is_lost or (one.stranded and not is_back))
     one.superseded |= is_superseded
-    count = 1 if workload is None else concurrency(workload)
-    is_single = count is not None and count <= 1 and bool(one.slot)
-    one.optional = is_lost or one.superseded or one.disposable or not is_single
+    one.optional = is_lost or one.superseded or one.disposable or not is_needed
 
 
 def _superseded(rows: Iterable[Volume], find_task: TaskById) -> Iterator[str]:

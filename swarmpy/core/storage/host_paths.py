@@ -15,7 +15,7 @@ Global services, Kubernetes pods and services of the Docker API keep their own m
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -56,7 +56,7 @@ class Workload(NamedTuple):
     """A service, or a cron job in the form of a service."""
 
     service: Service
-    tasks: Iterable[Task] = ()
+    tasks: Callable[[], Iterable[Task]] = tuple
     stack: str = ""
     """The name of its stack."""
 
@@ -142,7 +142,7 @@ def locate_paths(state: PathState, survey: Survey) -> list[Volume]:
 
 def running_tasks(use: PathUse) -> list[Task]:
     """Return the tasks that have the mount now."""
-    tasks = (task for task in use.workload.tasks if is_live(task) and has_node(task))
+    tasks = (task for task in use.workload.tasks() if is_live(task) and has_node(task))
     return [task for task in tasks if _has_mount(task, use)]
 
 
@@ -207,7 +207,7 @@ class _Locator:
         """Return the nodes of the tasks that have the mount, or else of the last one that had."""
         running = {task.node_id for task in running_tasks(use) if occupies_slot(task)}
         ran = [
-            one for one in use.workload.tasks if one.status.started_at_ms and _has_mount(one, use)
+            one for one in use.workload.tasks() if one.status.started_at_ms and _has_mount(one, use)
         ]
         return sorted(running) or last_nodes(ran)
 

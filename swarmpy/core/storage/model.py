@@ -33,7 +33,7 @@ from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME, Mount
 T = TypeVar("T")
 
 _SYSTEM_PATH: Final = re.compile(
-    r"/(etc|tmp|usr|var|var/lib|var/log|var/tmp|home|mnt|media)?"
+    r"/(etc|tmp|usr|var|var/lib|var/log|var/tmp)?"
     r"|/(bin|boot|dev|lib|lib64|proc|run|sbin|sys|var/run|var/lock|var/log/(journal|pods|containers)"
     r"|tmp/\.X11-unix|usr/(bin|sbin|lib|lib64|libexec|src|local/bin|share/(zoneinfo|fonts"
     r"|ca-certificates))|var/lib/(docker|containerd|dbus)(?!/volumes/)"

@@ -48,6 +48,7 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     Volume,
 )
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 
 
 class Note(NamedTuple):
@@ -138,6 +139,8 @@ def volume_notes(one: PlannedVolume, *, will_move: bool) -> Iterator[Note]:
     ):
         text = f"no node has the external volume {name}, so it starts empty; check its name"
         yield warning(text)
+    if planned.spec.scope != VOLUME_SCOPE_NODE and users.stated_location() is not Location.NODE:
+        yield warning(f"x-swarmpy.data has no effect on volume {name}, whose scope binds it")
     where = _names(nodes, planned.node_ids) or "the node of its first task"
     if will_move:
         yield Note(f"volume {name} moves away from {where}, with {services}")

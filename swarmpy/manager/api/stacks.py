@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
+from swarmpy.core.auth.pod_security import may_inspect
 from swarmpy.core.container.images import NO_DIGESTS, validate_digests
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.volumes import is_derived, mount_sources
@@ -17,6 +18,7 @@ from swarmpy.core.stack.migrations import with_migrations
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.port_forecast import PortState
+from swarmpy.core.stack.volumes import with_current_retention
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.binds.plan import BindPlan, without_node_ids
 from swarmpy.core.storage.binds.sources import workloads_of
@@ -40,7 +42,7 @@ from swarmpy.manager.api.volumes import (
 )
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.route_status import validate_route_certificates
@@ -57,6 +59,7 @@ from swarmpy.manager.storage.anonymous import kept_notes
 from swarmpy.manager.storage.binds import (
     create_paths,
     inspect_and_plan,
+    may_use_host_paths,
     needs_plan,
     record_directories,
     removal_notes,
@@ -205,7 +208,7 @@ def _requested(view: View, request: DeployStackRequest) -> tuple[StackSpec, dict
     if not request.revision:
         return request.spec, digests
     spec, recorded = stack_revisions.find(view, request.spec.name, request.revision)
-    return spec, {**recorded, **digests}
+    return with_current_retention(spec, volume_finder(view)), {**recorded, **digests}
 
 
 def _with_deployed_content(view: View, spec: StackSpec, kept: Sequence[ObjectName]) -> StackSpec:
@@ -434,6 +437,9 @@ class Stacks:
 
         async def surveyed(planned: StackSpec) -> Preview:
             preview = Preview(view, planned, survey)
+            if not may_use_host_paths(view, spec.name):
+                paths = {key for key in survey.unasked if key.startswith("/")}
+                survey.unasked -= {path for path in paths if not may_inspect(path, spec.name)}
             if not survey.unasked:
                 return preview
             await broker.complete(survey)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.claims import outlives_claim, release
 from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.model.references import task_spec
@@ -32,7 +31,7 @@ from swarmpy.core.storage.volumes.reattach import (
 )
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import AlreadyExists, InUse, WrongState
-from swarmpy.manager.api.lookup import assign_namespace, caller_may, find_node
+from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
@@ -196,7 +195,9 @@ class Volumes:
         return self._ctx.store.view.volumes.get(volume_id)
 
     async def _ask_for_copy(self, request: ReattachVolumeRequest) -> Node | None:
-        """Return the node if it has data of a host path or a name that no inventory reports.
+        """Return the node if it has data that no inventory tells of.
+
+        That is a host path, a name without a volume, or the anonymous volume of a removed node.
 
         Raises:
             WrongState: it does not have the host path.
@@ -204,7 +205,9 @@ class Volumes:
         view, survey = await self._ctx.read(), Survey()
         row = volume_finder(view)(request.volume) or view.volumes.find(request.volume)
         key = request.volume if row is None else row.host_path.path
-        if self._broker is None or not key or not caller_may(view, EVERYTHING):
+        if row is not None and row.HasField("anonymous") and owner_id(row) not in view.nodes:
+            key = row.engine_name
+        if self._broker is None or not key:
             return None
         node = _find_holder(view, row or Volume(), request.node)
         survey.unasked.add(key)

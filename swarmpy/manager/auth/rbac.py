@@ -352,7 +352,8 @@ def _for_remove_stack(view: View, request: RemoveStackRequest) -> Iterator[Acces
 
 def _for_remove_volume(view: View, request: Any) -> Iterator[AccessQuestion]:
     yield from _on_volume("delete")(view, request)
-    yield from _for_retained(find_volume(view, request.volume))
+    row = find_volume(view, request.volume)
+    yield from [EVERYTHING] if row.HasField("host_path") else _for_retained(row)
 
 
 def _for_retained(volume: Volume) -> Iterator[AccessQuestion]:

@@ -47,6 +47,12 @@ def needs_plan(spec: StackSpec, described: Sequence[BindSource]) -> bool:
     return bool(sources_of(spec, described)) or any(with_devices(spec))
 
 
+def may_use_host_paths(view: View, name: str) -> bool:
+    """Return whether the caller may mount, and so learn about, any host path in this stack."""
+    stack = next(iter(view.stacks.by("name", name)), Stack())
+    return not enforced_level(view, stack, is_administrator=caller_may(view, EVERYTHING))
+
+
 async def inspect_and_plan(
     ctx: ManagerContext,
     broker: StorageBroker,
@@ -59,9 +65,7 @@ async def inspect_and_plan(
     `find_volume` knows where the stack's existing data is.
     """
     view = ctx.store.view
-    stack = next(iter(view.stacks.by("name", spec.name)), Stack())
-    is_administrator = caller_may(view, EVERYTHING)
-    allows_host_paths = not enforced_level(view, stack, is_administrator=is_administrator)
+    allows_host_paths = may_use_host_paths(view, spec.name)
     nodes = {node.id: node for node in view.nodes if not runs_host_processes(node)}
     if not nodes:
         return BindPlan(spec)  # the process runtime ignores bind mounts, and says so

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import posixpath
 
+from swarmpy.core.model.actions import SetVolumeNodes
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.volumes import ANY_IDENTITY, is_single
@@ -19,7 +20,7 @@ from swarmpy.store.transaction import Transaction
 
 
 def choose_copy(tx: Transaction, reference: str, node: Node, ctx: ManagerContext) -> str:
-    """Bind a host path, or a name without a volume, to a node that has it. Return the row's id.
+    """Bind data to a node that was found to have it. Return the row's id.
 
     Raises:
         WrongState: the host path is not on one node.
@@ -33,6 +34,11 @@ def choose_copy(tx: Transaction, reference: str, node: Node, ctx: ManagerContext
         row.id, row.binding, row.node_ids[:] = ctx.ids.new_id(), VOLUME_BINDING_BOUND, [node.id]
         row.identity = "" if is_path else ANY_IDENTITY
         return tx.volumes.create(row).id
+    if row.HasField("anonymous"):
+        return_to_anonymous(tx, row)
+        action = SetVolumeNodes(row.id, node.id, (), ctx.now_ms, ANY_IDENTITY)
+        apply_actions(tx, [action], ctx.ids, ctx.now_ms)
+        return row.id
     if not (is_single(row) and row.HasField("host_path")):
         raise WrongState(
             f"{name} is not on one node, so there is no copy to choose",

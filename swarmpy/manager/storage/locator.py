@@ -7,7 +7,7 @@ the same functions (preview.py).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import cache
+from functools import cache, partial
 from typing import ClassVar, Final
 
 from swarmpy.core.auth.pod_security import runs_host_processes
@@ -76,7 +76,9 @@ def binding_actions(view: View, name: str, survey: Survey, now_ms: int) -> tuple
 
 def workload(view: View, service: Service) -> Workload:
     stack = view.stacks.find(service.stack_id)
-    return Workload(service, list(tasks_of(view, service.spec.name)), stack.name if stack else "")
+    return Workload(
+        service, partial(tasks_of, view, service.spec.name), stack.name if stack else ""
+    )
 
 
 def path_state(view: View) -> PathState:
@@ -193,8 +195,12 @@ class DataLocator(Controller):
     def affected_keys_for_tasks(
         self, service_id: str, changes: Sequence[RowChange]
     ) -> Iterable[str]:
-        service = self.store.view.services.find(service_id)
-        return () if service is None else mounted_volumes(service.spec.task)
+        view = self.store.view
+        service = view.services.find(service_id) if view.volumes else None
+        names = () if service is None else mounted_volumes(service.spec.task)
+        return [
+            name for name in names if not all(row.binding for row in view.volumes.by("name", name))
+        ]
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         survey = Survey(self._survey.facts)

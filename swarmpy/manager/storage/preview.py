@@ -157,7 +157,8 @@ class Preview:
         nodes = view.nodes.by_id()
         for one in self._volumes:
             yield from notes.volume_notes(one, will_move=self._will_move(one.after))
-            group = filter(None, map(self.find, group_of([one.after], state).keys))
+            seeds = [one.after] if one.after.spec.HasField("standby") else []
+            group = filter(None, map(self.find, group_of(seeds, state).keys))
             yield from notes.policy_notes(one.after, nodes.values(), view.repositories, group)
         if self._paths is not None:
             uses = [

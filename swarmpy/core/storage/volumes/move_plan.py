@@ -271,11 +271,24 @@ def _volumes_of(task: Task, state: ClusterState) -> list[Volume]:
 def _group_of(
     volume: Volume, state: ClusterState, also: Sequence[Volume] = (), *, on_any_node: bool = False
 ) -> _Group:
-    services = [service for service in state.services.values() if _mounts_volumes(service)]
+    needed = [
+        row for row in state.volumes if row.HasField("anonymous") and not row.anonymous.optional
+    ]
+    owners = {row.anonymous.workload for row in needed}
+    services = [
+        service
+        for service in state.services.values()
+        if not service.removing
+        and (service.spec.name in owners or any(mount_sources(service.spec.task)))
+    ]
+    templates = list(_templates(services, state))
+    for template in (one for one in templates if one.service_name in owners):
+        own = (row for row in needed if row.anonymous.workload == template.service_name)
+        template.anonymous_volumes.update({row.anonymous.target: row.engine_name for row in own})
     tasks = (task for service in state.services for task in state.tasks_of(service))
     rows = {row.id: row for row in (volume, *also)}
     users: dict[str, list[tuple[str, _User]]] = {}
-    for number, task in enumerate((*filter(_is_wanted, tasks), *_templates(services, state))):
+    for number, task in enumerate((*filter(_is_wanted, tasks), *templates)):
         on_source = [
             row
             for row in _volumes_of(task, state)
@@ -294,10 +307,6 @@ def _group_of(
         tuple(task for task, _ in group.users if task.id),
         tuple(task for task, _ in group.users if not task.id),
     )
-
-
-def _mounts_volumes(service: Service) -> bool:
-    return not service.removing and any(mount_sources(service.spec.task))
 
 
 def _is_wanted(task: Task) -> bool:
