@@ -241,9 +241,9 @@ def rm(
             for note in (*response.volume_notes, *response.bind_notes):
                 render.note(note)
             if response.namespace_kept:
-                rows = [row for row in rows if not row.standalone]
                 render.note(f"namespace {stack} stays, with its members and standalone objects")
-            report_removed(client, rows)
+            kept = {row.id for row in (listed_volumes(client) if rows else ()) if not row.removing}
+            report_removed(client, (row for row in rows if row.id not in kept))
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
 

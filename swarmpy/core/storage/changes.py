@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.pod import all_containers, mount_path
@@ -42,6 +42,9 @@ class _Mounted(NamedTuple):
     """Equal for two mounts only if they show the same files."""
 
 
+_MountsByName: TypeAlias = Mapping[str, Mapping[str, _Mounted]]
+
+
 def _mounts(service: Service, find: VolumeLookup) -> dict[str, _Mounted]:
     """Return a workload's named volumes and host paths by mount path."""
     name, found = service.spec.name, {}
@@ -59,15 +62,17 @@ def data_warnings(change: DataChange) -> Iterator[str]:
     """Yield each warning with the path, where the old data is, and how to keep it."""
     after = {name: _mounts(service, change.find_after) for name, service in change.after.items()}
     new = [name for name in after if name not in change.before]
+    before = {name: _mounts(service, change.find_before) for name, service in change.before.items()}
     reported = set()
-    for name, service in change.before.items():
-        for target, old in _mounts(service, change.find_before).items():
-            heirs = [name] if name in after else [one for one in new if target in after[one]]
+    for name, mounts in before.items():
+        for target, old in mounts.items():
+            heirs = [name] if name in after else _heirs(target, old, before, after)
             is_needed = (old.data.is_written or target in after.get(name, ())) and _has_data(old)
             for heir in heirs if is_needed else ():
                 if not any(_is_same(old, one) for one in after[heir].values()):
                     reported.add(old.data.key)
-                    yield _source_changed(change, heir, target, old, after[heir].get(target))
+                    yield _source_changed(change, heir, target, old, after[heir])
+        yield from _hidden(change, name, mounts, after.get(name, {}))
     for row in change.kept:
         if row.HasField("anonymous"):
             yield from _anonymous_left(change, row, new, after)
@@ -76,6 +81,37 @@ def data_warnings(change: DataChange) -> Iterator[str]:
     for name, service in change.after.items():
         if name not in change.before or change.before[name].spec != service.spec:
             yield from _anonymous_limits(change, service)
+
+
+def _heirs(target: str, old: _Mounted, before: _MountsByName, after: _MountsByName) -> list[str]:
+    """Return the new workloads that may replace a removed one, and have new data at its path."""
+    new = {name: mounts for name, mounts in after.items() if name not in before}
+    if any(_is_same(old, one) for mounts in new.values() for one in mounts.values()):
+        return []
+    earlier = [one for mounts in before.values() for one in mounts.values()]
+    found = (name for name, mounts in new.items() if target in mounts)
+    return [name for name in found if not any(_is_same(one, new[name][target]) for one in earlier)]
+
+
+def _parent(target: str, mounts: Mapping[str, _Mounted]) -> _Mounted | None:
+    """Return the innermost mount that contains a mount path."""
+    above = [path for path in mounts if target.startswith(f"{path.rstrip('/')}/")]
+    return mounts[max(above, key=len)] if above else None
+
+
+def _hidden(
+    change: DataChange, name: str, before: Mapping[str, _Mounted], after: Mapping[str, _Mounted]
+) -> Iterator[str]:
+    """Yield a warning for each new mount that covers a part of the data in another one."""
+    for target, new in after.items():
+        old = _parent(target, before) if target not in before and new.data.is_written else None
+        if old is not None and old.data.is_written and _has_data(old):
+            place = change.where(old.row) if old.row else ""
+            yield (
+                f"{target} of {name} starts on other data, or empty: {_name(new)}; the files that "
+                f"were at that path stay in {_name(old)}{place}; to keep using them, remove the "
+                "new mount and copy them first"
+            )
 
 
 def _has_data(old: _Mounted) -> bool:
@@ -100,8 +136,9 @@ def _name(one: _Mounted) -> str:
 
 
 def _source_changed(
-    change: DataChange, name: str, target: str, old: _Mounted, new: _Mounted | None
+    change: DataChange, name: str, target: str, old: _Mounted, mounts: Mapping[str, _Mounted]
 ) -> str:
+    new = mounts.get(target) or _parent(target, mounts)
     has_data = new is not None and new.row is not None and new.row.node_ids and not new.data.path
     if new is None:
         effect = "starts empty, because it is no longer mounted"
@@ -135,7 +172,7 @@ def _is_needed(row: Volume) -> bool:
 
 
 def _anonymous_left(
-    change: DataChange, row: Volume, new: Iterable[str], after: Mapping[str, Mapping[str, _Mounted]]
+    change: DataChange, row: Volume, new: Iterable[str], after: _MountsByName
 ) -> Iterator[str]:
     """Yield a warning if an anonymous volume loses its user, or may have a renamed one."""
     one, path = row.anonymous, path_of(row.anonymous.target)
@@ -179,9 +216,7 @@ def _targets(service: Service) -> set[str]:
     return {mount_path(mount.target) for one in containers for mount in one.mounts}
 
 
-def _unused(
-    change: DataChange, row: Volume, after: Mapping[str, Mapping[str, _Mounted]]
-) -> Iterator[str]:
+def _unused(change: DataChange, row: Volume, after: _MountsByName) -> Iterator[str]:
     """Yield a warning if a stack has data that nothing uses, while a new mount starts empty."""
     key = row.host_path.path or row.spec.name
     mounts = [(name, *item) for name, found in after.items() for item in found.items()]
@@ -196,7 +231,7 @@ def _unused(
         f"{target} of {name}"
         for name, target, one in mounts
         if one.data.is_written and one.data.key not in was
-        if one.row is None or one.data.path or not one.row.node_ids
+        if one.row is None or not (one.row.node_ids and (one.row.id or not one.data.path))
     ]
     fresh += (
         f"{path} of {name}"

@@ -96,11 +96,12 @@ def keeps_own_model(service: Service) -> bool:
 def path_uses(state: PathState) -> dict[tuple[str, str], PathUse]:
     """Return the mounts that need a row: those of written paths, and of paths that overlap one."""
     uses: dict[tuple[str, str], PathUse] = {}
+    recorded = {user.workload for row in state.rows for user in row.host_path.users}
     for workload in state.workloads:
         spec = workload.service.spec
-        for data in (
-            () if keeps_own_model(workload.service) else data_of(spec.task, state.find_volume)
-        ):
+        # An update through the Docker API does not separate a service from its data.
+        is_exempt = keeps_own_model(workload.service) and spec.name not in recorded
+        for data in () if is_exempt else data_of(spec.task, state.find_volume):
             use = PathUse(workload, data)
             is_local = data.path and data.location is Location.NODE and not is_template(data.path)
             if is_local and (data.is_written or use.key not in uses):
@@ -157,7 +158,10 @@ class _Locator:
         self._rows = [Volume.FromString(row.SerializeToString()) for row in state.rows]
 
     def locate(self) -> list[Volume]:
-        displaced = {key for row in self._rows for key in self._update_users(row)}
+        left = [(row, list(self._update_users(row))) for row in self._rows]
+        displaced = {key for _, keys in left for key in keys}
+        # A copy whose last user has gone on to another one is outdated.
+        self._rows = [row for row, keys in left if row.host_path.users or not keys]
         located = {(one.workload, one.source) for row in self._rows for one in row.host_path.users}
         new = [use for key, use in self._uses.items() if key not in located]
         ran_on = {use.key: [] if use.key in displaced else self._ran_on(use) for use in new}
@@ -226,9 +230,16 @@ class _Locator:
             return rows[0] if rows else self._add_row(use, facts, binding)
         has_own_data = use.data.is_written or copies_in(self._facts(path, ran_on))
         node_id = ran_on[0] if ran_on and has_own_data else ""
-        for row in rows:
-            if owner_id(row) == node_id if node_id else self._can_join(row, use):
-                return row
+        rows = [
+            row
+            for row in rows
+            if (owner_id(row) == node_id if node_id else self._can_join(row, use))
+        ]
+        rivals = [row for row in rows if row.host_path.path == path]
+        if len(rivals) > 1 and not any(row.host_path.users for row in rivals):
+            self._rows = [row for row in self._rows if not any(row is one for one in rivals)]
+        elif rows:
+            return next((row for row in rivals if row.host_path.users), rows[0])
         row = self._add_row(use, facts, binding)
         copies = [] if node_id else copies_in(facts)
         if len(copies) > 1 and use.data.is_written:

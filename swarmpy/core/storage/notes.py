@@ -20,6 +20,7 @@ from swarmpy.core.model.volumes import (
     describe,
     has_separate_copies,
     is_bound,
+    mount_sources,
     path_key,
 )
 from swarmpy.core.scheduler.constraint import matches
@@ -116,6 +117,21 @@ def path_errors(
                 )
 
 
+def check_constraints(row: Volume, old: Service, new: Service, nodes: Mapping[str, Node]) -> None:
+    """Raise WrongState if a service's new constraints exclude the node of its host path."""
+    node, name = nodes.get(owner_id(row)), old.spec.name
+    sources = {user.source for user in row.host_path.users if user.workload == name}
+    if node is None or sources.isdisjoint(mount_sources(new.spec.task)):
+        return
+    before, after = (matches(one.spec.task.placement.constraints, node) for one in (old, new))
+    if before and not after:
+        raise WrongState(
+            f"the data in {row.host_path.path} is on {_names(nodes, row.node_ids)}, where the new "
+            f"constraints of {name} do not allow it to run",
+            remedy=f"scale {name} to 0, copy the data to an eligible node, and repeat the command",
+        )
+
+
 def raise_any(errors: Sequence[WrongState]) -> None:
     if len(errors) == 1:
         raise errors[0]
@@ -162,6 +178,20 @@ def volume_notes(one: PlannedVolume, *, will_move: bool) -> Iterator[Note]:
         text += "; set its x-swarmpy.scope to pinned for a single copy, or to node to confirm this"
         is_split = any(concurrency(service) is not None for service in users.deciding())
         yield Note(text, is_warning=is_split and bool(users.writers()))
+
+
+def outside_writers(
+    key: str, stack: str, survey: Survey, nodes: Mapping[str, Node]
+) -> Iterator[WrongState | Note]:
+    """Yield an error if Compose still runs the stack on this data, and warn of other writers."""
+    for node_id, facts in sorted(survey.facts.get(key, {}).items()):
+        where = _names(nodes, [node_id])
+        for name, project in sorted(facts.writers.items())[:3]:
+            text = f"container {name} on {where}, which is not a task, still writes to {key}"
+            if project == stack:
+                yield WrongState(text, remedy=f"stop it first: run docker compose down on {where}")
+                return
+            yield warning(f"{text}; both will write at once, unless you stop it")
 
 
 def _silent_nodes(what: str, facts: Collection[str], nodes: Mapping[str, Node]) -> Iterator[Note]:

@@ -19,6 +19,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries.image_pins import digests_of_revision
 from swarmpy.manager.queries.service_revisions import record_revision
+from swarmpy.manager.storage.preview import check_update
 from swarmpy.pb.control_pb2 import (
     ListRevisionsRequest,
     ListRevisionsResponse,
@@ -64,6 +65,7 @@ class Rollouts:
                 else:
                     roll_back(service, digests, self._ctx.now_ms)
                 reason = "rolled back"
+            check_update(tx.view, tx.view.services.get(service.id), service)
             record_revision(tx, service, reason, self._ctx.ids)
 
         return await edit_service(self._ctx, request.service, change)

@@ -36,7 +36,7 @@ from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.service_revisions import record_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_state import dependencies_of, relevant_files
-from swarmpy.manager.storage.preview import update_warnings
+from swarmpy.manager.storage.preview import check_update
 from swarmpy.pb.control_pb2 import (
     CreateServiceRequest,
     GetServiceRequest,
@@ -50,7 +50,6 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec
-from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -116,8 +115,7 @@ class Services:
             warn_of_takeover(tx.view, spec)
             reject_invalid_slot_mounts([(spec.name, spec)], volume_finder(tx.view))
             reject_dependency_cycle([spec], dependencies_of(tx.view, [spec]))
-            for text in update_warnings(tx.view, service, Service(spec=spec)):
-                warn(text)
+            check_update(tx.view, service, Service(spec=spec))
             tasks, digests = tx.view.tasks.by("service_id", service.id), request.image_digests
             is_changed = spec != service.spec or changed_digests(service, spec, digests, tasks)
             if request.always_keep_previous:

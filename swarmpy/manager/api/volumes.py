@@ -18,6 +18,7 @@ from swarmpy.core.model.volumes import (
 )
 from swarmpy.core.stack.volumes import reject_immutable_change
 from swarmpy.core.storage.anonymous import may_mount
+from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.standby.leftovers import prune_diverged
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.binding import redeclared
@@ -35,6 +36,7 @@ from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
+from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.manager.storage.choices import choose_copy, return_to_anonymous
 from swarmpy.manager.storage.users import volume_users, workloads_mounting
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_PRESENT
@@ -310,7 +312,9 @@ def remove_stack_volumes(tx: Transaction, stack_id: str, *, keep_standalone: boo
     name = view.stacks.get(stack_id).name
     # Those of an earlier stack of this name have another id until a task uses them.
     anonymous = [row for row in view.volumes.by("kind", "anonymous") if row.anonymous.stack == name]
-    for row in (*view.volumes.by("stack_id", stack_id), *anonymous):
+    external = _external_names(view, stack_id)
+    own = (row for row in view.volumes.by("stack_id", stack_id) if row.spec.name not in external)
+    for row in (*own, *anonymous):
         if (
             row.removing
             or (keep_standalone and row.standalone)
@@ -325,6 +329,14 @@ def remove_stack_volumes(tx: Transaction, stack_id: str, *, keep_standalone: boo
         mark_volume_removing(tx, row)
 
 
+def _external_names(view: View, stack_id: str) -> set[str]:
+    """Return the volumes that a stack's latest file mounts without declaring them."""
+    latest = [row.spec for row in revisions_of(view, stack_id)[-1:]]
+    tasks = (one.task for spec in latest for one in workloads_of(spec).values())
+    names = {name for task in tasks if not task.HasField("pod") for name in mounted_volumes(task)}
+    return names - {volume.name for spec in latest for volume in spec.volumes}
+
+
 def _summary(view: View, row: Volume) -> VolumeSummary:
     """Return a volume with its users. A volume that is being removed has none."""
     tasks = sorted(task_name(task) for task in _tasks(view, row))
@@ -337,7 +349,11 @@ def users_of(view: View, row: Volume) -> set[str]:
     if is_derived(row):
         one = row.anonymous
         users = () if one.superseded else workloads_mounting(view, row)
-        return {user.spec.name for user in users if not one.slot or _has_slot(view, user, row)}
+        return {
+            user.spec.name
+            for user in users
+            if not (one.slot and one.optional) or _has_slot(view, user, row)
+        }
     if is_slot_volume(row):
         service = view.services.find(row.service_id)
         if service is None or row.slot not in desired_slots(service):

@@ -91,6 +91,7 @@ async def inspect_and_plan(
         allows_host_paths,
         outdated=frozenset(nodes.keys() - current),
         can_store_device_nodes=not managers_lacking(view, ctx.node_id, DEVICE_NODES),
+        host_paths=view.volumes.by("kind", "host_path"),
     )
     cluster = ClusterSnapshot(
         list(view.nodes),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
     is_derived,
@@ -19,11 +20,13 @@ from swarmpy.core.storage.affinity import AffinityState, group_of
 from swarmpy.core.storage.anonymous import assign_volumes
 from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.core.storage.host_paths import locate_paths, path_uses
+from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.storage.volumes.binding import VolumeUsers
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.relocation import delays_update
+from swarmpy.errors import WrongState
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.storage.locator import binding_state, path_state, ties_host_paths, workload
 from swarmpy.manager.storage.users import (
@@ -36,6 +39,7 @@ from swarmpy.manager.storage.users import (
 )
 from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
 
 
@@ -150,7 +154,16 @@ class Preview:
         errors = [error for one in self._volumes for error in notes.volume_errors(one)]
         if self._paths is not None:
             errors += notes.path_errors(self._paths, self._path_state, self._after, nodes)
+        errors += (one for one in self._outside_writers() if isinstance(one, WrongState))
         notes.raise_any(errors)
+
+    def _outside_writers(self) -> Iterator[WrongState | notes.Note]:
+        """Only data that a workload gets for the first time has been surveyed."""
+        written = (written_keys(row.spec.task, self.find) for row in self._after.values())
+        for key in sorted(set[str]().union(*written)):
+            yield from notes.outside_writers(
+                key, self._stack, self._survey, self._view.nodes.by_id()
+            )
 
     def notes(self) -> Iterator[notes.Note]:
         view, state = self._view, AffinityState((), self.find, self.users_of)
@@ -167,6 +180,7 @@ class Preview:
             yield from notes.path_notes(uses, self.find, self._survey, self._path_state.nodes)
             is_recorded = records_locations(view) or not self._path_state.nodes
             yield from notes.unrecorded_path_notes(self._after.values(), self.find, is_recorded)
+        yield from (one for one in self._outside_writers() if isinstance(one, notes.Note))
         change = DataChange(self._before, self._after, self._stored, self.find, self._kept(), nodes)
         yield from map(notes.warning, data_warnings(change))
 
@@ -192,11 +206,19 @@ def _is_pod(service: Service) -> bool:
     return service.spec.task.HasField("pod")
 
 
-def update_warnings(view: View, old: Service, new: Service) -> Iterator[str]:
-    """Yield what `data_warnings` says about a change to one service."""
-    name, find = old.spec.name, volume_finder(view)
-    rows = [row for row in view.volumes.by("workload", name) if row.HasField("anonymous")]
-    if old.spec.task != new.spec.task:
-        yield from data_warnings(
-            DataChange({name: old}, {name: new}, find, find, rows, view.nodes.by_id())
-        )
+def check_update(view: View, old: Service, new: Service) -> None:
+    """Give the warnings of `data_warnings` for a change to one service.
+
+    Raises:
+        WrongState: its constraints would take running tasks away from their host path.
+    """
+    name, find, nodes = old.spec.name, volume_finder(view), view.nodes.by_id()
+    if old.spec.task == new.spec.task:
+        return
+    rows = view.volumes.by("workload", name)
+    is_running = any(is_live(task) and has_node(task) for task in tasks_of(view, name))
+    for row in rows if is_running else ():
+        notes.check_constraints(row, old, new, nodes)
+    anonymous = [row for row in rows if row.HasField("anonymous")]
+    for text in data_warnings(DataChange({name: old}, {name: new}, find, find, anonymous, nodes)):
+        warn(text)

@@ -1,4 +1,4 @@
-"""Finds running containers that use the same volume or host path as a task of their slot."""
+"""Finds running containers that use the same volume or host path as a task."""
 
 from __future__ import annotations
 
@@ -29,6 +29,17 @@ def find_mount_conflicts(client: APIClient, own: list[Json]) -> list[MountConfli
             node_id = other_labels.get(NODE_LABEL, "")
             conflicts.append(MountConflict(other_labels[TASK_LABEL], node_id, other["Id"], source))
     return conflicts
+
+
+def outside_writers(running: Iterable[Json], key: str) -> Iterator[tuple[str, str]]:
+    """Yield the name and the Compose project of each container, except tasks, that writes to a
+    volume, or to a host path or below it.
+    """
+    for container in running:
+        labels = container["Labels"] or {}
+        written = _sources(mount for mount in container["Mounts"] or () if mount["RW"])
+        if TASK_LABEL not in labels and any(f"{one}/".startswith(f"{key}/") for one in written):
+            yield container["Names"][0].lstrip("/"), labels.get("com.docker.compose.project", "")
 
 
 def _sources(mounts: Iterable[Json] | None) -> Iterator[str]:

@@ -47,7 +47,7 @@ from swarmpy.runtime.docker.exec import attach, exec_body, kill_exec, run_exec
 from swarmpy.runtime.docker.exits import ExitCauses
 from swarmpy.runtime.docker.images.store import DockerImageStore
 from swarmpy.runtime.docker.logs import read_logs
-from swarmpy.runtime.docker.mounts import find_mount_conflicts
+from swarmpy.runtime.docker.mounts import find_mount_conflicts, outside_writers
 from swarmpy.runtime.docker.namespaces import connect_inside
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
 from swarmpy.runtime.docker.state import container_of, read_usage, was_started
@@ -325,7 +325,11 @@ class DockerRuntime:
         paths = [key for key in keys if key.startswith("/")]
         names = [key for key in keys if key not in paths]
         found = await survey_volumes(self._engine, names) if names else {}
-        return found | (await self._surveyor.survey(paths) if self._engine.is_local else {})
+        found |= await self._surveyor.survey(paths) if self._engine.is_local else {}
+        running = await self._engine.call("list containers", lambda client: client.containers())
+        for key, facts in found.items():
+            facts.writers.update(outside_writers(running, key))
+        return found
 
     def remove_files(self, task_id: str) -> None:
         self._containers.remove_files(task_id)

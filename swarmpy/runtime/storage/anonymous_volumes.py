@@ -14,7 +14,15 @@ The Docker runtime and the fake runtime both use this module, each with its own 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+)
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from typing import Protocol, TypeAlias
@@ -196,7 +204,9 @@ class AnonymousVolumes:
             of_slot = [one for one in self._records.values() if one.slot_id == slot_id(task)]
             if not (of_slot or task.anonymous_volumes):
                 return inheritance
-            for target in await find_targets():
+            targets = list(await find_targets())
+            inheritance.warnings.extend(_unmounted(task, container, targets))
+            for target in targets:
                 place, why = _place(container, target), ""
                 found = [one for one in of_slot if one.place == place]
                 if name := task.anonymous_volumes.get(place):
@@ -293,6 +303,17 @@ class AnonymousVolumes:
 
 def _place(container: str, target: str) -> str:
     return f"{container}:{target}" if container else target
+
+
+def _unmounted(task: Task, container: str, targets: Collection[str]) -> Iterator[str]:
+    """Yield a warning for each volume of the slot at a path that the new image does not have."""
+    for place, name in sorted(task.anonymous_volumes.items()):
+        target = place[place.find("/") :]
+        if name and place == _place(container, target) and target not in targets:
+            yield (
+                f"{target} starts empty, because it is no longer a volume; its data is kept "
+                f"(swarmpy volume ls); to keep using it, add {target} to the service's volumes"
+            )
 
 
 def _records_of(container: ContainerVolumes, service_id: str) -> list[VolumeRecord]:

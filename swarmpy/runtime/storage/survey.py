@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Final
 
 from swarmpy.core.model.volumes import NETWORK_FILE_SYSTEMS
-from swarmpy.pb.binds_pb2 import PATH_STATE_UNKNOWN
 from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.runtime.storage.host_paths import path_state
 
@@ -64,5 +63,4 @@ class PathSurveyor:
         futures = {path: self._running[path] for path in paths}
         if futures:
             await asyncio.wait(futures.values(), timeout=TIMEOUT_S)
-        unknown = DataFacts(state=PATH_STATE_UNKNOWN)
-        return {key: one.result() if one.done() else unknown for key, one in futures.items()}
+        return {key: one.result() if one.done() else DataFacts() for key, one in futures.items()}

@@ -171,7 +171,7 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         facts = _circumstances(history, earlier, at_s)
         faults = history.faults(earlier.task.started_s, at_s)
         topics = []
-        if earlier.task.ended_s > at_s and "start-first" in facts:
+        if earlier.task.version != reader.task.version and "start-first" in facts:
             topics.append("starts empty in this update")
         if earlier.task.node != reader.task.node:
             if any(one.node in {"", earlier.task.node} for one in faults):

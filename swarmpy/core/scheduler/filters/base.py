@@ -6,6 +6,7 @@ A filter runs only if it applies to the task. `passes` is on the hot path and bu
 
 from __future__ import annotations
 
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -19,6 +20,7 @@ from swarmpy.core.scheduler.affinity import AffinityTerm, SkewRule, affinity_ter
 from swarmpy.core.scheduler.node_info import HostPort, NodeInfo, host_ports
 from swarmpy.core.scheduler.taint import TolerationRule, toleration_rules
 from swarmpy.core.scheduler.topology import GroupTopology, TopologyIndex
+from swarmpy.core.storage.model import overlaps
 from swarmpy.pb.objects_pb2 import Task
 
 _ARCHITECTURE_ALIASES = {"x86_64": "amd64", "aarch64": "arm64"}
@@ -91,7 +93,7 @@ class TaskRequirements:
             task.spec.priority,
             task.pod_security,
             capabilities_for(task.spec, task.pod_security),
-            bind_locations(task.spec),
+            _unlocated(task),
             tuple(task.image_platforms),
             task.needs_snapshots,
         )
@@ -121,6 +123,13 @@ class Filter(ABC):
     @abstractmethod
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
         """Suggest how to make a failing node pass."""
+
+
+def _unlocated(task: Task) -> tuple[BindLocation, ...]:
+    """Where a host path is recorded is newer than the nodes on which a deployment found it."""
+    paths = [re.sub(r"@\d+$", "", name) for name in task.bound_by.split(", ") if name[:1] == "/"]
+    locations = bind_locations(task.spec)
+    return tuple(one for one in locations if not any(overlaps(one.source, path) for path in paths))
 
 
 def platform_key(system: str, architecture: str) -> tuple[str, str]:

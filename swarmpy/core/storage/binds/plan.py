@@ -194,10 +194,12 @@ class _Locator:
         eligible = state.eligible(spec)
         holders = state.holders(path) & eligible
         deployed = next((one for one in state.mounts_in_use(name) if one.source == path), None)
+        recorded = {state.recorded_node(name, path)} & holders
         if deployed is not None:
             # Any change would restart the tasks, and another node's path may be an empty one.
-            if not deployed.node_ids or eligible.intersection(deployed.node_ids):
-                return deployed.node_ids
+            is_reattached = deployed.node_ids and recorded.difference(deployed.node_ids)
+            if is_reattached or not deployed.node_ids or eligible.intersection(deployed.node_ids):
+                return recorded if is_reattached else deployed.node_ids
             if state.with_data(path).intersection(deployed.node_ids):
                 holders &= state.with_data(path)
             if not holders:
@@ -215,6 +217,7 @@ class _Locator:
             return None
         if is_relative_data and not self._obstacle(name):
             holders = holders & state.with_data(path) or holders
+            holders = holders & recorded or holders
             if is_stable:
                 holders = self.chooser.candidates(name, holders)
                 return [self.chooser.choose(name, holders) or min(holders)]

@@ -9,6 +9,7 @@ from functools import cached_property
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.file_versions import secret_references
+from swarmpy.core.model.volumes import workloads_using
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.binds.directories import Directory, recorded
 from swarmpy.core.storage.binds.sources import Source
@@ -19,7 +20,7 @@ from swarmpy.pb.binds_pb2 import (
     PATH_STATE_UNKNOWN,
     PathState,
 )
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import Mount
 
@@ -42,6 +43,8 @@ class BindState:
     """The nodes that can neither seed a directory nor check it for symbolic links."""
     can_store_device_nodes: bool = True
     """Whether all managers know `ContainerSpec.device_node_ids`."""
+    host_paths: Sequence[Volume] = ()
+    """The rows that record where the data at host paths is."""
     _eligible: dict[tuple[str, ...], set[str]] = field(default_factory=dict, init=False)
 
     def eligible(self, workload: ServiceSpec) -> set[str]:
@@ -86,6 +89,12 @@ class BindState:
     def secret_names(self) -> Collection[str]:
         """The secrets that the deployed workloads mount."""
         return {one.name for spec in self.deployed.values() for one in secret_references(spec)}
+
+    def recorded_node(self, workload: str, path: str) -> str:
+        """Return the node of the copy that a workload uses, or of the only recorded one, or ""."""
+        rows = [row for row in self.host_paths if row.host_path.path == path and row.node_ids]
+        rows = [row for row in rows if workload in workloads_using(row)] or rows
+        return rows[0].node_ids[0] if len(rows) == 1 else ""
 
     def directories_of(self, source: Source) -> list[Directory]:
         """Return where the latest deployment that had this source kept its data."""
