@@ -50,8 +50,11 @@ def differences(
 
 
 def _diff_maps(old: Any, new: Any, names: Mapping[str, str], path: str) -> Iterator[FieldChange]:
+    field = new.GetEntryClass().DESCRIPTOR.fields_by_name["value"]
     for key in sorted({*old, *new}):
-        texts = [_format_value(side[key], names) if key in side else "" for side in (old, new)]
+        texts = [
+            _format_field(field, side[key], names) if key in side else "" for side in (old, new)
+        ]
         if (key in old) != (key in new) or old[key] != new[key]:
             yield FieldChange(field=f"{path}[{key}]", before=texts[0], after=texts[1])
 
