@@ -330,6 +330,32 @@ async def test_an_outage_leaves_an_anonymous_volume_behind_and_says_so(scene):
 
 
 @simulated
+async def test_the_return_to_an_anonymous_volume_works_while_the_later_task_still_stops(scene):
+    def slow(replicas):
+        spec = user(ANONYMOUS, replicas=replicas)
+        spec.task.containers[0].labels["fake.stop_s"] = "100"
+        spec.task.containers[0].stop_grace_s = 20
+        return spec
+
+    await scene.apply(slow(1))
+    node = scene.fill()
+    await scene.swarm.stop(node)
+    await scene.swarm.run_for(60)
+    scene.swarm.restart(node)
+    await scene.swarm.run_for(40)
+    [old] = (row for row in scene.anonymous() if row.anonymous.superseded)
+    [later] = scene.tasks()
+    scene.files()["later"] = b""
+
+    await scene.apply(slow(0), wait_s=0)
+    await scene.reattach(old.spec.name, node)
+    assert later.id in scene.runtime(later.node_id).running()
+    await scene.apply(slow(1), wait_s=60)
+    assert (scene.nodes(), scene.files(), scene.problems()) == ([node], ROW, {})
+    assert len(scene.anonymous()) == 2
+
+
+@simulated
 async def test_each_replica_finds_its_anonymous_volume_after_scaling(scene):
     def contents():
         tasks = scene.tasks()

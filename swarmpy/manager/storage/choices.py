@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 
 from swarmpy.core.model.events import task_name
-from swarmpy.core.model.task import has_node, is_live
+from swarmpy.core.model.task import has_node, is_being_stopped, is_live
 from swarmpy.core.model.volumes import ANY_IDENTITY, is_single
 from swarmpy.core.storage.host_paths import path_row
 from swarmpy.core.storage.volumes.binding import undeclared_volume
@@ -51,16 +51,24 @@ def return_to_anonymous(tx: Transaction, row: Volume) -> None:
     """Make a superseded anonymous volume the one that its slot uses.
 
     Raises:
-        InUse: the slot has a task.
+        InUse: the slot has a task, other than one that is being stopped on a later volume.
     """
     one = row.anonymous
+    rows = tx.view.volumes.by("anonymous_slot", f"{one.workload}.{one.slot}")
+    on_other_volumes = {
+        other.anonymous.task_id
+        for other in rows
+        if other.id != row.id and other.anonymous.target == one.target
+    }
     for task in tasks_of(tx.view, one.workload):
-        if task.slot == one.slot and is_live(task) and has_node(task):
+        # `service scale` returns before the tasks have stopped.
+        is_leaving = is_being_stopped(task) and task.id in on_other_volumes
+        if task.slot == one.slot and is_live(task) and has_node(task) and not is_leaving:
             raise InUse(
                 f"{task_name(task)} uses a later volume in place of {row.spec.name}",
                 remedy=f"stop it first: swarmpy service scale {task.service_name}=0",
             )
-    for other in tx.view.volumes.by("anonymous_slot", f"{one.workload}.{one.slot}"):
+    for other in rows:
         is_same = (other.anonymous.stack, other.anonymous.target) == (one.stack, one.target)
         if is_same and (one.slot or other.node_ids == row.node_ids):
             with tx.volumes.edit(other.id) as volume:
