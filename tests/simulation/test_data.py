@@ -329,6 +329,21 @@ async def test_an_outage_leaves_an_anonymous_volume_behind_and_says_so(scene):
     assert (scene.files(), scene.problems()) == (ROW, {})
 
 
+@for_each("written", "empty")
+async def test_a_volume_that_was_last_reported_empty_is_left_behind_until_its_node_tells(
+    scene, kind
+):
+    await scene.apply(user(ANONYMOUS))
+    node = scene.fill() if kind == "written" else scene.nodes()[0]
+    assert [row.anonymous.empty for row in scene.anonymous()] == [True]
+    await scene.swarm.stop(node)
+    await scene.swarm.run_for(60)
+    assert "DataLeftBehind" in scene.problems()
+    scene.swarm.restart(node)
+    await scene.swarm.run_for(40)
+    assert list(scene.problems()) == ["DataLeftBehind"] * (kind == "written")
+
+
 @simulated
 async def test_the_return_to_an_anonymous_volume_works_while_the_later_task_still_stops(scene):
     def slow(replicas):

@@ -219,7 +219,8 @@ def _superseded(rows: Iterable[Volume], find_task: TaskById) -> Iterator[str]:
 def is_left_behind(row: Volume) -> bool:
     """Return whether a slot has started without its data, because the node was unavailable."""
     one = row.anonymous
-    return one.superseded and one.stranded and not (one.empty or one.disposable)
+    is_empty = one.empty and not one.mounted  # a task may have written since the last report
+    return one.superseded and one.stranded and not (is_empty or one.disposable)
 
 
 def _stranded_events(old: Volume, new: Volume, node: Node | None) -> Iterator[Action]:
