@@ -1,0 +1,146 @@
+"""PostgreSQL keeps every acknowledged row, however its data is mounted.
+
+The tests share one swarm and run in order. All databases start on one of two workers, so the
+scheduler would prefer the other one. The rename is last, because its remedy ends anonymous volumes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+
+import pytest
+
+from tests.e2e.cluster import until
+from tests.e2e.data.databases import ANONYMOUS, check_rows, for_all, prepare_databases
+from tests.e2e.data.site import WAIT_S, Site, has_volume
+
+pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(600)]
+
+
+@pytest.fixture(scope="module")
+def site(make_hosts, tmp_path_factory):
+    site = Site(make_hosts(3), tmp_path_factory.mktemp("workstation"))
+    site.start("worker", "worker")
+    return site
+
+
+@pytest.fixture(scope="module")
+def databases(site):
+    databases = prepare_databases(site)
+    site.set_availability(site.hosts[2], "pause")
+    for_all(databases, lambda one: one.deploy())
+    site.set_availability(site.hosts[2], "active")
+    with contextlib.ExitStack() as stack:
+        for one in databases:
+            stack.enter_context(one.writing())
+        check_rows(databases, "after the first deployment")
+        yield databases
+
+
+@contextlib.contextmanager
+def restarting_in_place(site, databases, step):
+    """Check that the block replaces each container on its node, and loses no row."""
+    before = {one: site.containers(one.service) for one in databases}
+    yield
+    for one, old in before.items():
+        site.until_replaced(one.service, old)
+        assert [site.host_of(one.service)] == list(old.values()), one.service
+    check_rows(databases, step)
+
+
+def remove_and_deploy(site, databases):
+    with restarting_in_place(site, databases, "after stack rm"):
+        site.swarmpy("stack", "rm", *(one.stack for one in databases))
+        assert [one.service for one in databases if site.containers(one.service)] == []
+        for_all(databases, lambda one: one.deploy())
+
+
+def test_a_crash(site, databases):
+    with restarting_in_place(site, databases, "after a crash"):
+        for one in databases:
+            [(container, host)] = site.containers(one.service).items()
+            host.docker("kill", container)
+
+
+def test_a_deployment(site, databases):
+    with restarting_in_place(site, databases, "after a deployment"):
+        for one in databases:
+            one.revision += 1
+        for_all(databases, lambda one: one.deploy())
+
+
+def test_stack_rm_and_a_new_deployment(site, databases):
+    remove_and_deploy(site, databases)
+
+
+def test_an_outage_of_the_node(site, databases):
+    _, home, other = site.hosts
+    anonymous = [one for one in databases if one.stack in ANONYMOUS]
+    waiting = [one for one in databases if one not in anonymous]
+    with restarting_in_place(site, databases, "after an outage"):
+        home.power_off()
+        try:
+            until(
+                lambda: site.status().count("has started on another node") == len(anonymous),
+                WAIT_S,
+                "status reports the anonymous volumes",
+            )
+            assert "DataLeftBehind" in site.status()
+            for one in anonymous:
+                assert (site.host_of(one.service), one.has_table()) == (other, False)
+            assert [one.service for one in waiting if site.containers(one.service)] == []
+        finally:
+            site.boot(home)
+        site.until_ready()
+        check_rows(waiting, "after the node has returned")
+
+        remedies = re.findall(r"scale (\S+) to 0 and run: swarmpy ([^;]+);", site.status())
+        assert {name for name, _ in remedies} == {one.service for one in anonymous}
+        for name, command in remedies:
+            site.swarmpy("service", "scale", f"{name}=0")
+            site.swarmpy(*command.split())
+            site.swarmpy("service", "scale", f"{name}=1")
+    site.swarmpy("status")
+
+
+def test_a_drain(site, databases):
+    _, home, other = site.hosts
+    moving = [one for one in databases if one.stack in {"named", *ANONYMOUS}]
+    waiting = [one for one in databases if one not in moving]
+    sources = [site.engine_volume(one.service) for one in moving]
+    with restarting_in_place(site, waiting, "after a drain"):
+        site.swarmpy("node", "drain", "--force", home.name)
+        try:
+            until(lambda: not home.docker("ps", "-q"), WAIT_S, "the node is empty")
+            check_rows(moving, "after a move")
+            assert {site.host_of(one.service) for one in moving} == {other}
+            until(
+                lambda: not any(has_volume(home, name) for name in sources),
+                WAIT_S,
+                "the source copies are removed",
+            )
+            assert [one.service for one in waiting if site.containers(one.service)] == []
+        finally:
+            site.set_availability(home, "active")
+
+
+def test_stack_rm_and_a_new_deployment_after_the_drain(site, databases):
+    remove_and_deploy(site, databases)
+
+
+def test_a_rename_of_the_service(site, databases):
+    def rename(one):
+        old, one.name = one.service, "postgres"
+        if one.stack in ANONYMOUS:
+            one.write_file()
+            plan = site.plan(one.stack)
+            assert f"if {one.service} replaces {old}, /data starts empty" in plan
+            [name] = re.findall(r"mount a volume with `external: true` and `name: (\S+)`", plan)
+            one.mounts, one.volumes = ["data:/data"], {"data": {"external": True, "name": name}}
+        assert "starts empty" not in one.deploy()
+        assert site.containers(old) == {}
+
+    with restarting_in_place(site, databases, "after a rename"):
+        for_all(databases, rename)
+    site.swarmpy("status")
