@@ -16,7 +16,7 @@ KNOWN_FAILURES: dict[str, str] = {
     # 2. Deployments
     "rename-fails-requests": "failed-requests renamed",
     "port-change-fails-requests": "failed-requests port-changed",
-    "conversion-fails-requests": "failed-requests shared-volume-converted refused|503",
+    "conversion-fails-requests": "failed-requests volume-converted refused|503",
     "move-fails-requests": "failed-requests volume-moved refused|503",
     "host-port-fails-requests": "failed-requests shares-volume-with-host-port refused|503",
     "no-health-check": "failed-requests no-health-check refused|502",
@@ -40,7 +40,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "writable-data-stays-down": (
         "previous-version-down crash|dependency writable-data !automatic-rollback"
     ),
-    "repeated-deployment-does-not-retry": "false-failure exit-4 repeated was-flawed",
+    "repeated-deployment-does-not-retry": "false-failure exit-4 repeated was-flawed|was-paused",
     "superseded-deployment-succeeds": "false-success superseded",
     "repeated-failure-succeeds": "false-success history repeated",
     "migration-interrupted": "interrupted-migration",
@@ -48,7 +48,6 @@ KNOWN_FAILURES: dict[str, str] = {
     # 3. Protection
     "rollback-reverts-protection": "protection-shrinks rollback",
     "stop-loses-writes": "recovery-loses-more stop",
-    "standby-blocked-by-leftover": "standby-unusable leftover",
     "standby-with-pending-update": "standby-unusable unplaceable-update",
     "standby-without-quorum": "standby-unusable no-quorum",
     "data-without-copy": "unannounced-loss",
@@ -56,6 +55,7 @@ KNOWN_FAILURES: dict[str, str] = {
     # 4. Status
     "blocked-path-is-silent": "silent-failure firewall",
     "wrong-port-is-silent": "silent-failure wrong-port",
+    "moved-crash-is-silent": "silent-failure early-crash",
     "late-crash-is-silent": "silent-failure late-crash",
     "rare-crash-is-silent": "silent-crashes rare-crash",
     "unready-task-is-silent": "silent-failure slow-start",

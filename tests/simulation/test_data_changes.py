@@ -145,3 +145,12 @@ async def test_a_task_warns_if_its_anonymous_volume_is_no_longer_mounted(scene):
     assert "/data starts empty, because it is no longer" in scene.tasks()[0].status.warnings[0]
     await scene.apply(user("", version=3))
     assert scene.files() == ROW
+
+
+@simulated
+async def test_a_renamed_service_that_cannot_reach_its_path_is_told_where_the_data_is(scene):
+    await scene.apply(user(PATH, "db", on("w1")))
+    scene.fill()
+    plan = await scene.apply(user(PATH, "postgres", on("w2")), dry_run=True)
+    assert "s_postgres gets a separate copy of /srv/db" in plan
+    assert "stays on w1" in plan

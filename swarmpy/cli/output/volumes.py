@@ -15,6 +15,7 @@ from swarmpy.core.model.volumes import (
     engine_name,
     follows_tasks,
     is_bound,
+    is_dispensable,
     nonlocal_data_reason,
 )
 from swarmpy.errors import PermissionDenied
@@ -82,7 +83,7 @@ def report_left_behind(node: str, volumes: Iterable[Volume]) -> None:
     """Warn about the volumes that a removed node has taken with it."""
     for volume in volumes:
         name = volume.spec.name
-        if volume.removing or nonlocal_data_reason(volume.spec) or volume.anonymous.empty:
+        if volume.removing or nonlocal_data_reason(volume.spec) or is_dispensable(volume):
             continue
         if volume.standby.snapshot.id:
             render.warn(

@@ -536,6 +536,12 @@ def bound_path(spec: VolumeSpec) -> str:
     return spec.options.get("device", "") if is_bind else ""
 
 
+def is_dispensable(volume: Volume) -> bool:
+    """Return whether an anonymous volume is disposable, or empty and not mounted."""
+    one = volume.anonymous
+    return one.disposable or (one.empty and not one.mounted)
+
+
 def scope_name(volume: Volume) -> str:
     """Return the scope for a listing."""
     if is_derived(volume):
@@ -580,7 +586,7 @@ def empty_copy_warning(
                 f"starts on {names([node_id])} without its {describe(use.declared)}, which stays "
                 f"on {names(use.declared.node_ids)}"
             )
-            is_needed = not (use.declared.anonymous.empty or use.declared.anonymous.disposable)
+            is_needed = not is_dispensable(use.declared)
             return task_event(task, "EmptyVolume", message, warning=True) if is_needed else None
     has_unknown = not used or len(used) < sum(1 for _ in mounted_volumes(task.spec))
     if task.loopback_ports and not keeps_data_on_node(task):
@@ -632,9 +638,7 @@ def volumes_empty_elsewhere(volumes: Iterable[Volume], tasks: Iterable[Task]) ->
             if is_undeclared or (volume is not None and has_separate_copies(volume)):
                 users.setdefault(source, set()).add(task.service_name)
         for volume in filter(None, map(by_id.get, task.volumes.values())):
-            if volume.anonymous.optional and not (
-                volume.anonymous.empty or volume.anonymous.disposable
-            ):
+            if volume.anonymous.optional and not is_dispensable(volume):
                 users.setdefault(volume.spec.name, set()).add(task.service_name)
     return {name: " and ".join(sorted(services)) for name, services in sorted(users.items())}
 

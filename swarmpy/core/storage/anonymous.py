@@ -22,7 +22,7 @@ from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.model.service import desired_slots, is_stateful
 from swarmpy.core.model.task import is_live, occupies_slot, should_run
-from swarmpy.core.model.volumes import is_moving, workload_of
+from swarmpy.core.model.volumes import is_dispensable, is_moving, workload_of
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.storage.volumes.reattach import owner_id, stop_waiting
 from swarmpy.pb.dispatcher_pb2 import AnonymousVolumeReport
@@ -171,7 +171,7 @@ def reconcile(
         elif is_unused and _is_gone(row) and (one.superseded or workload is None):
             yield (DeleteRow("volumes", row.id),)
             continue
-        elif is_unused and (one.disposable or (one.empty and not one.mounted and not row.missing)):
+        elif is_unused and is_dispensable(row) and (one.disposable or not row.missing):
             yield (RemoveVolume(row.id),)
             continue
         else:
@@ -237,8 +237,7 @@ def _superseded(rows: Iterable[Volume], find_task: TaskById) -> Iterator[str]:
 def is_left_behind(row: Volume) -> bool:
     """Return whether a slot has started without its data, because the node was unavailable."""
     one = row.anonymous
-    is_empty = one.empty and not one.mounted  # a task may have written since the last report
-    return one.superseded and one.stranded and not (is_empty or one.disposable)
+    return one.superseded and one.stranded and not is_dispensable(row)
 
 
 def _stranded_events(old: Volume, new: Volume, node: Node | None) -> Iterator[Action]:

@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeAlias
 
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.pod import all_containers, mount_path
-from swarmpy.core.model.volumes import VolumeLookup, is_derived, path_key
+from swarmpy.core.model.volumes import VolumeLookup, is_derived, is_dispensable, path_key
 from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
 from swarmpy.core.storage.model import Data, Location, data_of, overlaps
 from swarmpy.core.storage.volumes.binding import concurrency
@@ -167,8 +167,7 @@ def _mount_remedy(row: Volume) -> str:
 
 
 def _is_needed(row: Volume) -> bool:
-    one = row.anonymous
-    return not (one.superseded or one.disposable or (one.empty and not one.mounted))
+    return not (row.anonymous.superseded or is_dispensable(row))
 
 
 def _anonymous_left(

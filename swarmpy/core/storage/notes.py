@@ -18,10 +18,10 @@ from swarmpy.core.model.volumes import (
     POLICY_FIELDS,
     VolumeLookup,
     describe,
+    engine_name,
     has_separate_copies,
     is_bound,
     mount_sources,
-    path_key,
 )
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.backups.repositories import repository_for
@@ -202,12 +202,13 @@ def _silent_nodes(what: str, facts: Collection[str], nodes: Mapping[str, Node]) 
 
 
 def path_notes(
-    uses: Iterable[PathUse], find: VolumeLookup, survey: Survey, nodes: Mapping[str, Node]
+    uses: Iterable[PathUse], rows: Sequence[Volume], survey: Survey, nodes: Mapping[str, Node]
 ) -> Iterator[Note]:
     """Yield where the host paths of these mounts are, and who sees another copy."""
     by_row: dict[str, tuple[Volume, list[PathUse]]] = {}
+    by_key = {(one.workload, one.source): row for row in rows for one in row.host_path.users}
     for use in uses:
-        if (row := find(path_key(*use.key))) is not None:
+        if (row := by_key.get(use.key)) is not None:
             by_row.setdefault(row.spec.name, (row, []))[1].append(use)
     for row, own in by_row.values():
         path, users = row.host_path.path, ", ".join(sorted({use.key[0] for use in own}))
@@ -228,6 +229,14 @@ def path_notes(
             yield warning(text)
         elif row.binding == VOLUME_BINDING_BOUND:
             yield from _bound_path_notes(what, row, own, by_row.values(), nodes)
+            others = (one for one in rows if one.spec.name not in by_row and one.node_ids)
+            earlier = {one.node_ids[0] for one in others if overlaps(path, one.host_path.path)}
+            if not row.id and (elsewhere := earlier.difference(row.node_ids)):
+                yield warning(
+                    f"{users} gets a separate copy of {what}; the data that other or earlier "
+                    f"services wrote there stays on {_names(nodes, elsewhere)}; to use that, let "
+                    "it run on that node"
+                )
             if not row.id and not any(use.data.mount.node_ids for use in own):
                 yield from _silent_nodes(path, survey.of(path, nodes), nodes)
 
@@ -311,6 +320,12 @@ def policy_notes(
     if len(nodes) < 2:
         text = f"volume {spec.name} gets no standby copy until a second node joins"
         yield Note(text, is_warning=True)
+    elif all(node.id in (*volume.node_ids, *volume.candidate_node_ids) for node in nodes):
+        yield warning(
+            f"volume {spec.name} gets no standby copy, because every other node has other data "
+            f"under its name; if that can be lost, run there: docker volume rm "
+            f"{engine_name(volume)}"
+        )
     elif problem := failover_obstacle(group):
         text = f"volume {spec.name} gets a standby copy, but {problem.error}; {problem.remedy}"
         yield warning(text)

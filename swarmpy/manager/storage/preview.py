@@ -177,7 +177,7 @@ class Preview:
             uses = [
                 use for key, use in path_uses(self._path_state).items() if key[0] in self._after
             ]
-            yield from notes.path_notes(uses, self.find, self._survey, self._path_state.nodes)
+            yield from notes.path_notes(uses, self._paths, self._survey, self._path_state.nodes)
             is_recorded = records_locations(view) or not self._path_state.nodes
             yield from notes.unrecorded_path_notes(self._after.values(), self.find, is_recorded)
         yield from (one for one in self._outside_writers() if isinstance(one, notes.Note))

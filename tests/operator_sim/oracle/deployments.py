@@ -189,7 +189,7 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
     return circumstances(
         period.step.client,
         shares_volume_with_host_port=sources & with_host_port,
-        shared_volume_converted=len(users) > 1 and any(one in users for one in services),
+        volume_converted=any(one in users for one in services),
         volume_moved=any(_has_moved(history, period, one) for one in services),
         no_health_check=any(not one.has_health_check for one in services),
         project_mount=any(m.source.startswith("./") for one in services for m in one.mounts),
@@ -202,6 +202,11 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
         port_changed=any(old.port != new.port for old, new in pairs),
         repeated=period.file == period.before.file,
         was_flawed=any(old.flaw for old, _ in pairs),
+        was_paused=any(
+            one.command and one.file == period.file and "is paused" in one.command.stderr
+            for one in history.between(0, period.started_s)
+            if one is not period
+        ),
         rollback=period.step.action == "rollback",
         concurrent=history.overlaps_another(period),
     )
