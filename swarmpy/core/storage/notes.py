@@ -212,9 +212,8 @@ def path_notes(
             by_row.setdefault(row.spec.name, (row, []))[1].append(use)
     for row, own in by_row.values():
         path, users = row.host_path.path, ", ".join(sorted({use.key[0] for use in own}))
-        what = " and ".join(
-            dict.fromkeys((path, *(f"volume {use.key[1]}" for use in own if use.key[1][0] != "/")))
-        )
+        volumes = ", ".join(sorted({use.key[1] for use in own if use.key[1][0] != "/"}))
+        what = f"{path} (volume {volumes})" if volumes else path
         if row.binding == VOLUME_BINDING_SHARED:
             yield Note(f"{what} is the same on every node, so {users} can run anywhere")
         elif row.binding == VOLUME_BINDING_PER_NODE:
