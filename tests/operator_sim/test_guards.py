@@ -48,7 +48,8 @@ GUARDS = {
     "a plan lists its tasks": (5, stacks, "forecast", lambda *_: []),
     "a stack removes only its own services": (5, services, "_is_own", lambda *_: True),
 }  # fmt: skip
-IN_DEFAULT_TIER = list(GUARDS)[::2]
+IN_DEFAULT_TIER = {promise: name for name, (promise, *_) in reversed(GUARDS.items())}.values()
+"""The first of each promise."""
 
 
 @pytest.mark.parametrize(
