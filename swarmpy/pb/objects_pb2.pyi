@@ -838,6 +838,8 @@ class RolloutStatus(_message.Message):
     RESUMED_AT_MS_FIELD_NUMBER: _builtins.int
     IMAGE_PULL_FIELD_NUMBER: _builtins.int
     CANARY_FIELD_NUMBER: _builtins.int
+    UNPLACEABLE_FIELD_NUMBER: _builtins.int
+    UNPLACEABLE_SINCE_MS_FIELD_NUMBER: _builtins.int
     state: Global___RolloutState.ValueType
     message: _builtins.str
     started_at_ms: _builtins.int
@@ -846,6 +848,11 @@ class RolloutStatus(_message.Message):
     """the service's spec_version that this rollout applies"""
     resumed_at_ms: _builtins.int
     """task failures before this time are ignored"""
+    unplaceable: _builtins.str
+    """Why the next new task has no node even without its predecessor, which therefore keeps running.
+    It is kept if that fails the update.
+    """
+    unplaceable_since_ms: _builtins.int
     @_builtins.property
     def image_pull(self) -> Global___ImagePull:
         """unset until the update is about to stop a task"""
@@ -865,10 +872,12 @@ class RolloutStatus(_message.Message):
         resumed_at_ms: _builtins.int = ...,
         image_pull: Global___ImagePull | None = ...,
         canary: Global___CanaryStatus | None = ...,
+        unplaceable: _builtins.str = ...,
+        unplaceable_since_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "image_pull", b"image_pull"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "completed_at_ms", b"completed_at_ms", "image_pull", b"image_pull", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "completed_at_ms", b"completed_at_ms", "image_pull", b"image_pull", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state", "unplaceable", b"unplaceable", "unplaceable_since_ms", b"unplaceable_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1619,6 +1628,7 @@ class TaskStatus(_message.Message):
     HAS_ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
     OFFLINE_RESTARTS_FIELD_NUMBER: _builtins.int
     LOOPBACK_TARGETS_FIELD_NUMBER: _builtins.int
+    HAS_HEALTH_CHECK_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
     since_ms: _builtins.int
@@ -1641,6 +1651,8 @@ class TaskStatus(_message.Message):
     """why a container cannot start on the data that it needs"""
     has_anonymous_volumes: _builtins.bool
     """its replacement finds their data only on the same node"""
+    has_health_check: _builtins.bool
+    """from its spec or its image; set from RUNNING on"""
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]: ...
     @_builtins.property
@@ -1692,10 +1704,11 @@ class TaskStatus(_message.Message):
         has_anonymous_volumes: _builtins.bool = ...,
         offline_restarts: Global___OfflineRestarts | None = ...,
         loopback_targets: _abc.Iterable[_types_pb2.PortBinding] | None = ...,
+        has_health_check: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "image_digests", b"image_digests", "loopback_targets", b"loopback_targets", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "image_digests", b"image_digests", "loopback_targets", b"loopback_targets", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2178,6 +2191,7 @@ class Task(_message.Message):
     METADATA_FIELD_NUMBER: _builtins.int
     ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
     WORKLOAD_FIELD_NUMBER: _builtins.int
+    AWAITED_PORTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2303,6 +2317,12 @@ class Task(_message.Message):
         empty. Set at creation. At other paths, its node passes on what the slot has there.
         """
 
+    @_builtins.property
+    def awaited_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Container ports to which its published TCP ports and routes lead. It gets traffic once one of
+        them accepts connections.
+        """
+
     def __init__(
         self,
         *,
@@ -2355,10 +2375,11 @@ class Task(_message.Message):
         metadata: Global___PodMetadata | None = ...,
         anonymous_volumes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         workload: _builtins.str = ...,
+        awaited_ports: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_offline_restart_ban", b"_offline_restart_ban", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

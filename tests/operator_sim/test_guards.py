@@ -8,7 +8,7 @@ from swarmpy.core.status import service as service_status
 from swarmpy.core.storage import affinity, anonymous, host_paths, notes
 from swarmpy.core.storage.leases import decision
 from swarmpy.core.storage.volumes import binding
-from swarmpy.manager.api import stacks
+from swarmpy.manager.api import stack_changes, stack_preview
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.health import summary
 from swarmpy.manager.storage import preview
@@ -22,7 +22,7 @@ from tests.operator_sim.simulated import simulate
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 SEEDS = range(200)
-remove_stack = stacks.StackChanges.remove
+remove_stack = stack_changes.StackChanges.remove
 
 # Name -> the promise; and for each part of the safeguard its module, name and replacement.
 GUARDS = {
@@ -31,7 +31,7 @@ GUARDS = {
         notes, "volume_notes", lambda *_, **__: (),
     ),
     "stack rm keeps volumes": (
-        1, stacks.StackChanges, "remove", lambda *args, **_: remove_stack(*args, volumes=True),
+        1, stack_changes.StackChanges, "remove", lambda *args, **_: remove_stack(*args, volumes=True),
     ),
     "a host path keeps its tasks": (1, host_paths, "keeps_own_model", lambda _: True),
     "a departing writer is awaited": (1, affinity.DepartingWriters, "wait_reason", lambda *_: ""),
@@ -45,7 +45,7 @@ GUARDS = {
     "a standby takes over": (3, decision, "max_age_s", lambda _: -3600.0),
     "services have problems": (4, service_status, "_problems", lambda *_: []),
     "nodes have problems": (4, summary, "_node_problems", lambda _: ()),
-    "a plan lists its tasks": (5, stacks, "forecast", lambda *_: []),
+    "a plan lists its tasks": (5, stack_preview, "forecast", lambda *_: []),
     "a stack removes only its own services": (5, services, "_is_own", lambda *_: True),
 }  # fmt: skip
 IN_DEFAULT_TIER = {promise: name for name, (promise, *_) in reversed(GUARDS.items())}.values()

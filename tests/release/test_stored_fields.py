@@ -15,7 +15,13 @@ from swarmpy.pb import control_pb2
 from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, RELEASES, environment_for, release_tree
 
-SAFE_TO_IGNORE = {"ListVolumesRequest.host_paths": "such a manager has no records of host paths"}
+SAFE_TO_IGNORE = {
+    "ListVolumesRequest.host_paths": "such a manager has no records of host paths",
+    "RolloutStatus.unplaceable": "it stops the old task first, as it always did",
+    "RolloutStatus.unplaceable_since_ms": "as above",
+    "Task.awaited_ports": "its tasks get traffic once they run, as they always did",
+    "TaskStatus.has_health_check": "it watches all tasks for the same time",
+}
 """New fields and enum values that a manager of release 0.3 may ignore -> why.
 
 Such a manager keeps an unknown field when it edits a row, and drops it when it rebuilds the

@@ -13,7 +13,7 @@ from swarmpy.core.model.kubernetes_object import FORMAT, display_name, object_of
 from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
 from swarmpy.errors import AlreadyExists, InvalidInput
 from swarmpy.manager.api.objects import apply_request
-from swarmpy.manager.api.stacks import StackChanges
+from swarmpy.manager.api.stack_changes import StackChanges
 from swarmpy.manager.api.volumes import reclaim_volume, users_of
 from swarmpy.manager.auth.pod_security import task_template
 from swarmpy.manager.context import ManagerContext

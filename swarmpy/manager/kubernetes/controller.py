@@ -26,7 +26,7 @@ from swarmpy.errors import (
     SwarmPyError,
     Unavailable,
 )
-from swarmpy.manager.api.stacks import StackChanges
+from swarmpy.manager.api.stack_changes import StackChanges
 from swarmpy.manager.auth.admission import admit
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.context import ManagerContext

@@ -1,0 +1,116 @@
+"""Finds out, before a deployment is committed, where its data and its tasks will be."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+
+from swarmpy.core.auth.pod_security import may_inspect
+from swarmpy.core.container.images import validate_digests
+from swarmpy.core.model.volumes import mount_sources
+from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
+from swarmpy.core.stack.plan import StackPlan
+from swarmpy.core.stack.port_forecast import PortState
+from swarmpy.core.stack.volumes import with_current_retention
+from swarmpy.core.storage.binds.plan import BindPlan
+from swarmpy.core.storage.binds.sources import workloads_of
+from swarmpy.core.storage.survey import Survey
+from swarmpy.core.validation.stack import validate_stack
+from swarmpy.manager.brokers.storage import StorageBroker
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries import stack_revisions
+from swarmpy.manager.queries.selectors import reserved_ports, scheduling_context, served_routes
+from swarmpy.manager.storage.binds import (
+    inspect_and_plan,
+    may_use_host_paths,
+    needs_plan,
+)
+from swarmpy.manager.storage.preview import Preview
+from swarmpy.pb.control_pb2 import (
+    DeployStackRequest,
+    TaskForecast,
+)
+from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+
+def requested(view: View, request: DeployStackRequest) -> tuple[StackSpec, dict[str, str]]:
+    """Return the spec and the image digests of a request, or of the revision that it names."""
+    digests = dict(request.image_digests)
+    validate_digests(digests)
+    if not request.revision:
+        return request.spec, digests
+    spec, recorded = stack_revisions.find(view, request.spec.name, request.revision)
+    return with_current_retention(spec, volume_finder(view)), {**recorded, **digests}
+
+
+async def plan_storage(
+    ctx: ManagerContext, broker: StorageBroker, request: DeployStackRequest, survey: Survey
+) -> tuple[BindPlan | None, int]:
+    """Fill `survey`. Return the plan for the bind mounts, if any, and the index to check."""
+    view = await ctx.read()
+    spec, _ = requested(view, request)
+    has_binds = needs_plan(spec, request.bind_sources)
+    if not (has_binds or any(any(mount_sources(one.task)) for one in workloads_of(spec).values())):
+        return None, request.check_index
+    validate_stack(spec)
+
+    async def surveyed(planned: StackSpec) -> Preview:
+        preview = Preview(view, planned, survey)
+        if not may_use_host_paths(view, spec.name):
+            paths = {key for key in survey.unasked if key.startswith("/")}
+            survey.unasked -= {path for path in paths if not may_inspect(path, spec.name)}
+        if not survey.unasked:
+            return preview
+        await broker.complete(survey)
+        return Preview(view, planned, survey)
+
+    preview = await surveyed(spec)
+    if not has_binds:
+        return None, request.check_index
+    stack = next(iter(view.stacks.by("name", spec.name)), Stack())
+    index = stack_revisions.index(view, stack.id)
+    binds = await inspect_and_plan(ctx, broker, spec, request.bind_sources, preview.find)
+    await surveyed(binds.spec)
+    # A concurrent deployment may have created the same directories on another node.
+    return binds, request.check_index or (index if binds.create else 0)
+
+
+def forecast_tasks(
+    tx: Transaction, planned: StackPlan, preview: Preview, now_ms: int
+) -> list[TaskForecast]:
+    """Predict the effect on tasks of a plan that is written to `tx` but will not be
+    committed.
+    """
+    ids = [row.id for row in planned.create_services]
+    ids += [row_id for row_id, _ in planned.update_services]
+    rows = [tx.services.find(row_id) for row_id in (*ids, *planned.remove_services)]
+    view = tx.view
+    swarm = ClusterSnapshot(
+        list(view.nodes),
+        list(view.tasks),
+        scheduling_context(view),
+        now_ms,
+        preview.find_for_forecast,
+        users_of=preview.users_of,
+        name_volumes=preview.name_volumes,
+        ports=PortState(
+            list(view.services),
+            list(view.load_balancers),
+            reserved_ports(view),
+            has_routes=bool(served_routes(view) or any(tx.routes.written())),
+        ),
+    )
+    return forecast([row for row in rows if row is not None], swarm)
+
+
+def preview_data(tx: Transaction, spec: StackSpec, survey: Survey) -> Preview:
+    """Return where the data of a stack that is written to `tx` will be. Raises as `check`."""
+    preview = Preview(tx.view, spec, survey, (deepcopy(row) for _, row in tx.volumes.written()))
+    preview.check()
+    for row in preview.adopted():
+        with tx.volumes.edit(row.id) as volume:
+            volume.CopyFrom(row)
+    return preview
