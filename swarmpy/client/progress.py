@@ -97,6 +97,8 @@ class ServiceProgress:
     """The dependencies that keep the requested version from starting."""
     dependency_failure: str = ""
     """Why one of them will not reach its condition without a correction."""
+    unplaceable: str = field(default="", kw_only=True)
+    """Why the update has ended before it stopped a task: the new one has no node."""
     has_outdated: bool = field(default=False, compare=False)
     """Whether tasks of an earlier version are still there."""
     failing_task_id: str = field(default="", compare=False)
@@ -201,6 +203,7 @@ def progress_of(
         rollout=ROLLOUT_STATE_PAUSED if is_paused else rollout.state,
         rollout_message=update_pause_reason(service) if is_paused else pause_message(replicas),
         undone=undone,
+        unplaceable=rollout.unplaceable if undone or rollout.state == ROLLOUT_STATE_PAUSED else "",
         phase=describe_phase(service),
         canary=rollout.canary if has_canary else None,
         blocked=_blocked(replicas),

@@ -6,7 +6,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TypeAlias
 
 from swarmpy.client.cache import ObjectCache
@@ -15,21 +15,29 @@ from swarmpy.client.services import ServiceCalls
 from swarmpy.client.stacks import StackCalls
 from swarmpy.client.streams import Changes, StreamCalls
 from swarmpy.core.model.task import is_live
-from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.status.replicas import Replicas, failing_task_id
 from swarmpy.errors import (
     CannotBePlaced,
     InvalidInput,
     NotFound,
+    PermissionDenied,
     RolledBack,
+    StateConflict,
     SwarmPyError,
     TimedOut,
     Unhealthy,
 )
 from swarmpy.pb.control_pb2 import DeployStackResponse, GetStackResponse
 from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_SUPERSEDED,
     ROLLOUT_STATE_PAUSED,
+    ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
     Node,
+    Revision,
     Service,
     Task,
 )
@@ -46,6 +54,11 @@ STEADY_S = 0.5
 """How long the converged state must hold, so that a command that exits at once is noticed."""
 SETTLED_S = 2.0
 """A deployment that changes nothing skips `STEADY_S` if the stack was stable for this long."""
+_VERDICT_S = 40.0
+"""How long a converged service may lack a verdict, beyond the periods that this names. Only a
+leader of an older release, which does not update it, lets that time pass."""
+_OUTCOME_POLLS, _OUTCOME_POLL_S = 60, 0.05
+"""The outcome of a stack's revision follows the verdicts of its services within moments."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,11 +94,16 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         global service on down nodes are not awaited. After a deployment that changed nothing, the
         time for which the tasks had already been running without a restart counts for `steady_s`.
 
+        Unless `steady_s` is below its default, the wait also lasts until each new version has its
+        verdict, which takes 5 s without a health check. After a deployment, its result is the
+        outcome that the stack's history has.
+
         Raises:
             CannotBePlaced: tasks have been waiting for a node or a port for `unplaced_s`.
             Unhealthy: a task fails repeatedly, a dependency has failed, or a rollout is paused.
             RolledBack: an update failed and was rolled back.
             TimedOut: the services have not converged after `timeout_s`, plus their canaries' time.
+            StateConflict: another change replaced the deployment before it had succeeded.
             NotFound: a service was removed during the wait.
         """
         if min(timeout_s, unplaced_s, steady_s) < 0:
@@ -96,9 +114,9 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
             )
         if asked is None:
             asked = await (self.service(service) if service else self.stack(stack))
-        target = _WaitTarget(asked)
+        target = _WaitTarget(asked, awaits_verdicts=steady_s >= STEADY_S)
         watch = self.watch(
-            ("services", "tasks", "nodes"), service=target.service, stack=target.stack
+            ("services", "tasks", "nodes", "revisions"), service=target.service, stack=target.stack
         )
         limits = Limits(timeout_s + target.canary_s, unplaced_s, steady_s)
         async with (
@@ -107,6 +125,32 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         ):
             async for progress in updates:
                 yield progress
+        if target.revision:
+            await self._check_outcome(target.stack, target.revision)
+
+    async def _check_outcome(self, stack: str, number: int) -> None:
+        """Raise unless the history says that a revision has succeeded."""
+        found = None
+        for _ in range(_OUTCOME_POLLS):
+            try:
+                revisions = await self.stack_revisions(stack)
+            except PermissionDenied:
+                return
+            found = next((row for row in revisions if row.number == number), None)
+            if found is None or found.outcome == REVISION_OUTCOME_SUPERSEDED:
+                raise StateConflict(
+                    f"revision {number} of stack {stack} was superseded before it had succeeded"
+                    + (f": {found.outcome_message}" if found and found.outcome_message else ""),
+                    remedy=f"swarmpy stack history {stack} shows what replaced it",
+                )
+            if found.outcome == REVISION_OUTCOME_SUCCEEDED:
+                return
+            await asyncio.sleep(_OUTCOME_POLL_S)
+        if found is not None and found.outcome == REVISION_OUTCOME_FAILED:
+            raise Unhealthy(
+                f"revision {number} of stack {stack} has failed: {found.outcome_message}",
+                remedy=f"see swarmpy stack ps {stack} for the cause, and deploy again",
+            )
 
     async def wait_done(
         self,
@@ -175,7 +219,7 @@ def _occupied_stacks(cache: ObjectCache) -> set[str]:
 class _WaitTarget:
     """The services to wait for, as they were when the wait began."""
 
-    def __init__(self, requested: Asked) -> None:
+    def __init__(self, requested: Asked, *, awaits_verdicts: bool) -> None:
         is_service = isinstance(requested, Service)
         self.service = requested.id if isinstance(requested, Service) else ""
         self.stack = "" if isinstance(requested, Service) else requested.stack.name
@@ -188,6 +232,10 @@ class _WaitTarget:
         )
         self.canary_s = sum(service.spec.update.canary.duration_s for service in services)
         """The time that canaries add, if they run one after the other."""
+        self._awaits_verdicts = awaits_verdicts
+        is_deployment = isinstance(requested, DeployStackResponse) and awaits_verdicts
+        self.revision: int = getattr(requested, "revision", 0) if is_deployment else 0
+        """The stack revision whose outcome decides, or 0."""
         self._unchanged_at_ms = 0
         """When a deployment changed nothing, on the leader's clock; otherwise 0."""
         if isinstance(requested, DeployStackResponse) and all(
@@ -202,6 +250,27 @@ class _WaitTarget:
     def caught_up(self, cache: ObjectCache) -> bool:
         """Return whether the watch has reached the requested change; a follower may lag."""
         return cache.index >= self._version
+
+    def is_replaced(self, cache: ObjectCache) -> bool:
+        """Return whether a later change, other than a rollback, has replaced the deployment."""
+        rollbacks = {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}
+        return bool(self.revision) and any(
+            (row := cache.services.get(key)) is None
+            or row.removing
+            or (row.spec_version != asked.spec_version and row.rollout.state not in rollbacks)
+            for key, asked in self._services.items()
+        )
+
+    def open_verdicts(self, cache: ObjectCache) -> dict[str, Revision]:
+        """Return the current revisions that have not succeeded, by the id of their service."""
+        return {
+            row.service_id: row
+            for row in cache.tables["revisions"].values()
+            if self._awaits_verdicts
+            and row.verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
+            and row.service_id in self._services
+            and row.number == cache.services.get(row.service_id, Service()).revision
+        }
 
     def was_stable(self, cache: ObjectCache, for_s: float) -> bool:
         """Return whether nothing has changed since `for_s` before the deployment.
@@ -225,12 +294,34 @@ class _WaitTarget:
         tasks_of: defaultdict[str, dict[str, Task]] = defaultdict(dict)
         for task_id, task in cache.tasks.items():
             tasks_of[task.service_id][task_id] = task
+        verdicts = self.open_verdicts(cache)
         return Progress(
             tuple(
-                self._service_progress(requested, cache.services.get(key), tasks_of[key])
+                self._with_verdict(
+                    self._service_progress(requested, cache.services.get(key), tasks_of[key]),
+                    verdicts.get(key),
+                    tasks_of[key].values(),
+                )
                 for key, requested in self._services.items()
             )
         )
+
+    def _with_verdict(
+        self, progress: ServiceProgress, revision: Revision | None, tasks: Iterable[Task]
+    ) -> ServiceProgress:
+        """Add an open verdict. A failure from before the wait may still be reversed."""
+        if revision is None:
+            return progress
+        verdict = revision.verdict
+        if verdict.outcome == REVISION_OUTCOME_FAILED and revision.version > self._version:
+            is_reported = verdict.is_unplaceable or progress.failing or progress.waiting_for
+            task_id = failing_task_id(tasks, verdict.spec_version)
+            if not is_reported:
+                return replace(progress, failing=verdict.message, failing_task_id=task_id)
+        if progress.done and verdict.monitor_ms:
+            phase = f"it has crashed before, so it must stay up for {verdict.monitor_ms // 1000} s"
+            return replace(progress, phase=phase)
+        return progress
 
     def _service_progress(
         self, requested: Service, service: Service | None, tasks: dict[str, Task]
@@ -257,26 +348,33 @@ async def _watch_progress(
     unplaced_since: float | None = None
     cache = ObjectCache()
     progress: Progress | None = None
-    until = give_up_at
+    until, is_watched = give_up_at, False
     while (batch := await _next(changes, until)) is not None:
         cache.take(batch)
         if not target.caught_up(cache):
             continue
+        if target.is_replaced(cache):
+            return
         before, progress = progress, target.progress(cache)
         if progress != before:
             yield progress
         _raise_if_failed(progress)
-        if progress.done and target.was_stable(cache, max(SETTLED_S, limits.steady_s)):
+        verdicts = [row.verdict for row in target.open_verdicts(cache).values()]
+        is_settled = progress.done and not verdicts
+        if is_settled and target.was_stable(cache, max(SETTLED_S, limits.steady_s)):
             return
+        periods_ms = (max(one.monitor_ms, 2 * one.crashed_after_ms) for one in verdicts)
+        hold_s = limits.steady_s + max((_VERDICT_S + ms / 1000 for ms in periods_ms), default=0)
         now = loop.time()
         done_since = (done_since or now) if progress.done else None
         unplaced_since = (unplaced_since or now) if progress.unplaced else None
         until = min(
             give_up_at,
-            give_up_at if done_since is None else done_since + limits.steady_s,
+            give_up_at if done_since is None else done_since + hold_s,
             give_up_at if unplaced_since is None else unplaced_since + limits.unplaced_s,
         )
-    if progress is None or not progress.done:
+        is_watched = bool(verdicts)
+    if progress is None or not progress.done or (is_watched and until == give_up_at):
         raise _wait_error(progress, limits)
 
 
@@ -294,6 +392,12 @@ async def _next(changes: AsyncIterator[Changes], until: float) -> Changes | None
 
 def _raise_if_failed(progress: Progress) -> None:
     for service in progress.services:
+        if service.unplaceable:
+            raise CannotBePlaced(
+                f"the new version of {service.name} was not started: {service.unplaceable}",
+                remedy="its running tasks were left alone; make room or change the service, and "
+                "deploy again",
+            )
         if service.undone:
             raise RolledBack(
                 f"the update of {service.name} failed and was rolled back: "
@@ -306,8 +410,9 @@ def _raise_if_failed(progress: Progress) -> None:
             raise Unhealthy(
                 f"the update of {service.name} is paused: {service.rollout_message}",
                 remedy=(f"{service.hint}; " if service.hint else "")
-                + f"continue with swarmpy service resume {service.name}, revert with swarmpy "
-                f"service rollback {service.name}, or update to a working spec",
+                + "deploy a working version, or retry this one by deploying it again or with "
+                f"swarmpy service resume {service.name}; to revert: swarmpy service rollback "
+                f"{service.name}",
                 fields=_task_field(service),
             )
         if service.failing:
@@ -338,6 +443,11 @@ def _wait_error(progress: Progress | None, limits: Limits) -> SwarmPyError:
         return TimedOut(
             f"no manager reported the current state within {limits.timeout_s:g} s",
             remedy="check the managers with swarmpy doctor",
+        )
+    if progress.done:
+        return TimedOut(
+            f"timed out after {limits.timeout_s:g} s while the new tasks were being monitored",
+            remedy="the operation continues in the background; wait longer with --timeout",
         )
     unfinished = (service for service in progress.services if not service.done)
     lagging = min(unfinished, key=lambda service: bool(service.waiting_for))

@@ -13,7 +13,7 @@ from swarmpy.client.client import Client
 from swarmpy.client.streams import Changes
 from swarmpy.core.model.node import is_schedulable
 from swarmpy.errors import NotFound, PermissionDenied, SwarmPyError
-from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task
+from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task, Verdict
 
 T = TypeVar("T")
 
@@ -41,6 +41,8 @@ class SwarmState:
         self._tasks_by_owner: dict[str, dict[str, Task]] = {}
         """Service or node ID -> its tasks by ID."""
         self._derived: dict[str, dict[Hashable, Any]] = {}
+        self._revision_ids: dict[tuple[str, int], str] = {}
+        """A service's ID and a revision's number -> the revision's ID."""
         self._service_ids: dict[str, str] | None = None
         """Name -> ID. It is built on demand and dropped when a name appears or disappears."""
 
@@ -58,6 +60,8 @@ class SwarmState:
             known = self.services.get(row.id)
             if known is None or known.spec.name != row.spec.name:
                 self._service_ids = None
+        elif table == "revisions":
+            self._revision_ids[row.service_id, row.number] = row.id
         self._derived.pop(row.id, None)
         self.tables[table][row.id] = row
 
@@ -68,6 +72,8 @@ class SwarmState:
             self._derived.clear()
         elif table == "services":
             self._service_ids = None
+        elif table == "revisions" and (row := self.tables[table].get(row_id)):
+            self._revision_ids.pop((row.service_id, row.number), None)
         self._derived.pop(row_id, None)
         self.tables[table].pop(row_id, None)
 
@@ -83,6 +89,13 @@ class SwarmState:
     def tasks_of(self, owner: Service | Node) -> list[Task]:
         """Return the tasks of a service or node, including terminated ones."""
         return list(self._tasks_by_owner.get(owner.id, {}).values())
+
+    def verdict_of(self, service: Service) -> Verdict:
+        """Return the verdict of a service's current version. It is empty if none is stored."""
+        row = self.tables["revisions"].get(
+            self._revision_ids.get((service.id, service.revision), "")
+        )
+        return Verdict() if row is None else row.verdict
 
     def derived(self, owner: Any, compute: Callable[[SwarmState, Any], T]) -> T:
         """Return `compute(self, owner)`, cached until that service or node or its tasks change."""

@@ -25,7 +25,12 @@ from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.service import ServiceLookup, ServiceState, service_status
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_SUPERSEDED,
     Node,
+    RevisionOutcome,
     Service,
     Task,
 )
@@ -61,6 +66,17 @@ _TONES: dict[ServiceState, Tone] = {
     ServiceState.STARTING: "info",
     ServiceState.HEALTHY: "ok",
 }
+_OUTCOMES = {
+    REVISION_OUTCOME_IN_PROGRESS: Status("in progress", "info"),
+    REVISION_OUTCOME_SUCCEEDED: Status("succeeded", "ok"),
+    REVISION_OUTCOME_FAILED: Status("failed", "bad"),
+    REVISION_OUTCOME_SUPERSEDED: Status("superseded", "neutral"),
+}
+
+
+def outcome_status(outcome: RevisionOutcome.ValueType, message: str) -> Status | None:
+    status = _OUTCOMES.get(outcome)
+    return status and status._replace(reason=message)
 
 
 def name_of_task(state: SwarmState, task: Task) -> str:
@@ -119,7 +135,7 @@ def worst_of(statuses: Iterable[Status], default: Status = RUNNING) -> Status:
 
 
 def service_badge(state: SwarmState, service: Service, now_ms: int) -> Status:
-    lookup = ServiceLookup(state.service_named, partial(replicas_of, state))
+    lookup = ServiceLookup(state.service_named, partial(replicas_of, state), state.verdict_of)
     status = service_status(service, lookup, now_ms)
     return Status(status.state.value, _TONES.get(status.state, "neutral"), status.reason)
 

@@ -2332,6 +2332,7 @@ class DeployStackRequest(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     KEEP_CONTENT_FIELD_NUMBER: _builtins.int
     BIND_SOURCES_FIELD_NUMBER: _builtins.int
+    TAKE_OVER_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2340,6 +2341,8 @@ class DeployStackRequest(_message.Message):
     """fail if the stack's index differs; 0 skips the check"""
     dry_run: _builtins.bool
     """only report the changes and the expected placement"""
+    take_over: _builtins.bool
+    """do not wait for a running migration, but stop it or run it again"""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec: ...
     @_builtins.property
@@ -2367,10 +2370,11 @@ class DeployStackRequest(_message.Message):
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         keep_content: _abc.Iterable[Global___ObjectName] | None = ...,
         bind_sources: _abc.Iterable[_binds_pb2.BindSource] | None = ...,
+        take_over: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "revision", b"revision", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "revision", b"revision", "spec", b"spec", "take_over", b"take_over"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2519,6 +2523,7 @@ class DeployStackResponse(_message.Message):
     BIND_NOTES_FIELD_NUMBER: _builtins.int
     PLANNED_BINDS_FIELD_NUMBER: _builtins.int
     DEPLOYED_AT_MS_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """identifies the stack's state after the call; a dry run leaves it unchanged"""
     kept_content: _builtins.bool
@@ -2527,6 +2532,8 @@ class DeployStackResponse(_message.Message):
     """bind_sources was applied; an older leader ignores it"""
     deployed_at_ms: _builtins.int
     """the leader's time; 0 for a dry run and from an older leader"""
+    revision: _builtins.int
+    """the stack revision that it added or repeated; 0 from an older leader"""
     @_builtins.property
     def stack(self) -> _objects_pb2.Stack: ...
     @_builtins.property
@@ -2558,10 +2565,11 @@ class DeployStackResponse(_message.Message):
         bind_notes: _abc.Iterable[_builtins.str] | None = ...,
         planned_binds: _builtins.bool = ...,
         deployed_at_ms: _builtins.int = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "revision", b"revision", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -156,7 +156,7 @@ class _RevisionOutcomeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Revis
     """replaced by the next revision before its rollout ended"""
 
 class RevisionOutcome(_RevisionOutcome, metaclass=_RevisionOutcomeEnumTypeWrapper):
-    """How the rollout of a stack revision ended."""
+    """How the rollout of a revision of a stack or a service ended."""
 
 REVISION_OUTCOME_UNKNOWN: RevisionOutcome.ValueType  # 0
 """stored by a release that did not record outcomes"""
@@ -840,6 +840,7 @@ class RolloutStatus(_message.Message):
     CANARY_FIELD_NUMBER: _builtins.int
     UNPLACEABLE_FIELD_NUMBER: _builtins.int
     UNPLACEABLE_SINCE_MS_FIELD_NUMBER: _builtins.int
+    HAS_CRASH_LOOP_FIELD_NUMBER: _builtins.int
     state: Global___RolloutState.ValueType
     message: _builtins.str
     started_at_ms: _builtins.int
@@ -853,6 +854,8 @@ class RolloutStatus(_message.Message):
     It is kept if that fails the update.
     """
     unplaceable_since_ms: _builtins.int
+    has_crash_loop: _builtins.bool
+    """it is paused because tasks that had worked keep crashing"""
     @_builtins.property
     def image_pull(self) -> Global___ImagePull:
         """unset until the update is about to stop a task"""
@@ -874,10 +877,11 @@ class RolloutStatus(_message.Message):
         canary: Global___CanaryStatus | None = ...,
         unplaceable: _builtins.str = ...,
         unplaceable_since_ms: _builtins.int = ...,
+        has_crash_loop: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "image_pull", b"image_pull"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "completed_at_ms", b"completed_at_ms", "image_pull", b"image_pull", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state", "unplaceable", b"unplaceable", "unplaceable_since_ms", b"unplaceable_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "completed_at_ms", b"completed_at_ms", "has_crash_loop", b"has_crash_loop", "image_pull", b"image_pull", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state", "unplaceable", b"unplaceable", "unplaceable_since_ms", b"unplaceable_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1393,6 +1397,66 @@ class VirtualAddress(_message.Message):
 Global___VirtualAddress: _TypeAlias = VirtualAddress  # noqa: Y015
 
 @_typing.final
+class Verdict(_message.Message):
+    """Whether a version of a service works. Revisions that differ only outside their tasks share it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    SPEC_VERSION_FIELD_NUMBER: _builtins.int
+    SINCE_MS_FIELD_NUMBER: _builtins.int
+    SUCCEEDED_AT_MS_FIELD_NUMBER: _builtins.int
+    PROBATION_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    CRASHES_FIELD_NUMBER: _builtins.int
+    CRASHED_AFTER_MS_FIELD_NUMBER: _builtins.int
+    MONITOR_MS_FIELD_NUMBER: _builtins.int
+    HAS_CRASH_LOOP_FIELD_NUMBER: _builtins.int
+    IS_UNPLACEABLE_FIELD_NUMBER: _builtins.int
+    outcome: Global___RevisionOutcome.ValueType
+    message: _builtins.str
+    """why it has failed or was superseded"""
+    spec_version: _builtins.int
+    since_ms: _builtins.int
+    """when it was deployed or tried again; 0: when the revision was created"""
+    succeeded_at_ms: _builtins.int
+    """the latest time that it did"""
+    probation_until_ms: _builtins.int
+    """a crash loop that begins before then fails it"""
+    crashes: _builtins.int
+    """those that count against it, until its tasks have recovered"""
+    crashed_after_ms: _builtins.int
+    """the longest that a crashed task had run"""
+    monitor_ms: _builtins.int
+    """how long a task must stay up, because the same spec has crashed before"""
+    has_crash_loop: _builtins.bool
+    """that is why it has failed"""
+    is_unplaceable: _builtins.bool
+    """it has failed because a task has no node"""
+    def __init__(
+        self,
+        *,
+        outcome: Global___RevisionOutcome.ValueType = ...,
+        message: _builtins.str = ...,
+        spec_version: _builtins.int = ...,
+        since_ms: _builtins.int = ...,
+        succeeded_at_ms: _builtins.int = ...,
+        probation_until_ms: _builtins.int = ...,
+        crashes: _builtins.int = ...,
+        crashed_after_ms: _builtins.int = ...,
+        monitor_ms: _builtins.int = ...,
+        has_crash_loop: _builtins.bool = ...,
+        is_unplaceable: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["crashed_after_ms", b"crashed_after_ms", "crashes", b"crashes", "has_crash_loop", b"has_crash_loop", "is_unplaceable", b"is_unplaceable", "message", b"message", "monitor_ms", b"monitor_ms", "outcome", b"outcome", "probation_until_ms", b"probation_until_ms", "since_ms", b"since_ms", "spec_version", b"spec_version", "succeeded_at_ms", b"succeeded_at_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Verdict: _TypeAlias = Verdict  # noqa: Y015
+
+@_typing.final
 class Revision(_message.Message):
     """A current or earlier spec of a service, kept as a rollback target."""
 
@@ -1428,6 +1492,7 @@ class Revision(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     DEPLOYED_BY_FIELD_NUMBER: _builtins.int
+    VERDICT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1445,6 +1510,10 @@ class Revision(_message.Message):
     def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """the digests that its images ran"""
 
+    @_builtins.property
+    def verdict(self) -> Global___Verdict:
+        """unset if an older release created the revision"""
+
     def __init__(
         self,
         *,
@@ -1458,10 +1527,11 @@ class Revision(_message.Message):
         reason: _builtins.str = ...,
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         deployed_by: _builtins.str = ...,
+        verdict: Global___Verdict | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec", "verdict", b"verdict"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "reason", b"reason", "service_id", b"service_id", "spec", b"spec", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "reason", b"reason", "service_id", b"service_id", "spec", b"spec", "updated_at_ms", b"updated_at_ms", "verdict", b"verdict", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

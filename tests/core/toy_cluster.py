@@ -133,7 +133,7 @@ class ToyCluster:
                 )
                 return
             with tx.services.edit(service_id) as row:
-                set_spec(row, spec, self.view.tasks.by("service_id", service_id))
+                set_spec(row, spec, self.view)
                 record_revision(tx, row, "updated", self.ids)
                 del row.ports[:]
                 row.ports.extend(spec.endpoint.ports)

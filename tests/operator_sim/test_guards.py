@@ -31,7 +31,8 @@ GUARDS = {
         notes, "volume_notes", lambda *_, **__: (),
     ),
     "stack rm keeps volumes": (
-        1, stack_changes.StackChanges, "remove", lambda *args, **_: remove_stack(*args, volumes=True),
+        1, stack_changes.StackChanges, "remove",
+        lambda *args, **_: remove_stack(*args, volumes=True),
     ),
     "a host path keeps its tasks": (1, host_paths, "keeps_own_model", lambda _: True),
     "a departing writer is awaited": (1, affinity.DepartingWriters, "wait_reason", lambda *_: ""),

@@ -17,6 +17,9 @@ from tests.release.checkout import LATEST, RELEASES, environment_for, release_tr
 
 SAFE_TO_IGNORE = {
     "ListVolumesRequest.host_paths": "such a manager has no records of host paths",
+    "DeployStackRequest.take_over": "it never waits for a migration",
+    "Revision.verdict": "clients stop waiting for a verdict that nobody updates",
+    "RolloutStatus.has_crash_loop": "it treats the update as any other paused one",
     "RolloutStatus.unplaceable": "it stops the old task first, as it always did",
     "RolloutStatus.unplaceable_since_ms": "as above",
     "Task.awaited_ports": "its tasks get traffic once they run, as they always did",

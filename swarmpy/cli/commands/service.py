@@ -20,6 +20,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.logs import LogFlags, print_logs
 from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
@@ -32,7 +33,7 @@ from swarmpy.cli.output.terminal import (
 )
 from swarmpy.cli.output.volumes import listed_volumes, report_removed
 from swarmpy.cli.task_lookup import pick_task
-from swarmpy.pb.objects_pb2 import Revision
+from swarmpy.pb.objects_pb2 import Revision, RevisionOutcome
 
 app = group_app(
     "Manage services.\n\nSERVICE is an ID, a unique ID prefix or a name.",
@@ -87,13 +88,15 @@ _REVISION_COLUMNS: Columns[Revision] = {
     "REASON": lambda row: row.reason,
     "AGE": lambda row: time.age(row.created_at_ms),
     "BY": lambda row: row.deployed_by,
+    "OUTCOME": lambda row: enum_value_name(RevisionOutcome.DESCRIPTOR, row.verdict.outcome),
+    "MESSAGE": lambda row: row.verdict.message,
 }
 
 
 @app.command("history")
 @with_flags
 def history(service: ServiceArgument, flags: ListFlags) -> None:
-    """List the revisions of a service. The last one is current."""
+    """List the revisions of a service and their outcomes. The last one is current."""
     with SyncClient.connect() as client:
         revisions = client.revisions(service)
     render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)

@@ -16,6 +16,7 @@ from swarmpy.pb.objects_pb2 import (
     RolloutStatus,
     Service,
     Task,
+    Verdict,
     VirtualAddress,
     Volume,
 )
@@ -341,6 +342,14 @@ class SetVolumeStandby:
 
 
 @dataclass(frozen=True, slots=True)
+class SetVerdict:
+    """Record the verdict of a service's current version."""
+
+    service_id: str
+    verdict: Verdict
+
+
+@dataclass(frozen=True, slots=True)
 class SetRevisionOutcome:
     """Record the outcome of a stack revision's rollout."""
 
@@ -396,6 +405,7 @@ Action: TypeAlias = (
     | SetVolumeStorage
     | SetVolumeStandby
     | SetRevisionOutcome
+    | SetVerdict
     | DeleteRow
     | RecordEvent
 )

@@ -17,6 +17,7 @@ QUEUE_MAX: Final = 20
 QUEUED_MAX_MS: Final = 3_600_000
 
 EVENT_SEVERITIES: Final = {
+    "RevisionFailed": SEVERITY_WARNING,
     "RollingBack": SEVERITY_WARNING,
     "RolloutPaused": SEVERITY_WARNING,
     "VolumeFailedOver": SEVERITY_CRITICAL,

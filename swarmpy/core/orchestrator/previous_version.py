@@ -3,7 +3,7 @@
 The version is read from a task, which has everything that it ran with: the spec with the ids of
 its configs, secrets and networks, the image digests and the ports. Those objects outlive the
 update because the service's `previous_spec` and its proven revision refer to them, and the reaper
-keeps a task of the proven version until the update has ended.
+keeps a task of the proven version for as long as an update or its tasks fail.
 """
 
 from __future__ import annotations

@@ -40,12 +40,13 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.standby import standby_holder_ids
-from swarmpy.core.model.task import has_node, is_terminated, occupies_slot
+from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot
 from swarmpy.core.model.volumes import is_slot_volume
 from swarmpy.core.orchestrator.previous_version import previous_task
 from swarmpy.core.orchestrator.restart import history_needed
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.stack.objects import StackObject
+from swarmpy.core.status.fallback import last_started
 from swarmpy.pb.objects_pb2 import (
     Config,
     CronJob,
@@ -181,14 +182,20 @@ def reap(
     deletable = [task for task in all_tasks if _can_delete(task, nodes)]
     ownerless = all_tasks if service is None else []
     excess = [task for slot in slots for task in _excess_history(slot, kept)]
-    if excess and service is not None and has_unfinished_update(service):
-        needed = previous_task(service, all_tasks)
-        excess = [task for task in excess if task is not needed]
+    if excess and service is not None and _may_fall_back(service, all_tasks):
+        needed = (previous_task(service, all_tasks), last_started(service, all_tasks))
+        excess = [task for task in excess if task not in needed]
     return batch_steps(
         (
             *((DeleteTask(task.id),) for task in (*deletable, *excess)),
             *removal_steps(task for task in ownerless if not _can_delete(task, nodes)),
         )
+    )
+
+
+def _may_fall_back(service: Service, tasks: Iterable[Task]) -> bool:
+    return has_unfinished_update(service) or (
+        0 < service.proven_version < service.spec_version and any(map(has_failed, tasks))
     )
 
 

@@ -4,10 +4,10 @@ A migration is a service that another one awaits to completion. Running is no su
 has no rollout. Like a job, each new version runs once, and a version that a rollback restores does
 not run at all.
 
-If a failed update leaves a service without a ready task, its slots get the previous version again
-and the update stays paused. A service with writable volumes is left to its operator, because the
-new version may have converted the data. So is a Kubernetes workload, whose clients expect its
-failing pod to stay.
+If a failed update leaves a service without a ready task, or with tasks that crash while they get
+traffic, those slots get the previous version again and the update stays paused. A service that
+writes data is left to its operator once the new version has started, because that may have
+converted the data. So is a Kubernetes workload, whose clients expect its failing pod to stay.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_bare, is_skipp
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
     has_completed,
+    has_failed,
     has_node,
     is_live,
     is_running,
@@ -44,6 +45,7 @@ from swarmpy.core.orchestrator.previous_version import previous_version
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.orchestrator.stop_first import (
     hold_for_predecessors,
+    may_be_running,
     start_steps,
     stop_deadline_ms,
 )
@@ -53,7 +55,8 @@ from swarmpy.core.orchestrator.task_factory import (
     near_data_of,
     new_task,
 )
-from swarmpy.core.status.fallback import written_data
+from swarmpy.core.status.fallback import stays_down, written_data
+from swarmpy.core.update.progress import SHORT_MONITOR_MS
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Node, RolloutStatus, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
 
@@ -95,29 +98,50 @@ def update_migration(
 def fall_back(
     service: Service, tasks: Sequence[Task], nodes: Mapping[str, Node], now_ms: int
 ) -> Decision:
-    """Return the actions that start the previous version if a failed update caused an outage."""
-    if service.rollout.state != ROLLOUT_STATE_PAUSED or service.removing or is_bare(service):
+    """Return the actions that start the previous version where a failed update fails requests."""
+    rollout = service.rollout
+    if rollout.state != ROLLOUT_STATE_PAUSED or service.removing or is_bare(service):
         return NO_ACTION
-    if service.spec.task.HasField("pod") or any(
-        is_up(task, nodes.get(task.node_id)) for task in tasks
-    ):
-        return NO_ACTION
-    if any(is_current(service, task) and _was_stable(task, now_ms) for task in tasks):
-        return NO_ACTION  # the new version has worked since, so this outage has another cause
-    previous = previous_version(service, tasks)
-    if previous is None or written_data(service, tasks):
-        return NO_ACTION
-    steps = [
-        _replace(previous, slot, now_ms)
+    current = [task for task in tasks if is_current(service, task)]
+    has_worked = not rollout.has_crash_loop and any(_was_stable(task, now_ms) for task in current)
+    if has_worked or service.spec.task.HasField("pod"):
+        return NO_ACTION  # an outage after the new version has worked has another cause
+    is_down_now = not any(is_up(task, nodes.get(task.node_id)) for task in tasks)
+    failing = [
+        slot
         for slot in _reachable_slots(tasks, nodes)
         if any(is_current(service, task) for task in slot.holders)
-        and not any(should_run(task) and not is_current(service, task) for task in slot.holders)
+        and (is_down_now or rollout.has_crash_loop or _crashed_under_traffic(service, slot))
     ]
+    previous = previous_version(service, tasks) if failing else None
+    if previous is None:
+        return NO_ACTION
+    may_have_started = any(may_be_running(t) and is_down(nodes.get(t.node_id)) for t in current)
+    may_return = not written_data(service, tasks) and not (
+        may_have_started and stays_down(service.spec)
+    )
+    steps: list[tuple[Action, ...]] = []
+    for slot in failing:
+        new = [task for task in slot.holders if is_current(service, task)]
+        if not any(should_run(task) and task not in new for task in slot.holders):
+            steps += [_replace(previous, slot, now_ms)] if may_return else []
+        elif not is_down_now:
+            steps.append(tuple(SetDesiredState(task.id, TASK_STATE_SHUTDOWN) for task in new))
     if steps:
-        message = "no task is ready; starting the previous version while the update stays paused"
+        message = "the previous version takes over while the update stays paused"
         event = events.service_event(service, "PreviousVersionStarted", message, warning=True)
         steps[0] = (*steps[0], event)
     return batch_steps(steps)
+
+
+def _crashed_under_traffic(service: Service, slot: Slot) -> bool:
+    return any(
+        task.spec_version == service.spec_version
+        and has_failed(task)
+        and ran_ms(task) >= SHORT_MONITOR_MS
+        and since_ms(task) >= service.rollout.resumed_at_ms
+        for task in slot.tasks
+    )
 
 
 def _reachable_slots(tasks: Sequence[Task], nodes: Mapping[str, Node]) -> Iterator[Slot]:

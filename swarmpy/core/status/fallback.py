@@ -5,25 +5,64 @@ core/orchestrator/replacement.py starts it.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Sequence
 
-from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.service import GLOBAL, REPLICATED, STATEFUL
+from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.status.replicas import Replicas
-from swarmpy.core.storage.writers import writable_mounts
+from swarmpy.core.storage.model import data_of
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task
+from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, TASK_STATE_FAILED, TASK_STATE_STARTING
 
 
 def written_data(service: Service, tasks: Collection[Task]) -> str:
-    """Name a volume or host path that the new version may have converted, or return ""."""
-    kept = (
-        task.spec
-        for task in tasks
-        if occupies_slot(task) or task.spec_version == service.proven_version
-    )
-    for spec in (service.spec.task, *kept):
-        for mount in writable_mounts(spec):
-            return mount.source or mount.target
+    """Name a volume or host path that a version after the proven one may have changed, or ""."""
+    started = last_started(service, tasks)
+    if started is None:
+        return ""
+    kept = (task.spec for task in tasks if task.spec_version >= service.proven_version)
+    if name := next(filter(None, map(_first_written, (started.spec, *kept))), ""):
+        return name
     return "an anonymous volume" if any(task.status.has_anonymous_volumes for task in tasks) else ""
+
+
+def last_started(service: Service, tasks: Iterable[Task]) -> Task | None:
+    """Return the newest task of a version after the proven one whose container has run."""
+    started = (
+        task
+        for task in tasks
+        if task.spec_version > service.proven_version
+        and (
+            task.status.started_at_ms
+            or task.status.exited
+            or task.status.state in {TASK_STATE_STARTING, TASK_STATE_FAILED}
+        )
+    )
+    return max(started, key=oldest_first, default=None)
+
+
+def _first_written(spec: TaskSpec) -> str:
+    mounts = (data.mount for data in data_of(spec) if data.is_written)
+    return next((mount.source or mount.target for mount in mounts), "")
+
+
+def stays_down(spec: ServiceSpec) -> bool:
+    """Return whether a failed update of a service would wait for a person, because of its data."""
+    return (
+        spec.WhichOneof("mode") in {REPLICATED, GLOBAL, STATEFUL}
+        and spec.update.failure_action != FAILURE_ACTION_ROLLBACK
+        and not spec.task.HasField("pod")
+        and bool(_first_written(spec.task))
+    )
+
+
+def stays_down_warning(names: Sequence[str]) -> str:
+    return (
+        f"{', '.join(names)}: if a new version starts and then fails, the service stays down, "
+        "because that version may have changed its data; where the previous one can safely return, "
+        "set deploy.update_config.failure_action: rollback"
+    )
 
 
 def pause_message(replicas: Replicas) -> str:

@@ -41,6 +41,7 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_UPDATING,
     Service,
     Task,
+    Verdict,
 )
 
 STARTUP_GRACE_MS: Final = 120_000
@@ -71,11 +72,12 @@ class ServiceState(StrEnum):
 
 
 class ServiceLookup(NamedTuple):
-    """Finds the services that a service depends on."""
+    """Finds a service's verdict, and the services that it depends on."""
 
     find: Callable[[str], Service | None]
     """Returns the service with a name."""
     replicas_of: Callable[[Service], Replicas]
+    verdict_of: Callable[[Service], Verdict]
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,8 +112,11 @@ def service_status(service: Service, lookup: ServiceLookup, now_ms: int) -> Serv
     awaited = _awaited(replicas, lookup)
     delay = _dependency_delay(replicas, awaited, lookup, now_ms)
     problems = _problems(replicas, now_ms, "" if replicas.all_tasks else delay)
+    name = service.spec.name
+    if not problems and (verdict := lookup.verdict_of(service)).has_crash_loop:
+        remedy = f"swarmpy service logs {name}; then deploy a corrected version, or roll back"
+        problems.append(Problem(SEVERITY_WARNING, "TasksFailing", verdict.message, remedy))
     if delay and replicas.all_tasks:
-        name = service.spec.name
         remedy = f"correct the dependency and deploy again, or: swarmpy service rollback {name}"
         problems.append(Problem(SEVERITY_WARNING, "UpdateBlocked", delay, remedy))
     return ServiceStatus(replicas, problems, *_state(replicas, problems, awaited))

@@ -6,6 +6,9 @@ DONE         the new task stayed ready for the monitor period, or completed wher
 FAILED       a new task terminated before that, missed the progress deadline, or is a pod in a
              crash loop
 
+With the default monitor period, only the first tasks wait it out. Once one has, the others are
+DONE after a second, but still fail the update if they terminate within the period.
+
 Failures from before the update was resumed are ignored, and their slots are OUTDATED again.
 """
 
@@ -19,6 +22,7 @@ from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.service import may_complete
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
+    awaits_delayed_restart,
     has_completed,
     has_failed,
     is_ready,
@@ -31,6 +35,11 @@ from swarmpy.core.model.task import (
 from swarmpy.core.orchestrator.stop_first import is_held_indefinitely
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.pb.objects_pb2 import Node, Service, Task
+
+DEFAULT_MONITOR_MS = 5_000
+"""How long a new task without a health check must stay up, as in Docker Swarm."""
+SHORT_MONITOR_MS = 1_000
+"""The same for a task with a health check, which has already shown that it works."""
 
 
 class UpdateStage(StrEnum):
@@ -83,6 +92,7 @@ class ProgressCriteria:
 
     service: Service
     monitor_ms: int
+    """0 for the default."""
     deadline_ms: int
     """How long a new task may take to become ready. An unschedulable task fails by this."""
     started_ms: int
@@ -96,12 +106,35 @@ class ProgressCriteria:
 
 def progress_of(tasks: Iterable[Task], criteria: ProgressCriteria) -> UpdateProgress:
     """Return the progress of each occupied slot. `tasks` are all tasks of the service."""
-    return UpdateProgress(
-        tuple(_progress(slot, criteria) for slot in occupied_slots(tasks).values())
+    slots = occupied_slots(tasks).values()
+    ready = (task for slot in slots for task in slot.holders if is_ready(task))
+    first_ms = min(
+        (
+            readiness_since_ms(task) + monitor_ms(criteria.monitor_ms, task)
+            for task in ready
+            if not criteria.monitor_ms and is_current(criteria.service, task)
+        ),
+        default=0,
+    )
+    return UpdateProgress(tuple(_progress(slot, criteria, first_ms) for slot in slots))
+
+
+def has_health_check(task: Task) -> bool:
+    """Return whether its spec or its image has one. A pod counts, because it has its own rules."""
+    return (
+        task.status.has_health_check
+        or task.spec.HasField("pod")
+        or any(one.health_check.test[:1] not in ([], ["NONE"]) for one in task.spec.containers)
     )
 
 
-def _progress(slot: Slot, criteria: ProgressCriteria) -> SlotProgress:
+def monitor_ms(explicit_ms: int, task: Task) -> int:
+    """Return how long a new task must stay up. `explicit_ms` is the service's setting, or 0."""
+    return explicit_ms or (SHORT_MONITOR_MS if has_health_check(task) else DEFAULT_MONITOR_MS)
+
+
+def _progress(slot: Slot, criteria: ProgressCriteria, first_ms: int) -> SlotProgress:
+    """`first_ms` is when the default monitor period of the first new task ends."""
     current = [
         task
         for task in slot.holders
@@ -112,7 +145,7 @@ def _progress(slot: Slot, criteria: ProgressCriteria) -> SlotProgress:
     newest = current[-1]
     superseded = tuple(holder for holder in slot.holders if holder is not newest)
     progress = _progress_of_newest(
-        SlotProgress(slot, UpdateStage.IN_PROGRESS, superseded), newest, criteria
+        SlotProgress(slot, UpdateStage.IN_PROGRESS, superseded), newest, criteria, first_ms
     )
     if any(_failed_early(criteria, task) for task in slot.tasks):
         return replace(progress, stage=UpdateStage.FAILED)
@@ -120,11 +153,13 @@ def _progress(slot: Slot, criteria: ProgressCriteria) -> SlotProgress:
 
 
 def _progress_of_newest(
-    progress: SlotProgress, task: Task, criteria: ProgressCriteria
+    progress: SlotProgress, task: Task, criteria: ProgressCriteria, first_ms: int
 ) -> SlotProgress:
     """Return the slot's progress based only on its newest task."""
     if is_ready(task):
-        stable_at_ms = readiness_since_ms(task) + criteria.monitor_ms
+        stable_at_ms = max(
+            first_ms, readiness_since_ms(task) + (criteria.monitor_ms or SHORT_MONITOR_MS)
+        )
         if stable_at_ms > criteria.now_ms:
             return replace(progress, stable_at_ms=stable_at_ms, next_ms=stable_at_ms)
         return replace(progress, stage=UpdateStage.DONE, is_stable=True, stable_at_ms=stable_at_ms)
@@ -157,8 +192,9 @@ def _node_up_since_ms(node: Node | None) -> int:
 
 
 def _is_ignored_failure(criteria: ProgressCriteria, task: Task) -> bool:
-    return task.created_at_ms < criteria.ignore_failures_before_ms and _did_not_stay_up(
-        criteria, task
+    """A task that waits out the back-off of such a failure is replaced as well."""
+    return task.created_at_ms < criteria.ignore_failures_before_ms and (
+        _did_not_stay_up(criteria, task) or awaits_delayed_restart(task)
     )
 
 
@@ -172,5 +208,9 @@ def _did_not_stay_up(criteria: ProgressCriteria, task: Task) -> bool:
     """Return whether a task of this update terminated before the end of its monitor period."""
     if task.spec_version != criteria.service.spec_version or not is_current(criteria.service, task):
         return False
+    if task.created_at_ms < _node_up_since_ms(criteria.nodes.get(task.node_id)) <= since_ms(task):
+        return False  # its node was down meanwhile
     ended = has_failed(task) or (has_completed(task) and not may_complete(criteria.service, task))
-    return ended and (not task.status.started_at_ms or ran_ms(task) < criteria.monitor_ms)
+    return ended and (
+        not task.status.started_at_ms or ran_ms(task) < monitor_ms(criteria.monitor_ms, task)
+    )

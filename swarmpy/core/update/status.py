@@ -17,6 +17,8 @@ from swarmpy.core.update.progress import UpdateProgress, UpdateStage
 from swarmpy.core.update.update import Update
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_SUCCEEDED,
     ROLLOUT_STATE_COMPLETED,
     ROLLOUT_STATE_NONE,
     ROLLOUT_STATE_PAUSED,
@@ -26,18 +28,18 @@ from swarmpy.pb.objects_pb2 import (
     RolloutStatus,
     Service,
     Task,
+    Verdict,
 )
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 
 
-def is_known_good(service: Service, tasks: Iterable[Task]) -> bool:
+def is_known_good(service: Service, tasks: Iterable[Task], verdict: Verdict) -> bool:
     """Return whether the current revision is known to be good. `tasks` are all the service's.
 
-    The rollout state decides. Without a rollout, as for the first version, one working task is
-    enough.
-    A service without tasks counts as good, because nothing can have failed.
+    Without a final verdict, the rollout state decides. Without a rollout, as for the first version,
+    one working task is enough. A service without tasks counts as good.
     """
-    if service.proven_revision == service.revision:
+    if verdict.outcome == REVISION_OUTCOME_SUCCEEDED or service.proven_revision == service.revision:
         return True
     if service.rollout.state != ROLLOUT_STATE_NONE:
         return service.rollout.state in SETTLED_ROLLOUT_STATES
@@ -55,20 +57,22 @@ def has_working_task(service: Service, tasks: Iterable[Task]) -> bool:
     )
 
 
-def is_known_bad(service: Service, tasks: Sequence[Task]) -> bool:
-    """Return whether the current version is known to be bad, and not only unproven.
+def is_known_bad(service: Service, tasks: Sequence[Task], verdict: Verdict) -> bool:
+    """Return whether the current version must not be a rollback's target.
 
-    That includes a first version that crashes, and an update that completed only because its
-    failure action is `continue`.
+    Without a final verdict, that includes a version that has crashed and has no working task.
     """
-    rollout = service.rollout
+    if verdict.crashes or (
+        verdict.outcome == REVISION_OUTCOME_FAILED
+        and not (verdict.is_unplaceable and has_working_task(service, tasks))
+    ):
+        return True
+    if verdict.outcome == REVISION_OUTCOME_SUCCEEDED:
+        return False
     if recorded_job_status(service).state == JOB_STATE_FAILED:
         return True
-    if rollout.state == ROLLOUT_STATE_PAUSED:
+    if service.rollout.state == ROLLOUT_STATE_PAUSED:
         return bool(tasks)
-    completed_cleanly = rollout.state == ROLLOUT_STATE_COMPLETED and not rollout.message
-    if completed_cleanly or rollout.state == ROLLOUT_STATE_ROLLED_BACK:
-        return False
     return not has_working_task(service, tasks) and any(
         task.spec_version == service.spec_version
         and (has_failed(task) or crash_loop_message(task.status.containers))
@@ -93,6 +97,7 @@ def fail_update(
         message=message,
         started_at_ms=update.now_ms,
         spec_version=service.spec_version + 1,
+        unplaceable=update.status.unplaceable,
         canary=update.status.canary if update.status.HasField("canary") else None,
     )
     event = events.service_event(service, "RollingBack", f"rolling back: {message}", warning=True)

@@ -20,11 +20,6 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.types_pb2 import AVAILABILITY_PAUSE, FAILURE_ACTION_CONTINUE, UpdateConfig
 
-DEFAULT_MONITOR_S = 1.0
-"""How long a new task must stay up to count as stable.
-
-A longer period catches slower crashes before they spread, but adds that time to every batch.
-"""
 DEFAULT_PROGRESS_DEADLINE_S = 600.0
 """How long a new task may take to reach RUNNING.
 
@@ -87,7 +82,7 @@ def current_update(
     """Return the current state of the service's update. `tasks` are all its tasks."""
     status = _status(service, now_ms)
     config = _config(service, status)
-    monitor_ms = int((config.monitor_s or DEFAULT_MONITOR_S) * 1000)
+    monitor_ms = int(config.monitor_s * 1000)
     resumed_ms = status.resumed_at_ms
     started_ms = max(status.started_at_ms, resumed_ms)
     criteria = ProgressCriteria(

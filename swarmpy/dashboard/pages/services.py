@@ -34,6 +34,7 @@ from swarmpy.dashboard.status import (
     URGENCY,
     Status,
     name_of_task,
+    outcome_status,
     replicas_of,
     service_badge,
     task_status,
@@ -326,6 +327,7 @@ async def history(ctx: ViewContext) -> Json:
                 "by": revision.deployed_by,
                 "reason": revision.reason,
                 "current": is_current,
+                "outcome": outcome_status(revision.verdict.outcome, revision.verdict.message),
                 "changes": before and changes_between(ctx.state, before.spec, revision.spec),
                 "offers": await permitted(ctx, found.spec.name, [] if is_current else [offer]),
             }

@@ -9,15 +9,11 @@ from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
 from swarmpy.core.model.service import is_job
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
-from swarmpy.dashboard.status import Status, replicas_of, worst_of
+from swarmpy.dashboard.status import Status, outcome_status, replicas_of, worst_of
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, paged, permitted
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import (
-    REVISION_OUTCOME_FAILED,
-    REVISION_OUTCOME_IN_PROGRESS,
-    REVISION_OUTCOME_SUCCEEDED,
-    REVISION_OUTCOME_SUPERSEDED,
     Service,
     Stack,
     StackRevision,
@@ -25,12 +21,6 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import StackSpec
 
 TABLES = ("stacks", "services", "tasks", "nodes")
-OUTCOMES = {
-    REVISION_OUTCOME_IN_PROGRESS: Status("in progress", "info"),
-    REVISION_OUTCOME_SUCCEEDED: Status("succeeded", "ok"),
-    REVISION_OUTCOME_FAILED: Status("failed", "bad"),
-    REVISION_OUTCOME_SUPERSEDED: Status("superseded", "neutral"),
-}
 OBJECT_TABLES = {
     "cronjobs": "cron_jobs",
     "routes": "routes",
@@ -170,7 +160,6 @@ async def history(ctx: ViewContext) -> Json:
             "secrets. Objects that were added since are removed.",
             danger=True,
         )
-        outcome = OUTCOMES.get(revision.outcome)
         is_current = revision is revisions[-1]
         models.append(
             {
@@ -179,7 +168,7 @@ async def history(ctx: ViewContext) -> Json:
                 "by": revision.deployed_by,
                 "reason": revision.reason,
                 "current": is_current,
-                "outcome": outcome and outcome._replace(reason=revision.outcome_message),
+                "outcome": outcome_status(revision.outcome, revision.outcome_message),
                 "changes": before and _changes(ctx, before, revision),
                 "offers": await permitted(ctx, name, [] if is_current else [offer]),
             }

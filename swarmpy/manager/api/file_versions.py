@@ -111,7 +111,7 @@ def update_followers(
             spec = _with_new_version(tx.view, service.spec, kind, before, row)
             if spec is not None:
                 with tx.services.edit(service.id) as edited:
-                    set_spec(edited, spec, tx.view.tasks.by("service_id", service.id))
+                    set_spec(edited, spec, tx.view)
                     record_revision(tx, edited, reason, ctx.ids)
         for stored_job in tx.view.cron_jobs:
             cron_job = tx.cron_jobs.find(stored_job.id)

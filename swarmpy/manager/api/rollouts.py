@@ -18,7 +18,7 @@ from swarmpy.manager.api.services import edit_service, names_for
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries.image_pins import digests_of_revision
-from swarmpy.manager.queries.service_revisions import record_revision
+from swarmpy.manager.queries.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.storage.preview import check_update
 from swarmpy.pb.control_pb2 import (
     ListRevisionsRequest,
@@ -48,12 +48,11 @@ class Rollouts:
 
         def change(tx: Transaction, service: Service) -> None:
             reject_stale(f"service {service.spec.name!r}", service.version, request.version)
-            tasks = tx.view.tasks.by("service_id", service.id)
             if request.revision:
                 spec = _revision(tx.view, service, request.revision).spec
                 resolved = resolve_references(spec, names_for(spec, tx.view))
                 digests = digests_of_revision(tx.view, service, spec, request.revision)
-                restore_revision(service, resolved, digests, tasks, self._ctx.now_ms)
+                restore_revision(service, resolved, digests, tx.view, self._ctx.now_ms)
                 reason = f"rolled back to revision {request.revision}"
             else:
                 _require_previous(service)
@@ -61,7 +60,7 @@ class Rollouts:
                     tx.view, service, service.previous_spec, service.revision - 1
                 )
                 if request.swap:
-                    swap_with_previous(service, digests, tasks, self._ctx.now_ms)
+                    swap_with_previous(service, digests, tx.view, self._ctx.now_ms)
                 else:
                     roll_back(service, digests, self._ctx.now_ms)
                 reason = "rolled back"
@@ -81,8 +80,9 @@ class Rollouts:
     async def resume_service(self, request: ResumeServiceRequest) -> Service:
         """Resume updates. An update that paused because it failed is retried."""
 
-        def change(_tx: Transaction, service: Service) -> None:
+        def change(tx: Transaction, service: Service) -> None:
             resume(service, self._ctx.now_ms)
+            reopen_verdict(tx, service, self._ctx.now_ms)
 
         return await edit_service(self._ctx, request.service, change)
 
@@ -102,6 +102,7 @@ class Rollouts:
                 )
             apply_actions(tx, [promote(service)], self._ctx.ids, self._ctx.now_ms)
             resume(service, self._ctx.now_ms)
+            reopen_verdict(tx, service, self._ctx.now_ms)
 
         return await edit_service(self._ctx, request.service, change)
 
@@ -109,7 +110,7 @@ class Rollouts:
         """Replace every task in a rolling update. A job runs again."""
 
         def change(tx: Transaction, service: Service) -> None:
-            restart(service, tx.view.tasks.by("service_id", service.id))
+            restart(service, tx.view)
             record_revision(tx, service, "restarted", self._ctx.ids)
 
         return await edit_service(self._ctx, request.service, change)

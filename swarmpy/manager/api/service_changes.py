@@ -6,7 +6,7 @@ also checked here, so that a request fails immediately instead of waiting for th
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.allocator.ports import addresses_overlap
 from swarmpy.core.container.images import (
@@ -31,6 +31,7 @@ from swarmpy.core.orchestrator.depends_on import is_awaited_to_completion
 from swarmpy.core.routes.takeover import takeover_notice
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
+from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_BLOCKED,
     CANARY_STATE_FAILED,
@@ -39,7 +40,6 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_UPDATING,
     ImagePins,
     Service,
-    Task,
 )
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PortConfig
@@ -102,27 +102,27 @@ def init_service(service: Service, resolved: Mapping[str, str] = NO_DIGESTS) -> 
 def set_spec(
     service: Service,
     spec: ServiceSpec,
-    tasks: Iterable[Task],
+    view: View,
     resolved: Mapping[str, str] = NO_DIGESTS,
 ) -> None:
-    """Set a service's spec. `tasks` are all of its tasks; `resolved` is as in `init_service`.
+    """Set a service's spec. `resolved` is as in `init_service`.
 
     Tasks are replaced only if the task spec or an image digest changed, and ports are reallocated
     only if the endpoint spec changed. Changing only the replica count does not create a new
     version.
     """
-    rows = list(tasks)
+    rows = view.tasks.by("service_id", service.id)
     has_new_digest = bool(changed_digests(service, spec, resolved, rows))
     if with_current_scale(service, spec) == service.spec and not has_new_digest:
         service.spec.CopyFrom(spec)
         return
     changes_tasks = has_new_digest or service.spec.task != spec.task
-    _keep_as_previous(service, rows, changes_tasks=changes_tasks)
+    _keep_as_previous(service, view, changes_tasks=changes_tasks)
     _replace(service, spec, next_pins(service, spec, resolved), changes_tasks=changes_tasks)
 
 
 def replace_spec(
-    service: Service, spec: ServiceSpec, tasks: Iterable[Task], resolved: Mapping[str, str]
+    service: Service, spec: ServiceSpec, view: View, resolved: Mapping[str, str]
 ) -> None:
     """Like `set_spec`, but as in Docker the replaced spec always becomes the previous one.
 
@@ -130,17 +130,17 @@ def replace_spec(
     result of this one.
     """
     replaced = Service(spec=service.spec, previous_image_digests=digests_for(service))
-    set_spec(service, spec, tasks, resolved)
+    set_spec(service, spec, view, resolved)
     _set_previous(service, replaced)
     if service.rollout.state not in {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}:
         service.ClearField("rollout")
 
 
 def swap_with_previous(
-    service: Service, digests: Mapping[str, str], tasks: Iterable[Task], now_ms: int
+    service: Service, digests: Mapping[str, str], view: View, now_ms: int
 ) -> None:
     """Roll back as Docker does: the scale is restored too, and a second rollback undoes it."""
-    _mark_proven(service, list(tasks))
+    _mark_proven(service, view)
     replaced = Service(spec=service.spec, previous_image_digests=digests_for(service))
     _apply_rollback(service, Service(spec=service.previous_spec).spec, digests, now_ms)
     _set_previous(service, replaced)
@@ -169,12 +169,12 @@ def restore_revision(
     service: Service,
     revision: ServiceSpec,
     digests: Mapping[str, str],
-    tasks: Iterable[Task],
+    view: View,
     now_ms: int,
 ) -> None:
     """Restore the spec of a revision and its image digests."""
     spec = with_current_scale(service, revision)
-    _keep_as_previous(service, list(tasks), changes_tasks=True)
+    _keep_as_previous(service, view, changes_tasks=True)
     _apply_rollback(service, spec, digests, now_ms)
 
 
@@ -202,35 +202,43 @@ def prepare_deployment(
 def resume(service: Service, now_ms: int) -> None:
     """Resume updates, whether they were paused by a user or by a failure."""
     service.paused = False
-    if service.rollout.state == ROLLOUT_STATE_PAUSED:
-        service.rollout.state = ROLLOUT_STATE_UPDATING
-        service.rollout.message = "update resumed"
-        service.rollout.resumed_at_ms = now_ms
-    if service.rollout.state == ROLLOUT_STATE_UPDATING and service.rollout.canary.state in _RETRIED:
-        service.rollout.ClearField("canary")
+    retry_update(service, now_ms)
     if service.rollout.HasField("image_pull"):
         service.rollout.ClearField("image_pull")
 
 
-def restart(service: Service, tasks: Iterable[Task]) -> None:
-    """Replace every task in a rolling update. `tasks` are all of the service's tasks.
+def retry_update(service: Service, now_ms: int) -> None:
+    """Continue an update that a failure has paused."""
+    if service.rollout.state == ROLLOUT_STATE_PAUSED:
+        service.rollout.state = ROLLOUT_STATE_UPDATING
+        service.rollout.message = "update resumed"
+        service.rollout.resumed_at_ms = now_ms
+        for field in ("has_crash_loop", "unplaceable", "unplaceable_since_ms"):
+            service.rollout.ClearField(field)
+    if service.rollout.state == ROLLOUT_STATE_UPDATING and service.rollout.canary.state in _RETRIED:
+        service.rollout.ClearField("canary")
+
+
+def restart(service: Service, view: View) -> None:
+    """Replace every task in a rolling update.
 
     The rollback target does not change.
     """
-    _mark_proven(service, list(tasks))
+    _mark_proven(service, view)
     spec = ServiceSpec()
     spec.CopyFrom(service.spec)
     spec.task.force_update += 1
     _replace(service, spec, next_pins(service, spec, NO_DIGESTS), changes_tasks=True)
 
 
-def _keep_as_previous(service: Service, tasks: Sequence[Task], *, changes_tasks: bool) -> None:
+def _keep_as_previous(service: Service, view: View, *, changes_tasks: bool) -> None:
     """Make the current version the rollback target, unless it failed, or it is unproven and a safer
     earlier target exists.
     """
-    _mark_proven(service, tasks)
+    _mark_proven(service, view)
+    tasks, verdict = view.tasks.by("service_id", service.id), verdict_of(view, service)
     if service.proven_revision != service.revision:
-        if is_known_bad(service, tasks) or has_active_canary(service):
+        if is_known_bad(service, tasks, verdict) or has_active_canary(service):
             return
         is_uncertain = not changes_tasks or not has_working_task(service, tasks)
         if is_uncertain and service.HasField("previous_spec"):
@@ -240,9 +248,10 @@ def _keep_as_previous(service: Service, tasks: Sequence[Task], *, changes_tasks:
     service.previous_image_digests.update(digests_for(service))
 
 
-def _mark_proven(service: Service, tasks: Sequence[Task]) -> None:
-    """Before a change, mark the current revision as proven if its tasks became ready."""
-    if is_known_good(service, tasks) and not is_known_bad(service, tasks):
+def _mark_proven(service: Service, view: View) -> None:
+    """Before a change, mark the current revision as proven if it has worked."""
+    tasks, verdict = view.tasks.by("service_id", service.id), verdict_of(view, service)
+    if is_known_good(service, tasks, verdict) and not is_known_bad(service, tasks, verdict):
         service.proven_revision, service.proven_version = service.revision, service.spec_version
 
 

@@ -119,9 +119,9 @@ class Services:
             tasks, digests = tx.view.tasks.by("service_id", service.id), request.image_digests
             is_changed = spec != service.spec or changed_digests(service, spec, digests, tasks)
             if request.always_keep_previous:
-                replace_spec(service, spec, tasks, digests)
+                replace_spec(service, spec, tx.view, digests)
             elif is_changed:
-                set_spec(service, spec, tasks, digests)
+                set_spec(service, spec, tx.view, digests)
             if is_changed:
                 record_platforms(tx, service, self._ctx.image_platforms)
                 record_revision(tx, service, request.reason or "updated", self._ctx.ids)

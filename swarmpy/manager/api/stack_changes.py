@@ -9,9 +9,9 @@ from functools import partial
 from swarmpy.core.container.images import NO_DIGESTS
 from swarmpy.core.model.volumes import is_derived
 from swarmpy.core.stack.images import with_digests
-from swarmpy.core.stack.migrations import with_migrations
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
+from swarmpy.core.stack.reruns import ONLY_MIGRATIONS, Reruns, with_reruns
 from swarmpy.errors import InUse
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.file_versions import update_followers
@@ -19,6 +19,7 @@ from swarmpy.manager.api.service_changes import (
     init_service,
     prepare_deployment,
     reject_taken_ports,
+    retry_update,
     set_spec,
     warn_of_takeover,
 )
@@ -90,6 +91,7 @@ class StackChanges:
         digests: Mapping[str, str] = NO_DIGESTS,
         *,
         is_rollback: bool = False,
+        reruns: Reruns = ONLY_MIGRATIONS,
     ) -> StackPlan:
         """Write the changes that make the stack match `spec`, and return the plan. Raises as
         `plan`.
@@ -106,8 +108,11 @@ class StackChanges:
         ]
         planned = with_digests(planned, stored, tasks_of, digests)
         if not is_rollback:
-            planned = with_migrations(planned, stored, tasks_of)
+            planned = with_reruns(planned, stored, tasks_of, reruns)
         _write(self.ctx, self.tx, planned, stack_id, self.reason, digests)
+        for service_id, _ in planned.update_services if reruns.verdict_of else ():
+            with self.tx.services.edit(service_id) as service:
+                retry_update(service, self.ctx.now_ms)
         update_followers(self.ctx, self.tx, [*planned.create_configs, *planned.create_secrets])
         _order(self.tx, spec, [*stored, *planned.create_services], is_rollback=is_rollback)
         return planned
@@ -191,7 +196,7 @@ def _write(
         record_revision(tx, created, reason or "created", ctx.ids)
     for service_id, service_spec in planned.update_services:
         with tx.services.edit(service_id) as updated:
-            set_spec(updated, service_spec, tx.view.tasks.by("service_id", service_id), digests)
+            set_spec(updated, service_spec, tx.view, digests)
             record_platforms(tx, updated, ctx.image_platforms)
             record_revision(tx, updated, reason or "deployed", ctx.ids)
     for cron_job in planned.create_cron_jobs:

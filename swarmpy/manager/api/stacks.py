@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.stack.plan import StackPlan
+from swarmpy.core.stack.reruns import Reruns, reject_during_migration
+from swarmpy.core.status.fallback import stays_down, stays_down_warning
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.binds.plan import without_node_ids
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.errors import NotFound, StateConflict
+from swarmpy.errors import InUse, NotFound, StateConflict
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.stack_changes import StackChanges
 from swarmpy.manager.api.stack_preview import forecast_tasks, plan_storage, preview_data, requested
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries import stack_revisions
+from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_state import (
     deployment_pruning,
@@ -43,7 +48,7 @@ from swarmpy.pb.control_pb2 import (
     StackSummary,
 )
 from swarmpy.pb.objects_pb2 import Stack
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -116,9 +121,14 @@ class Stacks:
             revisions = stack_revisions.revisions_of(tx.view, stack.id)
             previous = revisions[-1].spec if revisions else StackSpec()
             pruning = deployment_pruning(tx.view, stack.id, spec, previous)
-            planned = changes.apply(spec, stack.id, pruning, digests, is_rollback=is_rollback)
+            reruns = Reruns(partial(verdict_of, tx.view), request.take_over)
+            planned = changes.apply(
+                spec, stack.id, pruning, digests, is_rollback=is_rollback, reruns=reruns
+            )
+            _check_migrations(tx.view, stack.id, planned, request)
+            _warn_of_no_fallback(tx.view, planned, spec)
             recorded = spec if binds is None else without_node_ids(spec)
-            stack_revisions.record(self._ctx, tx, stack, recorded, planned, request.reason)
+            number = stack_revisions.record(self._ctx, tx, stack, recorded, planned, request.reason)
             record_directories(tx, spec.name, binds, planned.remove_services)
             for text in () if binds is None else binds.warnings:
                 warn(text)
@@ -139,6 +149,7 @@ class Stacks:
                 kept_content=bool(request.keep_content),
                 bind_notes=() if binds is None else binds.notes,
                 planned_binds=True,
+                revision=number,
             )
 
         if request.dry_run:
@@ -204,6 +215,37 @@ class Stacks:
             )
 
         return await self._ctx.write(decide)
+
+
+def _check_migrations(
+    view: View, stack_id: str, planned: StackPlan, request: DeployStackRequest
+) -> None:
+    """Raise InUse if a deployment has to wait for a migration. A plan only says so."""
+    if request.take_over:
+        return
+    try:
+        services = view.services.by("stack_id", stack_id)
+        reject_during_migration(planned, services, partial(view.tasks.by, "service_id"))
+    except InUse as error:
+        if not request.dry_run:
+            raise
+        warn(f"{error.message}; a deployment waits for it")
+
+
+def _warn_of_no_fallback(view: View, planned: StackPlan, spec: StackSpec) -> None:
+    """Name the services that a failed update would leave down, the first time that this is so."""
+    awaited = {
+        one.service
+        for service in spec.services
+        for one in service.depends_on
+        if one.condition == DEPENDENCY_CONDITION_COMPLETED
+    }
+    specs = [row.spec for row in planned.create_services]
+    specs += (
+        new for key, new in planned.update_services if not stays_down(view.services.get(key).spec)
+    )
+    if names := [one.name for one in specs if stays_down(one) and one.name not in awaited]:
+        warn(stays_down_warning(names))
 
 
 def _check_index(name: str, index: int, expected: int) -> None:

@@ -236,12 +236,16 @@ class WatchFilter:
             return False
         return not self._is_filtered or self._matches_filter(view, table, row)
 
-    def _matches_filter(self, view: View, table: str, row: Any) -> bool:
+    def _matches_filter(self, view: View, table: str, row: Any) -> bool:  # noqa: PLR0911
         match table:
             case "services" | "cron_jobs":
                 return self._matches_service(view, row.id) or row.stack_id == self._stack_id != ""
             case "tasks":
                 return self._matches_service(view, row.service_id)
+            case "revisions":  # a client that waits for a service needs its current verdict
+                service = view.services.find(row.service_id)
+                is_current = service is not None and row.number >= service.revision
+                return is_current and self._matches_service(view, row.service_id)
             case "stacks":
                 return bool(row.id == self._stack_id)
             case "nodes":

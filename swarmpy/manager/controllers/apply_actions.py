@@ -44,6 +44,7 @@ from swarmpy.core.model.actions import (
     SetReplicas,
     SetRevisionOutcome,
     SetRollout,
+    SetVerdict,
     SetVolumeCopies,
     SetVolumeError,
     SetVolumeHold,
@@ -82,7 +83,7 @@ from swarmpy.core.routes.traefik_drain import traefik_drain_s
 from swarmpy.core.storage.anonymous import assign_volumes, give_to
 from swarmpy.core.storage.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
-from swarmpy.manager.queries.service_revisions import revert_to_revision
+from swarmpy.manager.queries.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.storage.users import records_locations, tasks_of, workload_name
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
@@ -255,6 +256,7 @@ def apply_actions(  # noqa: C901  # one case per group of actions
                 | RemoveVolume()
                 | SetVolumeNodes()
                 | SetRevisionOutcome()
+                | SetVerdict()
                 | SetMaintenance()
             ):
                 _edit_other(tx, action)
@@ -470,6 +472,7 @@ def _edit_other(
         | RemoveVolume
         | SetVolumeNodes
         | SetRevisionOutcome
+        | SetVerdict
         | SetMaintenance
     ),
 ) -> None:
@@ -502,6 +505,8 @@ def _edit_other(
         case SetRevisionOutcome(revision_id, outcome, message):
             with tx.stack_revisions.edit(revision_id) as revision:
                 revision.outcome, revision.outcome_message = outcome, message
+        case SetVerdict(service_id, verdict):
+            store_verdict(tx, service_id, verdict)
         case SetMaintenance(node_id, is_open):
             with tx.nodes.edit(node_id) as node:
                 node.in_maintenance = is_open

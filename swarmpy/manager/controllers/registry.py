@@ -28,7 +28,7 @@ from swarmpy.manager.controllers.orchestrators import (
 from swarmpy.manager.controllers.reaper import StackReaper, TaskReaper, VolumeController
 from swarmpy.manager.controllers.routes import RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
-from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
+from swarmpy.manager.controllers.verdicts import StackOutcomeController, VerdictController
 from swarmpy.manager.storage.anonymous import AnonymousVolumeController
 from swarmpy.manager.storage.locator import DataLocator
 from swarmpy.manager.storage.volumes.controllers import (
@@ -58,6 +58,7 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     RebalanceController,
     TaskReaper,
     StackReaper,
+    VerdictController,
     StackOutcomeController,
     VolumeController,
     DataLocator,

@@ -1,20 +1,33 @@
-"""Records the revision history of services, for rollbacks."""
+"""Records the revision history of services, with their verdicts."""
 
 from __future__ import annotations
 
 from swarmpy.core.container.images import digests_for, restored_pins, set_pins
-from swarmpy.core.model.service import with_current_scale
+from swarmpy.core.model.service import MANUAL_ROLLBACK, with_current_scale
 from swarmpy.ids import IdSource
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.queries.image_pins import digests_of_revision
-from swarmpy.pb.objects_pb2 import Revision, Service
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_SUPERSEDED,
+    ROLLOUT_STATE_ROLLING_BACK,
+    Revision,
+    Service,
+    Verdict,
+)
+from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 REVISIONS_KEPT = 10
 """Past revisions to keep in addition to the current one, unless the spec sets another number.
 
 Each one stores a copy of the spec on every manager.
 """
+MAX_MONITOR_MS = 120_000
+"""The longest that a deployment watches a spec which has crashed before."""
 
 
 def revert_to_revision(
@@ -43,6 +56,7 @@ def record_revision(tx: Transaction, service: Service, reason: str, ids: IdSourc
 
     `service` must be an object that this transaction writes.
     """
+    verdict = _next_verdict(tx, service)
     service.revision += 1
     tx.revisions.create(
         Revision(
@@ -53,6 +67,7 @@ def record_revision(tx: Transaction, service: Service, reason: str, ids: IdSourc
             reason=reason,
             deployed_by=ACTOR.get(),
             image_digests=digests_for(service),
+            verdict=verdict,
         )
     )
     has_limit = service.spec.HasField("revisions_kept")
@@ -60,3 +75,78 @@ def record_revision(tx: Transaction, service: Service, reason: str, ids: IdSourc
     for row in tx.view.revisions.by("service_id", service.id):
         if row.number < service.revision - kept and row.number != service.proven_revision:
             tx.revisions.delete(row.id)
+
+
+def current_revision(view: View, service: Service) -> Revision | None:
+    """Return a service's newest revision. The runs of cron jobs and one-off tasks have none."""
+    rows = view.revisions.by("service_id", service.id)
+    return next((row for row in rows if row.number == service.revision), None)
+
+
+def verdict_of(view: View, service: Service) -> Verdict:
+    """Return the verdict of a service's current version. It is empty if none is stored."""
+    return (current_revision(view, service) or Revision()).verdict
+
+
+def store_verdict(tx: Transaction, service_id: str, verdict: Verdict) -> None:
+    """Write a verdict to the revisions of its version, except earlier attempts that have failed."""
+    rows = tx.view.revisions.by("service_id", service_id)
+    newest = max(row.number for row in rows)
+    for row in rows:
+        is_attempt = row.number < newest and row.verdict.outcome == REVISION_OUTCOME_FAILED
+        is_kept = tx.revisions.find(row.id) is not None
+        if row.verdict.spec_version == verdict.spec_version and is_kept and not is_attempt:
+            with tx.revisions.edit(row.id) as edited:
+                edited.verdict.CopyFrom(verdict)
+
+
+def reopen_verdict(tx: Transaction, service: Service, now_ms: int) -> None:
+    """Judge a version again that has failed."""
+    if verdict_of(tx.view, service).outcome == REVISION_OUTCOME_FAILED:
+        verdict = _new_verdict(tx.view, service)
+        verdict.since_ms = now_ms
+        store_verdict(tx, service.id, verdict)
+
+
+def _next_verdict(tx: Transaction, service: Service) -> Verdict:
+    """Return the verdict for the next revision, and close that of a version which it replaces."""
+    stored = current_revision(tx.view, service)
+    last = None if stored is None else tx.revisions.find(stored.id)
+    if stored is None or last is None:
+        return _new_verdict(tx.view, service)
+    verdict = Verdict()
+    verdict.CopyFrom(last.verdict)
+    if tx.view.services.get(service.id).spec_version == service.spec_version:
+        verdict.since_ms = verdict.since_ms or stored.created_at_ms
+        is_failed = verdict.outcome == REVISION_OUTCOME_FAILED
+        return _new_verdict(tx.view, service) if is_failed else verdict
+    if verdict.outcome == REVISION_OUTCOME_IN_PROGRESS or (
+        verdict.outcome == REVISION_OUTCOME_SUCCEEDED and verdict.crashes
+    ):
+        rollout = service.rollout
+        if rollout.state == ROLLOUT_STATE_ROLLING_BACK and rollout.message != MANUAL_ROLLBACK:
+            verdict.outcome, verdict.message = REVISION_OUTCOME_FAILED, rollout.message
+        elif service.proven_version == verdict.spec_version:
+            verdict.outcome = REVISION_OUTCOME_SUCCEEDED
+        else:
+            verdict.outcome = REVISION_OUTCOME_SUPERSEDED
+            verdict.message = f"{service.spec.name} had crashed" if verdict.crashes else ""
+        store_verdict(tx, service.id, verdict)
+    return _new_verdict(tx.view, service)
+
+
+def _new_verdict(view: View, service: Service) -> Verdict:
+    """A spec that has crashed before must now stay up for half as long again."""
+    verdict = Verdict(outcome=REVISION_OUTCOME_IN_PROGRESS, spec_version=service.spec_version)
+    digests, task = digests_for(service), TaskSpec()
+    rows = sorted(view.revisions.by("service_id", service.id), key=lambda row: -row.number)
+    for row in rows if any(row.verdict.crashed_after_ms for row in rows) else ():
+        task.CopyFrom(row.spec.task)
+        task.force_update = service.spec.task.force_update
+        is_same_image = all(digests.get(key, one) == one for key, one in row.image_digests.items())
+        if task == service.spec.task and is_same_image:
+            if row.verdict.outcome != REVISION_OUTCOME_SUCCEEDED or row.verdict.crashes:
+                crashed_ms = 3 * row.verdict.crashed_after_ms // 2
+                verdict.monitor_ms = min(crashed_ms or row.verdict.monitor_ms, MAX_MONITOR_MS)
+            break
+    return verdict

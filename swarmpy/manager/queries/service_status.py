@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.service import ServiceLookup, ServiceStatus, service_status
+from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.view import View
 
@@ -18,7 +21,10 @@ def service_lookup(view: View) -> ServiceLookup:
             counted[service.id] = Replicas(service, view.tasks.by("service_id", service.id), nodes)
         return counted[service.id]
 
-    return ServiceLookup(lambda name: next(iter(view.services.by("name", name)), None), replicas_of)
+    def find(name: str) -> Service | None:
+        return next(iter(view.services.by("name", name)), None)
+
+    return ServiceLookup(find, replicas_of, partial(verdict_of, view))
 
 
 def service_statuses(view: View, now_ms: int) -> list[ServiceStatus]:

@@ -13,7 +13,7 @@ from swarmpy.core.stack.history import (
     restore_stack_spec,
     stack_fingerprint,
 )
-from swarmpy.core.stack.outcome import StackState, evaluate_outcome, infer_outcome, is_open
+from swarmpy.core.stack.outcome import StackState, Verdicts, final_outcome, infer_outcome
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
@@ -63,7 +63,16 @@ def state_of(view: View, stack_id: str) -> StackState:
     nodes = {
         node_id: node for node_id in node_ids if (node := view.nodes.find(node_id)) is not None
     }
-    return StackState({service.spec.name: service for service in services}, tasks, nodes)
+    by_name = {service.spec.name: service for service in services}
+    return StackState(by_name, tasks, nodes, verdicts_of(view, stack_id))
+
+
+def verdicts_of(view: View, stack_id: str) -> Verdicts:
+    return {
+        (service.spec.name, row.verdict.spec_version): row
+        for service in view.services.by("stack_id", stack_id)
+        for row in sorted(view.revisions.by("service_id", service.id), key=lambda row: row.number)
+    }
 
 
 def record(
@@ -73,10 +82,10 @@ def record(
     spec: StackSpec,
     planned: StackPlan,
     reason: str,
-) -> None:
+) -> int:
     """Add a revision for the deployment that `tx` holds, unless it repeats the previous one.
 
-    The previous revision gets its final outcome, and old revisions are deleted.
+    Returns its number. The previous revision gets its final outcome, and old revisions are deleted.
     """
     revision = new_stack_revision(spec, planned.config_ids, planned.secret_ids)
     services = _deployed(tx, stack.id, spec, planned)
@@ -84,9 +93,10 @@ def record(
     revision.image_digests.update(common_digests(services))
     before = history(tx.view, stack.id)
     if before:
+        is_bad = before[-1].outcome in {REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED}
         _close(tx.view, before[-1], ctx.now_ms)
-        if _repeats(revision, before[-1], planned):
-            return
+        if not is_bad and _repeats(revision, before[-1], planned):
+            return before[-1].number
     revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
     revision.number, revision.reason = before[-1].number + 1 if before else 1, reason
     revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
@@ -98,6 +108,7 @@ def record(
         elif row != tx.view.stack_revisions.get(row.id):
             with tx.stack_revisions.edit(row.id) as stored:
                 stored.CopyFrom(row)
+    return revision.number
 
 
 def _deployed(tx: Transaction, stack_id: str, spec: StackSpec, planned: StackPlan) -> list[Service]:
@@ -111,9 +122,8 @@ def _deployed(tx: Transaction, stack_id: str, spec: StackSpec, planned: StackPla
 def _close(view: View, revision: StackRevision, now_ms: int) -> None:
     """Complete a revision that is being replaced: its outcome, and digests that nodes reported."""
     state = state_of(view, revision.stack_id)
-    if is_open(revision, now_ms):
-        verdict = evaluate_outcome(revision, state, now_ms, is_final=True)
-        revision.outcome, revision.outcome_message = verdict.outcome, verdict.message
+    found = final_outcome(revision, state, now_ms)
+    revision.outcome, revision.outcome_message = found.outcome, found.message
     if revision.outcome == REVISION_OUTCOME_FAILED:
         return  # its services may have returned to other digests
     # A service that was updated separately since may no longer run what this revision ran.
@@ -129,13 +139,14 @@ def _close(view: View, revision: StackRevision, now_ms: int) -> None:
 
 
 def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -> bool:
-    """Return whether a deployment repeats the last revision. Retrying a failed one does not."""
+    """Return whether a deployment has the manifest of the last revision, and starts no version."""
     if not has_same_manifest(revision, last):
         return False
-    is_bad = last.outcome in {REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED}
-    changes_services = bool(planned.update_services or planned.create_services)
-    has_new_digests = revision.image_digests != last.image_digests
-    return not (changes_services and (is_bad or has_new_digests))
+    is_same = (revision.spec_versions, revision.image_digests) == (
+        last.spec_versions,
+        last.image_digests,
+    )
+    return is_same or not (planned.update_services or planned.create_services)
 
 
 def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, str]]:

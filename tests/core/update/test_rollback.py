@@ -33,7 +33,7 @@ def previous(cluster: ToyCluster) -> str:
 
 def restarted(cluster: ToyCluster, for_ms: int = 30_000) -> None:
     with cluster.change() as tx, tx.services.edit("s1") as row:
-        restart(row, cluster.tasks())
+        restart(row, cluster.view)
         record_revision(tx, row, "restarted", cluster.ids)
     cluster.settle(for_ms)
 

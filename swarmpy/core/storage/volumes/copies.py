@@ -28,7 +28,7 @@ from swarmpy.core.storage.model import may_delete
 from swarmpy.core.storage.volumes.move_plan import ClusterState
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.transfers import as_copy
-from swarmpy.core.update.update import DEFAULT_MONITOR_S
+from swarmpy.core.update.progress import monitor_ms
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.volume_move_pb2 import (
     COPY_STATE_INCOMING,
@@ -105,7 +105,7 @@ def _healthy_at_ms(volume: Volume, state: ClusterState) -> int | None:
         if is_serving(task):
             service = state.services.get(task.service_id)
             monitor_s = 0.0 if service is None else service.spec.update.monitor_s
-            times.append(readiness_since_ms(task) + int((monitor_s or DEFAULT_MONITOR_S) * 1000))
+            times.append(readiness_since_ms(task) + monitor_ms(int(monitor_s * 1000), task))
         elif task.created_at_ms < volume.move.stopped_at_ms:
             continue  # it terminated on this node before the volume last left it
         elif has_completed(task) and not should_run(task):

@@ -1,0 +1,221 @@
+"""Decides whether the crashes of a version that has started to work are its own fault.
+
+A false rollback is worse than a late one. A crash therefore does not count if
+
+- the task was killed from outside, or exited with code 0;
+- its node failed, or is short of memory or disk space;
+- a service that it may need was unavailable at any time while the task ran; or
+- the previous version crashed too, and did not stay up at least twice as long.
+
+The rest fail the version only if one replica has crashed twice, most replicas and every node have
+crashed, and enough time has passed for the managers to notice another cause.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from functools import cached_property
+from math import inf
+from typing import NamedTuple
+
+from swarmpy.core.container.messages import describe_exit_code
+from swarmpy.core.model.events import task_name, termination_reason
+from swarmpy.core.model.node import is_ready as is_node_ready
+from swarmpy.core.model.pod import crash_loop_message
+from swarmpy.core.model.service import is_current_version, is_job, runs_to_completion
+from swarmpy.core.model.slots import oldest_first, slot_key
+from swarmpy.core.model.task import (
+    HEALTH_CHECK_FAILED,
+    has_failed,
+    is_serving,
+    is_terminated,
+    ran_ms,
+    readiness_since_ms,
+    since_ms,
+)
+from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
+from swarmpy.core.status.replicas import Replicas
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Node, Task, Verdict
+from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
+
+CONFIRM_MS = 30_000
+"""How long a crash loop must last. It covers the detection of a failed node."""
+CONFIRM_AT_START_MS = 120_000
+"""The same if tasks now exit as they start. The version did start before, so something that the
+swarm cannot see has probably changed, such as an outside database."""
+START_MS = 3_000
+"""A task that ran for less than this has exited as it started."""
+REPORT_SKEW_MS = 2_000
+"""Crashes on different nodes that are this close may have happened in either order."""
+_KILLED = frozenset(map(describe_exit_code, (137, 143)))
+
+
+class Neighbor(NamedTuple):
+    """Another service that this one may need: in its stack, on its networks or in `depends_on`."""
+
+    replicas: Replicas
+    is_declared: bool
+    is_deployed_together: bool
+
+
+def recovery_ms(crashed_after_ms: int) -> int:
+    """Return how long a task must stay up to rule out the crashes before it."""
+    return max(CONFIRM_MS, 2 * crashed_after_ms)
+
+
+class Probation:
+    """The crashes that are held against a service's current version."""
+
+    def __init__(
+        self,
+        replicas: Replicas,
+        verdict: Verdict,
+        started_ms: int,
+        now_ms: int,
+        neighbors: Callable[[], Iterable[Neighbor]],
+    ) -> None:
+        self._replicas, self._verdict, self._neighbors = replicas, verdict, neighbors
+        self._started_ms, self._now_ms = started_ms, now_ms
+
+    @cached_property
+    def crashes(self) -> list[Task]:
+        """The crashes that count, oldest first. There are none once the tasks have recovered."""
+        replicas, service = self._replicas, self._replicas.service
+        if is_job(service) or runs_to_completion(service) or service.spec.task.HasField("pod"):
+            return []
+        from_ms = max(self._started_ms, self._verdict.succeeded_at_ms)
+        found = sorted(
+            (
+                task
+                for task in replicas.all_tasks
+                if _has_crashed(task)
+                and is_current_version(service, task)
+                and since_ms(task) >= from_ms
+                and _healthy_since_ms(replicas.nodes.get(task.node_id)) <= task.created_at_ms
+            ),
+            key=since_ms,
+        )
+        until_ms = self._verdict.probation_until_ms or inf
+        if not found or until_ms <= since_ms(found[0]):
+            return []
+        limit_ms, first_ms = self._previous_uptime_ms() / 2, since_ms(found[0])
+        calm_ms = max((self._calm_since_ms(one, first_ms) for one in self._neighbors()), default=0)
+        found = [one for one in found if calm_ms <= one.created_at_ms and ran_ms(one) < limit_ms]
+        is_over = found and self._recovered_at_ms(found) <= self._now_ms
+        return [] if is_over or (found and until_ms <= since_ms(found[0])) else found
+
+    @property
+    def failure(self) -> str:
+        """Why the version has failed, or ""."""
+        if self._verdict.outcome == REVISION_OUTCOME_SUCCEEDED:
+            for task in self._replicas.tasks:  # a pod restarts its containers in place
+                if message := crash_loop_message(task.status.containers):
+                    return f"{task_name(task)}: {message}"
+        if self._due_ms > self._now_ms:
+            return ""
+        last = self.crashes[-1]
+        return (
+            f"{task_name(last)} keeps crashing, last after {round(ran_ms(last) / 1000)} s: "
+            f"{termination_reason(last)}"
+        )
+
+    @property
+    def requeue_at_ms(self) -> int | None:
+        times = (self._due_ms, self._recovered_at_ms(self.crashes) if self.crashes else inf)
+        return min((int(at_ms) for at_ms in times if self._now_ms < at_ms < inf), default=None)
+
+    @cached_property
+    def _due_ms(self) -> float:
+        """When the crashes so far fail the version."""
+        crashes, verdict = self.crashes, self._verdict
+        lives = [task for task in crashes if ran_ms(task) >= START_MS]
+        is_proven = verdict.outcome == REVISION_OUTCOME_SUCCEEDED
+        if lives and verdict.monitor_ms and not is_proven:
+            return 0  # the same spec has crashed before
+        counts = Counter(map(slot_key, crashes))
+        slots = [one for one in self._replicas.slots if one.is_updated and one.is_awaited]
+        nodes = {one.task.node_id for one in slots if one.task.node_id and len(slots) > 1}
+        if (
+            max(counts.values(), default=0) < 2
+            or 2 * len(counts) <= len(slots)
+            or not nodes <= {task.node_id for task in crashes}
+        ):
+            return inf
+        return since_ms(crashes[0]) + (CONFIRM_MS if len(lives) > 1 else CONFIRM_AT_START_MS)
+
+    def _recovered_at_ms(self, crashes: Sequence[Task]) -> float:
+        keys = set(map(slot_key, crashes))
+        tasks = [one.task for one in self._replicas.slots if slot_key(one.task) in keys]
+        ready_ms = max((readiness_since_ms(t) if is_serving(t) else inf for t in tasks), default=0)
+        return ready_ms + recovery_ms(max(map(ran_ms, crashes)))
+
+    def _previous_uptime_ms(self) -> float:
+        """Return how long the previous version stayed up between crashes; infinite without any."""
+        service = self._replicas.service
+        earlier = [
+            task
+            for task in self._replicas.all_tasks
+            if task.spec_version < service.spec_version
+            and service.proven_version in {0, task.spec_version}
+            and task.status.started_at_ms
+        ]
+        last = max(earlier, key=oldest_first, default=None)
+        if last is None or TASK_STATE_FAILED not in {last.status.state, last.previous.state}:
+            return inf
+        before = last.previous
+        before_ms = before.ended_at_ms - before.started_at_ms if before.started_at_ms else 0
+        own_ms = ran_ms(last) if is_terminated(last) else self._now_ms - readiness_since_ms(last)
+        return max(before_ms, own_ms)
+
+    def _calm_since_ms(self, neighbor: Neighbor, first_crash_ms: int) -> float:
+        """Return since when a neighbor cannot have caused a crash."""
+        other = neighbor.replicas
+        if is_job(other.service) or runs_to_completion(other.service):
+            return 0
+        ended = [task for task in other.all_tasks if is_terminated(task)]
+        crashed_ms = [since_ms(task) for task in ended if _has_crashed(task)]
+        recent_ms = [at_ms for at_ms in crashed_ms if at_ms >= self._started_ms]
+        is_victim = bool(recent_ms) and (
+            neighbor.is_deployed_together or min(recent_ms) > first_crash_ms + REPORT_SKEW_MS
+        )
+        if (is_victim or self._was_failing(other)) and not neighbor.is_declared:
+            return 0
+        used = (other.nodes.get(task.node_id) for task in other.all_tasks if task.node_id)
+        troubles_ms = [
+            *(since_ms(task) for task in ended if task.status.started_at_ms),
+            *(readiness_since_ms(task) for task in other.tasks if task.status.started_at_ms),
+            *(node.status.since_ms for node in used if node is not None),
+        ]
+        is_up = any(
+            is_serving(task) and _healthy_since_ms(other.nodes.get(task.node_id)) < inf
+            for task in other.tasks
+        )
+        last_ms = max(troubles_ms, default=0)
+        if is_up:
+            return last_ms
+        is_unneeded = last_ms < self._started_ms and not (neighbor.is_declared and other.desired)
+        return 0 if is_unneeded or (other.completed and not other.desired) else inf
+
+    def _was_failing(self, other: Replicas) -> bool:
+        """Return whether a neighbor was in a crash loop before this version was deployed."""
+        earlier = [task for task in other.all_tasks if task.created_at_ms < self._started_ms]
+        last = max(earlier, key=oldest_first, default=None)
+        if last is None or last.previous.failures < 2:
+            return False
+        up_ms = ran_ms(last) if is_terminated(last) else self._now_ms - since_ms(last)
+        return up_ms < BACKOFF_RESET_MS or not last.status.started_at_ms
+
+
+def _has_crashed(task: Task) -> bool:
+    status = task.status
+    is_own = bool(status.exit_code) and status.error not in _KILLED
+    return has_failed(task) and (is_own or status.error.startswith(HEALTH_CHECK_FAILED))
+
+
+def _healthy_since_ms(node: Node | None) -> float:
+    if node is None or not is_node_ready(node):
+        return inf
+    status = node.status
+    has_problem = status.engine_silence or status.disk_pressure or status.memory_pressure
+    return inf if has_problem else status.since_ms

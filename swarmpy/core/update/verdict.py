@@ -1,0 +1,309 @@
+"""Decides whether a revision of a service works. Everything else reads the stored `Verdict`.
+
+    in progress ── its tasks are ready ──> succeeded ── probation is over ──> final
+         │                                   │    ^
+         │ its update is paused, or          │    │ its tasks have
+         │ its tasks do not come up          v    │ recovered
+         └──────────────────────────────>  failed ┘
+
+Exit codes, the histories, `status`, the outcome of a stack's revision and the choice of a
+rollback's target all follow from it. probation.py decides which late crashes count.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from swarmpy.core.model import events
+from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRollout, SetVerdict
+from swarmpy.core.model.events import format_ms_as_seconds, task_name
+from swarmpy.core.model.service import (
+    SETTLED_ROLLOUT_STATES,
+    dependency_wait,
+    has_unfinished_update,
+    is_job,
+    is_restored,
+    recorded_job_status,
+    runs_to_completion,
+)
+from swarmpy.core.model.task import ran_ms, readiness_since_ms, since_ms
+from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
+from swarmpy.core.update.probation import CONFIRM_MS, Neighbor, Probation, recovery_ms
+from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
+from swarmpy.core.update.status import fail_update
+from swarmpy.core.update.update import current_update, deadline_ms
+from swarmpy.pb.objects_pb2 import (
+    JOB_STATE_COMPLETE,
+    JOB_STATE_FAILED,
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_SUPERSEDED,
+    ROLLOUT_STATE_COMPLETED,
+    ROLLOUT_STATE_PAUSED,
+    DependencyStatus,
+    Revision,
+    RevisionOutcome,
+    RolloutStatus,
+    Service,
+    Task,
+    Verdict,
+)
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE
+
+STEADY_MS = 250
+"""How long a task with a health check must be ready. A waiting command takes longer anyway."""
+UNPLACED_MS = 8_000
+"""How long a task may lack a node. A waiting command gives up shortly afterwards."""
+PROBATION_MS = 300_000
+
+
+@dataclass(frozen=True, slots=True)
+class Assessment:
+    """How far a deployment has come at one moment."""
+
+    outcome: RevisionOutcome.ValueType
+    message: str = ""
+    requeue_at_ms: int | None = None
+    """When the outcome may change through time alone."""
+    is_unplaceable: bool = False
+
+
+SUCCEEDED = Assessment(REVISION_OUTCOME_SUCCEEDED)
+_WORST_FIRST = (REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED, REVISION_OUTCOME_IN_PROGRESS)
+
+
+def worst(assessments: Sequence[Assessment]) -> Assessment:
+    """Return the worst of them, with the earliest time at which any of them may change."""
+    times = [one.requeue_at_ms for one in assessments if one.requeue_at_ms is not None]
+    for outcome in _WORST_FIRST:
+        for one in assessments:
+            if one.outcome == outcome:
+                at_ms = min(times, default=None)
+                return Assessment(outcome, one.message, at_ms, one.is_unplaceable)
+    return SUCCEEDED
+
+
+def is_open(verdict: Verdict, now_ms: int) -> bool:
+    """Return whether the verdict of a current revision can still change."""
+    if verdict.outcome == REVISION_OUTCOME_SUCCEEDED:
+        return now_ms < verdict.probation_until_ms or bool(verdict.crashes)
+    return verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
+
+
+def start_of(revision: Revision) -> int:
+    """Return when the revision's version was deployed, or last tried again."""
+    return revision.verdict.since_ms or revision.created_at_ms
+
+
+def judge(
+    revision: Revision,
+    replicas: Replicas,
+    now_ms: int,
+    *,
+    find: Callable[[str], Service | None],
+    neighbors: Callable[[], Iterable[Neighbor]],
+) -> Decision:
+    """Return the actions that update the open verdict of a service's current revision.
+
+    A crash loop also gets the service's failure action. `find` looks up a service by name.
+    """
+    service, stored = replicas.service, revision.verdict
+    if service.removing or stored.spec_version != service.spec_version:
+        return NO_ACTION
+    started_ms, verdict = start_of(revision), Verdict()
+    verdict.CopyFrom(stored)
+    probation = Probation(replicas, stored, started_ms, now_ms, neighbors)
+    verdict.crashes = len(probation.crashes)
+    if probation.crashes:
+        verdict.crashed_after_ms = max(map(ran_ms, probation.crashes))
+    steps: tuple[Action, ...] = ()
+    if stored.outcome != REVISION_OUTCOME_FAILED and (cause := probation.failure):
+        found = Assessment(REVISION_OUTCOME_FAILED, cause)
+        verdict.has_crash_loop, steps = True, _failure_action(replicas, cause, now_ms)
+    elif stored.outcome == REVISION_OUTCOME_SUCCEEDED:
+        found = SUCCEEDED
+    else:
+        found = Convergence(replicas, started_ms, now_ms, find, stored).assess()
+        if found == SUCCEEDED and service.rollout.state == ROLLOUT_STATE_PAUSED:
+            steps = (SetRollout(service.id, _completed(service, now_ms)),)
+    if found == SUCCEEDED:
+        verdict.outcome, verdict.message = found.outcome, ""
+        verdict.has_crash_loop = verdict.is_unplaceable = False
+        if stored.outcome != found.outcome:
+            verdict.probation_until_ms = stored.probation_until_ms or now_ms + PROBATION_MS
+            verdict.succeeded_at_ms, verdict.crashes = now_ms, 0
+    elif found.outcome == REVISION_OUTCOME_FAILED and (
+        stored.outcome != found.outcome or stored.is_unplaceable > found.is_unplaceable
+    ):
+        verdict.outcome, verdict.message = found.outcome, found.message
+        verdict.is_unplaceable = found.is_unplaceable
+    actions = () if verdict == stored else (SetVerdict(service.id, verdict), *steps)
+    times = (found.requeue_at_ms, probation.requeue_at_ms)
+    return Decision(actions, min(filter(None, times), default=None))
+
+
+def _failure_action(replicas: Replicas, cause: str, now_ms: int) -> tuple[Action, ...]:
+    """Pause or roll back a version that is in a crash loop, if there is another one to run."""
+    service = replicas.service
+    if (
+        service.proven_version in {0, service.spec_version}
+        or is_restored(service)
+        or service.spec.update.failure_action == FAILURE_ACTION_CONTINUE
+        or service.rollout.state == ROLLOUT_STATE_PAUSED
+        or service.paused
+        or service.spec.task.HasField("pod")
+    ):
+        return (events.service_event(service, "RevisionFailed", cause, warning=True),)
+    update = current_update(service, replicas.all_tasks, replicas.nodes, now_ms)
+    status = RolloutStatus()
+    status.CopyFrom(update.status)
+    status.has_crash_loop = True
+    return fail_update(replace(update, status=status), cause)
+
+
+def _completed(service: Service, now_ms: int) -> RolloutStatus:
+    return RolloutStatus(
+        state=ROLLOUT_STATE_COMPLETED,
+        started_at_ms=service.rollout.started_at_ms,
+        completed_at_ms=now_ms,
+        spec_version=service.spec_version,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Convergence:
+    """Assesses whether a service has reached its current version and scale."""
+
+    replicas: Replicas
+    since_ms: int
+    """When the deployment began. Earlier crashes do not count."""
+    now_ms: int
+    find: Callable[[str], Service | None]
+    verdict: Verdict | None = None
+    """Set if the version is new, so that its tasks must also stay up for a while."""
+
+    def assess(self) -> Assessment:
+        service = self.replicas.service
+        name, rollout = service.spec.name, service.rollout
+        if (wait := dependency_wait(service)) is not None:
+            return self._dependencies(wait)
+        if is_job(service):
+            return _job(service)
+        if rollout.state == ROLLOUT_STATE_PAUSED:
+            recovery = self._tasks() if rollout.has_crash_loop else None
+            if recovery == SUCCEEDED:
+                return SUCCEEDED
+            at_ms = None if recovery is None else recovery.requeue_at_ms
+            is_unplaceable = bool(rollout.unplaceable)
+            return Assessment(REVISION_OUTCOME_FAILED, paused(service), at_ms, is_unplaceable)
+        if rollout.state not in SETTLED_ROLLOUT_STATES:
+            updating = Assessment(REVISION_OUTCOME_IN_PROGRESS, f"{name} was still being updated")
+            return worst([updating, *self._unplaced()])
+        return self._tasks()
+
+    def _dependencies(self, wait: DependencyStatus) -> Assessment:
+        """A dependency that is being deployed has its own verdict, so no deadline applies here."""
+        name = self.replicas.service.spec.name
+        reason = f"waiting for {', '.join(wait.waiting_for)}"
+        if wait.failure:
+            return Assessment(REVISION_OUTCOME_FAILED, f"{name} was not deployed: {wait.failure}")
+        others = map(self.find, wait.waiting_for)
+        if any(row and (runs_to_completion(row) or has_unfinished_update(row)) for row in others):
+            return Assessment(REVISION_OUTCOME_IN_PROGRESS, f"{name} was still {reason}")
+        return self._waiting(reason)
+
+    def _tasks(self) -> Assessment:
+        replicas = self.replicas
+        found = [self._replica(replica) for replica in replicas.slots if replica.is_awaited]
+        if replicas.lacks_tasks:
+            found.append(self._waiting(replicas.service.allocation_error or "tasks are missing"))
+        return worst([*found, *self._unplaced(), self._monitor()])
+
+    def _replica(self, replica: Replica) -> Assessment:
+        task = replica.task
+        if not replica.is_updated:
+            return self._waiting(f"{task_name(task)} is not updated")
+        if replica.state is ReplicaState.COMPLETED:
+            return SUCCEEDED
+        crashes = [other for other in replica.crashes() if since_ms(other) >= self.since_ms]
+        steady_at_ms = None
+        if replica.is_converged:
+            steady_at_ms = readiness_since_ms(task) + self._steady_ms(crashes)
+            if steady_at_ms <= self.now_ms:
+                return SUCCEEDED
+        elif failure := replica.failure(crashes):
+            return Assessment(REVISION_OUTCOME_FAILED, failure)
+        reason = task.pending_reason or f"{task_name(task)} is not ready"
+        if replica.state is ReplicaState.READY:  # a running migration has no deadline
+            return Assessment(REVISION_OUTCOME_IN_PROGRESS, reason, steady_at_ms)
+        return self._waiting(reason)
+
+    def _steady_ms(self, crashes: Sequence[Task]) -> int:
+        """A task must clearly outlive the crashed ones before it."""
+        longest_ms = max(map(ran_ms, crashes), default=0)
+        if self.verdict is not None and self.verdict.has_crash_loop:
+            return recovery_ms(longest_ms)
+        return max(STEADY_MS, min(2 * longest_ms, CONFIRM_MS))
+
+    def _monitor(self) -> Assessment:
+        """Require one task of a new version to stay up, also where no update has watched it."""
+        ready = [
+            one.task
+            for one in self.replicas.slots
+            if one.is_converged and one.state is ReplicaState.READY
+        ]
+        if self.verdict is None or not ready:
+            return SUCCEEDED
+        explicit_ms = int(self.replicas.service.spec.update.monitor_s * 1000)
+        period_ms = min(explicit_ms or DEFAULT_MONITOR_MS, DEFAULT_MONITOR_MS)
+        period_ms = max(self.verdict.monitor_ms, 0 if has_health_check(ready[0]) else period_ms)
+        at_ms = min(map(readiness_since_ms, ready)) + period_ms
+        if at_ms <= self.now_ms:
+            return SUCCEEDED
+        message = f"{self.replicas.service.spec.name} had only just started"
+        return Assessment(REVISION_OUTCOME_IN_PROGRESS, message, at_ms)
+
+    def _unplaced(self) -> list[Assessment]:
+        """Fail if tasks have no node. Those that wait for a stopping task will get one."""
+        replicas, rollout = self.replicas, self.replicas.service.rollout
+        waits = [(task.created_at_ms, task.pending_reason) for task in replicas.pending]
+        if rollout.unplaceable_since_ms:
+            waits.append((rollout.unplaceable_since_ms, rollout.unplaceable))
+        if not waits:
+            return []
+        created_ms, reason = min(waits)
+        at_ms = max(created_ms, self.since_ms) + UNPLACED_MS
+        message = f"{replicas.service.spec.name} cannot be placed: {reason}"
+        if self.now_ms < at_ms:
+            return [Assessment(REVISION_OUTCOME_IN_PROGRESS, message, at_ms)]
+        return [Assessment(REVISION_OUTCOME_FAILED, message, is_unplaceable=True)]
+
+    def _waiting(self, reason: str) -> Assessment:
+        """Return "in progress" until the service's progress deadline, and "failed" after it."""
+        service = self.replicas.service
+        name, limit_ms = service.spec.name, deadline_ms(service.spec.update)
+        at_ms = limit_ms + max(
+            self.since_ms, service.rollout.completed_at_ms, service.dependencies.met_at_ms
+        )
+        if self.now_ms < at_ms or service.paused:
+            message = f"{name} was not ready yet: {reason}"
+            requeue_at_ms = None if service.paused else at_ms
+            return Assessment(REVISION_OUTCOME_IN_PROGRESS, message, requeue_at_ms)
+        message = f"{name} did not become ready within {format_ms_as_seconds(limit_ms)}: {reason}"
+        return Assessment(REVISION_OUTCOME_FAILED, message)
+
+
+def _job(service: Service) -> Assessment:
+    job, name = recorded_job_status(service), service.spec.name
+    if job.state == JOB_STATE_FAILED:
+        return Assessment(REVISION_OUTCOME_FAILED, f"job {name} failed: {job.message}")
+    if job.state == JOB_STATE_COMPLETE:
+        return SUCCEEDED
+    return Assessment(REVISION_OUTCOME_IN_PROGRESS, f"job {name} had not completed")
+
+
+def paused(service: Service) -> str:
+    """Return the message for a revision whose update has failed."""
+    return f"the update of {service.spec.name} was paused: {service.rollout.message}"

@@ -1,0 +1,192 @@
+"""Records the verdict of each service's current revision, and the outcome of each stack's."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import ClassVar
+
+from swarmpy.core.model.actions import NO_ACTION, Decision, SetRevisionOutcome
+from swarmpy.core.model.pod import crash_loop_message
+from swarmpy.core.model.references import networks_of
+from swarmpy.core.model.service import desired_replicas, is_one_off
+from swarmpy.core.model.task import just_terminated
+from swarmpy.core.orchestrator.depends_on import dependencies_of
+from swarmpy.core.stack.outcome import evaluate_outcome, is_open, revocation
+from swarmpy.core.status.service import ServiceLookup
+from swarmpy.core.update import verdict
+from swarmpy.core.update.probation import Neighbor
+from swarmpy.ids import IdSource
+from swarmpy.interfaces import Clock
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.queries.service_revisions import current_revision
+from swarmpy.manager.queries.service_status import service_lookup
+from swarmpy.manager.queries.stack_revisions import revisions_of, state_of, verdicts_of
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_SUPERSEDED,
+    Service,
+)
+from swarmpy.store.store import Store
+from swarmpy.store.view import View
+from swarmpy.store.watch import RowChange
+
+TASKS_PER_MS = 5
+"""Rate limit: a key with 5,000 tasks is evaluated at most once per second."""
+
+
+class _OpenKeyController(Controller):
+    """Follows tasks and nodes only for the keys whose result can still change."""
+
+    def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
+        super().__init__(store, clock, ids)
+        self._open: dict[str, range] = {}
+        """Those keys -> the period (ms) in which they are not evaluated."""
+
+    def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        pause = self._open.get(key, range(0))
+        if now_ms in pause:
+            return Decision(requeue_at_ms=pause.stop)
+        self._open.pop(key, None)
+        return self._evaluate(view, key, now_ms)
+
+    @abstractmethod
+    def _evaluate(self, view: View, key: str, now_ms: int) -> Decision:
+        """Return the decision, and call `_keep_open` if it may change."""
+
+    def _keep_open(self, view: View, key: str, services: Iterable[Service], now_ms: int) -> None:
+        size = sum(  # a slot without a task is evaluated too
+            max(len(view.tasks.by("service_id", row.id)), desired_replicas(row) or 0)
+            for row in services
+        )
+        self._open[key] = range(now_ms, now_ms + size // TASKS_PER_MS)
+
+
+class VerdictController(_OpenKeyController):
+    """One key per service."""
+
+    tables: ClassVar[tuple[str, ...]] = ("revisions", "services", "tasks", "nodes")
+
+    def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
+        super().__init__(store, clock, ids)
+        self._quiet: set[str] = set()
+        """Open keys that have succeeded, and that only a terminated task can change."""
+
+    def keys(self, view: View) -> Iterable[str]:
+        self._open.clear()
+        self._quiet.clear()
+        return [row.id for row in view.services]
+
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
+        if change.table == "nodes":
+            return [key for key in self._open if key not in self._quiet]
+        if change.table == "revisions":
+            return [(change.new or change.old).service_id]
+        return [change.id] if change.id in self._open else []
+
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
+        if service_id in self._quiet:
+            has_ended = any(
+                just_terminated(old, new) or crash_loop_message(new.status.containers)
+                for _, _, old, new in changes
+            )
+            return [service_id] if has_ended else []
+        return [service_id] if service_id in self._open else []
+
+    def _evaluate(self, view: View, key: str, now_ms: int) -> Decision:
+        self._quiet.discard(key)
+        service = view.services.find(key)
+        revision = None if service is None else current_revision(view, service)
+        if service is None or revision is None or not verdict.is_open(revision.verdict, now_ms):
+            return NO_ACTION
+        self._keep_open(view, key, [service], now_ms)
+        lookup, stored = service_lookup(view), revision.verdict
+        decision = verdict.judge(
+            revision,
+            lookup.replicas_of(service),
+            now_ms,
+            find=lookup.find,
+            neighbors=partial(_neighbors, view, service, verdict.start_of(revision), lookup),
+        )
+        is_calm = stored.outcome == REVISION_OUTCOME_SUCCEEDED and not stored.crashes
+        if is_calm and decision == NO_ACTION:
+            self._quiet.add(key)
+        return decision
+
+
+def _neighbors(
+    view: View, service: Service, started_ms: int, lookup: ServiceLookup
+) -> Iterator[Neighbor]:
+    """Yield the services that `service` may need. Those that depend on it are left out."""
+    declared = {one.service for one in dependencies_of(service, lookup.find)}
+    rows = [row for name in declared for row in view.services.by("name", name)]
+    rows += view.services.by("stack_id", service.stack_id) if service.stack_id else ()
+    for network in networks_of([service.spec]):
+        rows += view.services.by("network", network)
+    for row in {row.id: row for row in rows if row.id != service.id}.values():
+        needs = {one.service for one in dependencies_of(row, lookup.find)}
+        if not (service.spec.name in needs or is_one_off(row)):
+            revision = current_revision(view, row)
+            is_together = revision is not None and verdict.start_of(revision) == started_ms
+            yield Neighbor(lookup.replicas_of(row), row.spec.name in declared, is_together)
+
+
+class StackOutcomeController(_OpenKeyController):
+    """One key per stack."""
+
+    tables: ClassVar[tuple[str, ...]] = (
+        "stack_revisions", "revisions", "services", "tasks", "nodes",
+    )  # fmt: skip
+
+    def keys(self, view: View) -> Iterable[str]:
+        self._open.clear()
+        return [stack.id for stack in view.stacks]
+
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
+        row = change.new or change.old
+        if change.table == "nodes":
+            return list(self._open)
+        if change.table == "revisions":
+            service = self.store.view.services.find(row.service_id)
+            if service is None or not service.stack_id:
+                return []
+            is_relevant = service.stack_id in self._open or row.verdict.message
+            return [service.stack_id] if is_relevant else []
+        is_relevant = change.table == "stack_revisions" or row.stack_id in self._open
+        return [row.stack_id] if is_relevant else []
+
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
+        service = self.store.view.services.find(service_id)
+        return [service.stack_id] if service is not None and service.stack_id in self._open else []
+
+    def _evaluate(self, view: View, key: str, now_ms: int) -> Decision:
+        revisions = revisions_of(view, key)
+        if not revisions:
+            return NO_ACTION
+        # A leader of an older release adds revisions without closing the previous one.
+        actions = [
+            SetRevisionOutcome(row.id, REVISION_OUTCOME_SUPERSEDED, "")
+            for row in revisions[:-1]
+            if row.outcome == REVISION_OUTCOME_IN_PROGRESS
+        ]
+        verdicts = verdicts_of(view, key)
+        actions += (
+            SetRevisionOutcome(row.id, found.outcome, found.message)
+            for row in revisions
+            if (found := revocation(row, verdicts)) is not None
+        )
+        newest = revisions[-1]
+        if not is_open(newest):
+            return Decision(tuple(actions))
+        state = state_of(view, key)
+        self._keep_open(view, key, state.services.values(), now_ms)
+        found = evaluate_outcome(newest, state, now_ms)
+        if found.outcome != newest.outcome:
+            actions.append(SetRevisionOutcome(newest.id, found.outcome, found.message))
+        return Decision(tuple(actions), found.requeue_at_ms)
