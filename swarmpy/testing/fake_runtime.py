@@ -21,6 +21,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
+from swarmpy.core.container.messages import RESTARTED, SIGNALED
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.model.pod import all_containers, is_pod
 from swarmpy.core.model.slots import SlotId, slot_id
@@ -172,7 +173,7 @@ class FakeRuntime:
 
     def interrupt(self, task_id: str, container: str = "") -> None:
         """Stop a container from outside, as an engine shutdown does; it exits with code 0."""
-        ended = Exit(0, interrupted="it was stopped from outside the swarm")
+        ended = Exit(0, interrupted=SIGNALED)
         self._get(task_id, container).end(self._clock.monotonic(), ended)
 
     def lose(self, task_id: str, container: str = "") -> None:
@@ -187,7 +188,7 @@ class FakeRuntime:
         now = self._clock.monotonic()
         for container in self._containers.values():
             if container.is_running(now):
-                container.end(now, Exit(SIGKILL_CODE, error="the host lost power"))
+                container.end(now, Exit(255, interrupted=RESTARTED))
         self._mounts.restart_daemon()
 
     # --- interfaces.Runtime

@@ -94,6 +94,7 @@ async def test_only_an_unchanged_and_stable_stack_is_not_watched_again(
         response.changes[0].action = "updated"
     if case == "older leader":
         response.ClearField("deployed_at_ms")
+    response.ClearField("revision")  # so that the removal is an error whatever the history says
     waiting = client.wait(response, steady_s=20)
     assert (await anext(waiting)).done
     await client.remove_service("shop_a")

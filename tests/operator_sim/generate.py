@@ -45,7 +45,7 @@ FLAWS = {
     "dependency": 2,
     "wrong-port": 1,
 }
-OBSERVED_S = {"late-crash": 130, "rare-crash": 330, "wrong-port": 90}
+OBSERVED_S = {"early-crash": 125, "late-crash": 130, "rare-crash": 330, "wrong-port": 90}
 """How long the operator looks on after it has deployed a flaw; 45 s for the others."""
 OUTAGES = {"power-cut": 4, "stop": 3, "unplug": 2, "engine": 2, "restart": 1, "firewall": 1}
 NAMES = ("web", "db", "worker", "api", "proxy")
@@ -103,6 +103,7 @@ class _Operator:
             self._change_by_hand: 4,
             self._drain: 4,
             self._outage: 6,
+            self._lose_dependency: 4 if len(self._nodes) > 1 else 0,
             self._chaos: 3,
             self._recreate: 3,
             self._as_member: 1.5,
@@ -349,6 +350,20 @@ class _Operator:
             yield from self._release()
         else:
             yield Step(kind, node=node, number=seconds, wait_s=25)
+
+    def _lose_dependency(self):
+        """A good release crashes during its first minutes, because another service is away."""
+        servers = [one for one in self._file.active if one.role == "server"]
+        if len(servers) < 2:
+            return
+        user, dependency = self._rng.sample(servers, 2)
+        self._new_code()
+        self._change(user, needs=dependency.name)
+        yield self._deploy()
+        kind = self._rng.choice(("power-cut", "unplug"))
+        yield Step(kind, node=f"@{dependency.key}", number=self._rng.choice((30, 90)), wait_s=45)
+        self._change(user, needs="")
+        yield self._deploy()
 
     def _chaos(self):
         yield Step("chaos", number=30, in_background=True, wait_s=3)

@@ -28,23 +28,10 @@ KNOWN_FAILURES: dict[str, str] = {
     "host-port-start-first": (
         "false-failure|false-history exit-3|exit-4|exit-5|in-progress host-port start-first"
     ),
-    "early-crash-succeeds": "false-success early-crash",
-    "early-crash": "previous-version-down early-crash",
-    "early-crash-in-progress": "false-history early-crash in-progress",
-    "late-crash": "previous-version-down late-crash",
     "unplaceable-update": "previous-version-down too-big",
-    "unplaceable-in-progress": "false-history too-big in-progress",
     "failed-rename": "previous-version-down renamed",
     "failed-port-change": "previous-version-down port-changed",
     "missing-bind-stops-service": "previous-version-down missing-bind writable-data",
-    "writable-data-stays-down": (
-        "previous-version-down crash|dependency writable-data !automatic-rollback"
-    ),
-    "repeated-deployment-does-not-retry": "false-failure exit-4 repeated was-flawed|was-paused",
-    "superseded-deployment-succeeds": "false-success superseded",
-    "repeated-failure-succeeds": "false-success history repeated",
-    "migration-interrupted": "interrupted-migration",
-    "rollback-to-crashing-version": "rollback-to-bad-version early-crash|late-crash|rare-crash",
     # 3. Protection
     "rollback-reverts-protection": "protection-shrinks rollback",
     "stop-loses-writes": "recovery-loses-more stop",

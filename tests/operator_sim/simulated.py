@@ -25,13 +25,14 @@ from tests.operator_sim import sdk_deploy
 from tests.operator_sim.compose import START_INTERVAL_S
 from tests.operator_sim.driver import Driver
 from tests.operator_sim.observations import Command, Records, Run, Task, record_file
-from tests.operator_sim.scenario import HOST_PATHS, READY_PATH, Scenario
+from tests.operator_sim.scenario import HOST_PATHS, READY_PATH, STACK, Scenario
 from tests.operator_sim.virtual_cli import cli, run_program, virtual_clients
 
 POLL_S = 0.25
 RESTART_S = 2.0
 CONNECT_S, CONNECT_ATTEMPTS = 5.0, 2
 """The ingress gives up on an unreachable task after about 10 s."""
+DEPENDENCY_TIMEOUT_S = 7
 LIMIT_S = 3600
 """No scenario takes this long, unless a command never returns."""
 
@@ -148,8 +149,18 @@ class SimulatedSwarm:
             for task_id, app in list(self._running.items()):
                 if app.observe_exit(self.now()):
                     del self._running[task_id]
+                elif self._has_lost_dependency(app):
+                    app.host.runtime.kill(task_id, code=1)
                 elif self.now() >= app.seen.writes_s[-1] + 1:
                     app.write(self.now())
+
+    def _has_lost_dependency(self, app: _App) -> bool:
+        if not app.needs or self.now() < app.seen.started_s + DEPENDENCY_TIMEOUT_S:
+            return False
+        others = [one for one in self.tasks if (one.stack, one.service) == (STACK, app.needs)]
+        lost = {name for name, host in self._hosts.items() if not host.is_up} | self._unplugged
+        is_served = any(one.ended_s > self.now() and one.node not in lost for one in others)
+        return any(one.node in lost for one in others) and not is_served
 
     async def kill(self, task: Task) -> None:
         for task_id, app in self._running.items():
@@ -274,6 +285,7 @@ class _App:
         self._container = host.runtime.container(task.id)
         spec = task.spec.containers[0]
         self._variables = spec.environment
+        self.needs = spec.environment.get("DEPENDS", "")
         self._mounts = [one for one in spec.mounts if one.target.startswith("/mnt/")]
         stack, service = names_of(task.service_name)
         version = int(self._variables.get("VERSION", "0"))

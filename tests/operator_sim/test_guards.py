@@ -8,6 +8,7 @@ from swarmpy.core.status import service as service_status
 from swarmpy.core.storage import affinity, anonymous, host_paths, notes
 from swarmpy.core.storage.leases import decision
 from swarmpy.core.storage.volumes import binding
+from swarmpy.core.update import probation
 from swarmpy.manager.api import stack_changes, stack_preview
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.health import summary
@@ -40,6 +41,8 @@ GUARDS = {
     "a changed source is announced": (1, preview, "data_warnings", lambda _: ()),
     "traffic is held": (2, balancers, "hold_s", lambda *_: 0.0),
     "the previous version returns": (2, replacement, "previous_version", lambda *_: None),
+    "a crash loop fails its revision": (2, probation, "_has_crashed", lambda _: False),
+    "a lost dependency excuses crashes": (2, probation.Probation, "_calm_since_ms", lambda *_: 0),
     "retention follows keep": (
         3, retention, "expired_ids", lambda snapshots, _: [one.id for one in snapshots[:-1]],
     ),

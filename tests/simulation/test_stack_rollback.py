@@ -131,18 +131,17 @@ def test_a_revision_that_is_replaced_before_it_came_up_is_superseded():
     simulate(scenario)
 
 
-def test_an_unschedulable_revision_fails_at_its_deadline_and_can_still_succeed():
+def test_an_unschedulable_revision_fails_and_can_still_succeed():
     async def scenario(swarm):
         spec = shop("web:1")
-        spec.services[0].update.progress_deadline_s = 15
         spec.services[0].task.placement.constraints.append("node.labels.disk == ssd")
-        await deploy(swarm, spec, wait_s=10)
+        await deploy(swarm, spec, wait_s=5)
         assert await outcomes(swarm) == ["in_progress"]
-        await swarm.run_for(10)
-        assert "did not become ready within 15 s" in (await history(swarm))[0].outcome_message
+        await swarm.run_for(5)
+        assert "cannot be placed" in (await history(swarm))[0].outcome_message
         label = api.UpdateNodeRequest(node="w1", labels_add={"disk": "ssd"})
         await swarm.client().UpdateNode(label, timeout=15)
-        await swarm.run_for(5)
+        await swarm.run_for(10)
         assert await outcomes(swarm) == ["succeeded"]
 
     simulate(scenario)

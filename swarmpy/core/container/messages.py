@@ -14,6 +14,12 @@ from typing import Final
 
 from swarmpy.core.container.state import Exit
 
+SIGNALED: Final = "stopped from outside the swarm, by an engine shutdown or `docker stop`"
+RESTARTED: Final = "stopped when the Docker Engine or the host restarted"
+SHUT_DOWN: Final = "stopped from outside the swarm, as in a host shutdown"
+INTERRUPTIONS: Final = frozenset({SIGNALED, RESTARTED, SHUT_DOWN})
+"""The errors of tasks that ended through no fault of their own."""
+
 _SIGNALED: Final = 128
 _STANDARD_SIGNALS: Final = (
     "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP "

@@ -19,7 +19,7 @@ from functools import cached_property
 from math import inf
 from typing import NamedTuple
 
-from swarmpy.core.container.messages import describe_exit_code
+from swarmpy.core.container.messages import INTERRUPTIONS, describe_exit_code
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.node import is_ready as is_node_ready
 from swarmpy.core.model.pod import crash_loop_message
@@ -36,6 +36,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Node, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 
@@ -44,11 +45,9 @@ CONFIRM_MS = 30_000
 CONFIRM_AT_START_MS = 120_000
 """The same if tasks now exit as they start. The version did start before, so something that the
 swarm cannot see has probably changed, such as an outside database."""
-START_MS = 3_000
-"""A task that ran for less than this has exited as it started."""
 REPORT_SKEW_MS = 2_000
 """Crashes on different nodes that are this close may have happened in either order."""
-_KILLED = frozenset(map(describe_exit_code, (137, 143)))
+_FROM_OUTSIDE = INTERRUPTIONS | {describe_exit_code(137), describe_exit_code(143)}
 
 
 class Neighbor(NamedTuple):
@@ -129,7 +128,7 @@ class Probation:
     def _due_ms(self) -> float:
         """When the crashes so far fail the version."""
         crashes, verdict = self.crashes, self._verdict
-        lives = [task for task in crashes if ran_ms(task) >= START_MS]
+        lives = list(filter(_has_worked, crashes))
         is_proven = verdict.outcome == REVISION_OUTCOME_SUCCEEDED
         if lives and verdict.monitor_ms and not is_proven:
             return 0  # the same spec has crashed before
@@ -174,10 +173,10 @@ class Probation:
         if is_job(other.service) or runs_to_completion(other.service):
             return 0
         ended = [task for task in other.all_tasks if is_terminated(task)]
-        crashed_ms = [since_ms(task) for task in ended if _has_crashed(task)]
-        recent_ms = [at_ms for at_ms in crashed_ms if at_ms >= self._started_ms]
-        is_victim = bool(recent_ms) and (
-            neighbor.is_deployed_together or min(recent_ms) > first_crash_ms + REPORT_SKEW_MS
+        recent = [task for task in ended if since_ms(task) >= self._started_ms]
+        is_victim = any(map(_has_crashed, recent)) and (
+            neighbor.is_deployed_together
+            or min(map(since_ms, recent)) > first_crash_ms + REPORT_SKEW_MS
         )
         if (is_victim or self._was_failing(other)) and not neighbor.is_declared:
             return 0
@@ -209,8 +208,14 @@ class Probation:
 
 def _has_crashed(task: Task) -> bool:
     status = task.status
-    is_own = bool(status.exit_code) and status.error not in _KILLED
+    is_own = bool(status.exit_code) and status.error not in _FROM_OUTSIDE
     return has_failed(task) and (is_own or status.error.startswith(HEALTH_CHECK_FAILED))
+
+
+def _has_worked(task: Task) -> bool:
+    """Return whether a crashed task got past its start."""
+    has_passed = bool(task.status.started_at_ms) and has_health_check(task)
+    return has_passed or ran_ms(task) >= DEFAULT_MONITOR_MS
 
 
 def _healthy_since_ms(node: Node | None) -> float:

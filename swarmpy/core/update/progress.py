@@ -6,8 +6,8 @@ DONE         the new task stayed ready for the monitor period, or completed wher
 FAILED       a new task terminated before that, missed the progress deadline, or is a pod in a
              crash loop
 
-With the default monitor period, only the first tasks wait it out. Once one has, the others are
-DONE after a second, but still fail the update if they terminate within the period.
+With the default monitor period, only the first tasks wait it out. Once one has, or with a health
+check, a task is DONE after a second, but still fails the update if it terminates within the period.
 
 Failures from before the update was resumed are ignored, and their slots are OUTDATED again.
 """
@@ -18,6 +18,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from swarmpy.core.container.messages import INTERRUPTIONS
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.service import may_complete
 from swarmpy.core.model.slots import Slot, occupied_slots
@@ -208,9 +209,10 @@ def _did_not_stay_up(criteria: ProgressCriteria, task: Task) -> bool:
     """Return whether a task of this update terminated before the end of its monitor period."""
     if task.spec_version != criteria.service.spec_version or not is_current(criteria.service, task):
         return False
-    if task.created_at_ms < _node_up_since_ms(criteria.nodes.get(task.node_id)) <= since_ms(task):
-        return False  # its node was down meanwhile
+    node_up_ms = _node_up_since_ms(criteria.nodes.get(task.node_id))
+    if task.status.error in INTERRUPTIONS or task.created_at_ms < node_up_ms <= since_ms(task):
+        return False  # its node or its engine failed
     ended = has_failed(task) or (has_completed(task) and not may_complete(criteria.service, task))
     return ended and (
-        not task.status.started_at_ms or ran_ms(task) < monitor_ms(criteria.monitor_ms, task)
+        not task.status.started_at_ms or ran_ms(task) < (criteria.monitor_ms or DEFAULT_MONITOR_MS)
     )

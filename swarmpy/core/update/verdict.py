@@ -42,6 +42,7 @@ from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_SUPERSEDED,
     ROLLOUT_STATE_COMPLETED,
     ROLLOUT_STATE_PAUSED,
+    ROLLOUT_STATE_UPDATING,
     DependencyStatus,
     Revision,
     RevisionOutcome,
@@ -119,7 +120,8 @@ def judge(
     if probation.crashes:
         verdict.crashed_after_ms = max(map(ran_ms, probation.crashes))
     steps: tuple[Action, ...] = ()
-    if stored.outcome != REVISION_OUTCOME_FAILED and (cause := probation.failure):
+    is_handled = stored.has_crash_loop or service.rollout.state == ROLLOUT_STATE_PAUSED
+    if not is_handled and (cause := probation.failure):
         found = Assessment(REVISION_OUTCOME_FAILED, cause)
         verdict.has_crash_loop, steps = True, _failure_action(replicas, cause, now_ms)
     elif stored.outcome == REVISION_OUTCOME_SUCCEEDED:
@@ -151,7 +153,6 @@ def _failure_action(replicas: Replicas, cause: str, now_ms: int) -> tuple[Action
         service.proven_version in {0, service.spec_version}
         or is_restored(service)
         or service.spec.update.failure_action == FAILURE_ACTION_CONTINUE
-        or service.rollout.state == ROLLOUT_STATE_PAUSED
         or service.paused
         or service.spec.task.HasField("pod")
     ):
@@ -200,7 +201,11 @@ class Convergence:
             return Assessment(REVISION_OUTCOME_FAILED, paused(service), at_ms, is_unplaceable)
         if rollout.state not in SETTLED_ROLLOUT_STATES:
             updating = Assessment(REVISION_OUTCOME_IN_PROGRESS, f"{name} was still being updated")
-            return worst([updating, *self._unplaced()])
+            is_update = rollout.state == ROLLOUT_STATE_UPDATING
+            failures = [
+                self._replica(one) for one in self.replicas.slots if is_update and one.crashes()
+            ]
+            return worst([updating, *self._unplaced(), *failures])
         return self._tasks()
 
     def _dependencies(self, wait: DependencyStatus) -> Assessment:

@@ -5,6 +5,8 @@ shuts down. The engine's event history shows the signal, but is lost when the en
 exit that is first seen after a restart therefore counts as interrupted: at worst, a task that
 finished just before the restart runs again.
 
+An engine that starts gives exit code 255 to the containers that it lost, as in a power failure.
+
 Exit code 137 can be an OOM kill although `OOMKilled` is false. containerd reports the kill and the
 exit independently, and the engine sets the flag only if the kill arrives first. A late report
 still appears as an `oom` event; a lost one (containerd issue 8893) only in the kernel log.
@@ -26,6 +28,7 @@ from pathlib import Path
 from docker import APIClient
 from docker.errors import NotFound
 
+from swarmpy.core.container.messages import RESTARTED, SIGNALED
 from swarmpy.core.container.state import Exit
 from swarmpy.interfaces import Clock
 from swarmpy.runtime.docker.client import CALL_TIMEOUT_S, Engine
@@ -41,8 +44,7 @@ START_SLACK_S = 2.0
 EVENT_DELAY_S = 5.0
 """How long after `FinishedAt` the engine may record an event of that run."""
 STOP_SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGQUIT})
-SIGNALED = "stopped from outside the swarm, by an engine shutdown or `docker stop`"
-RESTARTED = "stopped when the Docker Engine or the host restarted"
+LOST_CODE = 255
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +76,7 @@ class ExitCauses:
 
     async def explain(self, inspected: Json, ended: Exit) -> Exit:
         """Return `ended` with its cause filled in. Raises EngineUnavailable."""
-        if ended.oom_killed or ended.error or ended.code not in {0, SIGKILL_CODE}:
+        if ended.oom_killed or ended.error or ended.code not in {0, SIGKILL_CODE, LOST_CODE}:
             return ended
         known, key = self._of_task(inspected), _run_key(inspected)
         if key not in known:
@@ -82,11 +84,13 @@ class ExitCauses:
             run = _Run(
                 inspected["Id"], parse_time_s(state["StartedAt"]), parse_time_s(state["FinishedAt"])
             )
-            if ended.code:
+            if ended.code == SIGKILL_CODE:
                 has_limit = bool(inspected["HostConfig"].get("Memory"))
                 found = replace(ended, oom_killed=await self._was_oom(run, has_limit=has_limit))
             else:
-                found = replace(ended, interrupted=await self._interruption(run, inspected))
+                found = replace(
+                    ended, interrupted=await self._interruption(run, inspected, ended.code)
+                )
             known.setdefault(key, found)
         return known[key] or ended
 
@@ -107,14 +111,15 @@ class ExitCauses:
         age_s = self._clock.now() - run.started_s + START_SLACK_S
         return await asyncio.to_thread(logged_oom_kill, run.container_id, age_s)
 
-    async def _interruption(self, run: _Run, inspected: Json) -> str:
+    async def _interruption(self, run: _Run, inspected: Json, code: int) -> str:
         events = await self._events(run)
         if _signals_sent(events, run) & _stop_signals(inspected):
             return SIGNALED
-        if any(event["Action"] == "die" for event in events):
+        if code != LOST_CODE and any(event["Action"] == "die" for event in events):
             return ""
         restarted_s = await self._engine.call("report its start time", self._last_restart_s)
-        return RESTARTED if run.finished_s < restarted_s else ""
+        at_s = run.started_s if code == LOST_CODE else run.finished_s
+        return RESTARTED if at_s < restarted_s else ""
 
     async def _events(self, run: _Run) -> list[Json]:
         # The engine keeps the request open until `until`, so it must not be in the future.

@@ -9,6 +9,7 @@ import signal
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from swarmpy.core.container.messages import SHUT_DOWN
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.container.step import stop_grace_period_s
 from swarmpy.core.container.unsupported import PROCESS
@@ -83,7 +84,7 @@ def _stat(pid: int) -> list[str]:
 
 
 SIGKILL_CODE = 128 + signal.SIGKILL
-SHUT_DOWN = "stopped from outside the swarm, as in a host shutdown"
+
 NO_CGROUPS = "CPU and process limits are not enforced: the daemon cannot create cgroups"
 
 

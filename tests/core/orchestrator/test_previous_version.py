@@ -69,12 +69,17 @@ def test_a_new_task_of_the_previous_version_has_its_files_digests_and_ports():
 
 
 @pytest.mark.parametrize(
-    ("state", "deleted"), [(ROLLOUT_STATE_PAUSED, ["t1"]), (ROLLOUT_STATE_COMPLETED, ["t0", "t1"])]
+    ("state", "ending", "deleted"),
+    [
+        (ROLLOUT_STATE_PAUSED, FAILED, ["t1"]),
+        (ROLLOUT_STATE_COMPLETED, FAILED, ["t1"]),
+        (ROLLOUT_STATE_COMPLETED, SHUTDOWN, ["t0", "t1"]),
+    ],
 )
-def test_a_task_of_the_proven_version_is_kept_until_the_update_has_ended(state, deleted):
+def test_a_task_of_the_proven_version_is_kept_while_the_new_one_fails(state, ending, deleted):
     current = version(2, proven=1)
     current.rollout.state = state
-    tasks = history((1, SHUTDOWN, SHUTDOWN), *[(2, FAILED, SHUTDOWN)] * 21)
+    tasks = history((1, SHUTDOWN, SHUTDOWN), *[(2, ending, SHUTDOWN)] * 21)
     actions = reap("s1", current, tasks, {}, 20).actions
     assert actions == tuple(map(DeleteTask, deleted))
 

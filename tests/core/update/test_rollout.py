@@ -35,6 +35,8 @@ from swarmpy.testing.builders import service_spec, task_spec
 from tests.core.toy_cluster import STOP_MS, TaskBehavior, ToyCluster, exits
 
 MONITOR_MS = 1000
+FIRST_BATCH_MS = 4000
+"""How much longer the first tasks are monitored without a health check."""
 
 
 def deployed(
@@ -76,7 +78,7 @@ def test_a_stop_first_update_takes_only_the_stop_and_monitor_time(
     rollout = cluster.service().rollout
     assert cluster.images() == ["web:2"] * replicas
     assert rollout.state == ROLLOUT_STATE_COMPLETED
-    assert rollout.completed_at_ms - started_ms == batches * (STOP_MS + MONITOR_MS)
+    assert rollout.completed_at_ms - started_ms == batches * (STOP_MS + MONITOR_MS) + FIRST_BATCH_MS
     assert lowest.running == replicas - parallelism
     assert cluster.event_reasons() == ["RolloutCompleted"]
 
@@ -127,10 +129,26 @@ def test_a_start_first_update_stops_nothing_before_the_new_task_is_stable() -> N
     assert cluster.service().rollout.state == ROLLOUT_STATE_COMPLETED
 
 
+@pytest.mark.parametrize(
+    ("has_check", "monitor_s", "batch_ms"),
+    [(True, 0, MONITOR_MS), (True, 3, 3000), (False, 3, 3000)],
+)
+def test_a_health_check_or_an_explicit_monitor_treats_all_batches_alike(
+    has_check: bool, monitor_s: float, batch_ms: int
+) -> None:
+    cluster, spec = deployed(3, monitor_s=monitor_s)
+    if has_check:
+        spec.task.containers[0].health_check.test.extend(["CMD", "true"])
+    cluster.deploy(spec)
+    started_ms = cluster.clock.now_ms
+    cluster.settle()
+    assert cluster.service().rollout.completed_at_ms - started_ms == 3 * (STOP_MS + batch_ms)
+
+
 def test_the_delay_applies_between_batches() -> None:
     cluster, spec = deployed(2, delay_s=30)
     cluster.deploy(spec)
-    cluster.settle(STOP_MS + MONITOR_MS + 29_999)
+    cluster.settle(STOP_MS + MONITOR_MS + FIRST_BATCH_MS + 29_999)
     assert cluster.images() == ["web:2", "web:1"]
     cluster.settle(STOP_MS + 1)
     assert cluster.images() == ["web:2", "web:2"]
@@ -138,7 +156,7 @@ def test_the_delay_applies_between_batches() -> None:
 
 FAILING = [
     (2, 0, exits(0), 1, "crash at start"),
-    (8, 5, exits(2000), 1, "crash within the monitor time"),
+    (8, 5, exits(2000), 0, "crash under traffic, so that the slot gets the previous version"),
 ]
 
 

@@ -11,7 +11,7 @@ from swarmpy.core.update.strategies import budgets
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED
 from swarmpy.pb.types_pb2 import Budget, UpdateConfig
 from tests.core.toy_cluster import STOP_MS, ToyCluster, exits
-from tests.core.update.test_rollout import MONITOR_MS, deployed
+from tests.core.update.test_rollout import FIRST_BATCH_MS, MONITOR_MS, deployed
 
 
 class Extremes:
@@ -68,7 +68,7 @@ def test_released_budget_is_reused_at_once() -> None:
     started_ms = cluster.clock.now_ms
     cluster.settle()
     took_ms = cluster.service().rollout.completed_at_ms - started_ms
-    assert took_ms <= 4 * (MONITOR_MS + STOP_MS)
+    assert took_ms <= 4 * (MONITOR_MS + STOP_MS) + FIRST_BATCH_MS
 
 
 def test_a_bad_version_takes_no_healthy_task() -> None:

@@ -1,7 +1,7 @@
 """Promise 2: a good deployment fails no request, a bad one leaves the previous version serving, and
 the exit code and the history say which it was.
 
-A deployment is judged only if no fault affects it.
+A deployment is judged only if no fault affects it, except that no fault may undo a good one.
 """
 
 from __future__ import annotations
@@ -11,17 +11,16 @@ from dataclasses import replace
 
 from tests.operator_sim.oracle.history import History, Period, last_result, volume_row, was_applied
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
-from tests.operator_sim.scenario import SEEDED_PATH, STACK, File, Service
+from tests.operator_sim.scenario import CRASH_AFTER_S, SEEDED_PATH, STACK, File, Service
 
 STEADY_S = 3
 """A version is serving if every request of this long succeeded."""
-RETURN_S = {"late-crash": 120}
-"""How long after the command the previous version must be serving; 40 s for other flaws."""
-LATE_FLAWS = {"late-crash", "rare-crash"}
-"""No command can wait for these, so its exit code may be 0."""
+RETURN_S, LATE_RETURN_S = 40, 120
+"""How long after the command the previous version must be serving, and the same after exit 0."""
 
 
 def violations(history: History) -> Iterator[Violation]:
+    yield from _false_rollbacks(history)
     for period in filter(history.is_undisturbed, history.periods):
         if period.step.action == "service-rollback":
             yield from _service_rollback(history, period)
@@ -40,6 +39,24 @@ def violations(history: History) -> Iterator[Violation]:
             yield from _good(history, period)
         elif flawed[0].role != "cron":
             yield from _bad(history, period, flawed[0])
+
+
+def _false_rollbacks(history: History) -> Iterator[Violation]:
+    for period in history.periods:
+        if period.file is None or not period.revision or period.command.exit_code:
+            continue
+        if any(one.flaw for one in period.file.active):
+            continue
+        for result in history.run.results[history.run.results.index(period.result) :]:
+            if result.step.action in {"remove", "remove-volumes"}:
+                break
+            rows = (row for row in result.history or () if row["number"] == period.revision)
+            if result.step.stack == STACK and (row := next(rows, {})).get("outcome") == "failed":
+                message = f"a good revision was failed later: {row['outcome_message']}"
+                faults = history.faults(period.started_s, result.ended_s)
+                facts = circumstances(*(fault.kind for fault in faults))
+                yield Violation(2, "false-rollback", result.ended_s, message, facts)
+                break
 
 
 def _refused(history: History, period: Period) -> Iterator[Violation]:
@@ -88,7 +105,8 @@ def _good(history: History, period: Period) -> Iterator[Violation]:
 def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violation]:
     command, flaw = period.command, flawed.flaw
     facts = _circumstances(history, period, flawed) | {flaw}
-    if command.exit_code == 0 and flaw not in LATE_FLAWS:
+    is_late = _fails_late(flawed)
+    if command.exit_code == 0 and not is_late:
         message = f"a deployment of {flawed.name} with the flaw {flaw} exited with 0"
         yield Violation(2, "false-success", command.ended_s, message, facts)
     else:
@@ -96,7 +114,8 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
     if period.step.action == "rollback" and not period.step.number:
         message = "the rollback chose a revision that had failed"
         yield Violation(2, "rollback-to-bad-version", period.started_s, message, facts)
-    if flaw == "rare-crash" or period.ended_s < command.ended_s + RETURN_S.get(flaw, 40):
+    return_s = LATE_RETURN_S if is_late and not command.exit_code else RETURN_S
+    if flaw == "rare-crash" or period.ended_s < command.ended_s + return_s:
         return
     if (outcome := _outcome(period.last.history)) != "failed":
         message = f"the history calls a deployment with the flaw {flaw} {outcome}"
@@ -119,6 +138,17 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
             )
 
 
+def _fails_late(service: Service) -> bool:
+    """Return whether a version works for longer than a command monitors it.
+
+    That is 1 s after a health check has passed, and otherwise 5 s.
+    """
+    has_passed = service.has_health_check and service.start_s < CRASH_AFTER_S["early-crash"] - 1
+    return service.flaw in {"late-crash", "rare-crash"} or (
+        service.flaw == "early-crash" and has_passed
+    )
+
+
 def _agreement(period: Period) -> Iterator[Violation]:
     if period.command.exit_code == 0 and _outcome(period.result.history_at_exit) == "failed":
         message = "the deployment exited with 0 while the history calls its revision failed"
@@ -138,6 +168,8 @@ def _interrupted_migration(history: History, period: Period) -> Iterator[Violati
     for task in history.running(period.started_s):
         service = history.service_of(task)
         is_migration = service is not None and service.role == "migration" and not service.flaw
+        files = (file for file in history.files if service in file.services)
+        is_migration &= all(any(one.role == "server" for one in file.active) for file in files)
         if is_migration and task.ended_s < min(task.started_s + service.start_s, period.ended_s):
             message = f"a deployment stopped the migration {task.id} before it had completed"
             excuse = Excuse((f"{STACK}_{service.name}",), "stop")

@@ -1,0 +1,366 @@
+"""One verdict decides the exit code, the histories, the status and the target of a rollback."""
+
+import asyncio
+
+import grpc
+import pytest
+
+from swarmpy.core.model.task import is_serving
+from swarmpy.errors import RolledBack, StateConflict, Unhealthy
+from swarmpy.manager.queries.service_status import service_statuses
+from swarmpy.pb.control_pb2 import DeployStackRequest
+from swarmpy.pb.objects_pb2 import RevisionOutcome
+from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
+from swarmpy.pb.types_pb2 import (
+    FAILURE_ACTION_CONTINUE,
+    FAILURE_ACTION_PAUSE,
+    FAILURE_ACTION_ROLLBACK,
+    MOUNT_TYPE_VOLUME,
+    RESTART_CONDITION_NONE,
+    UPDATE_ORDER_START_FIRST,
+)
+from swarmpy.rpc import call_warnings
+from swarmpy.testing.clock import EPOCH_S
+from tests.client.specs import web
+from tests.client.test_wait import simulated
+
+pytestmark = pytest.mark.slow
+
+
+def app(version, *, life_s=None, action=FAILURE_ACTION_PAUSE, name="web", data=False, **options):
+    crash = {} if life_s is None else {"exit_after_s": life_s, "exit_code": 1}
+    spec = web(f"shop_{name}", **({"replicas": 1} | crash | options))
+    spec.task.containers[0].image = f"{name}:{version}"
+    spec.update.failure_action = action
+    if data:
+        spec.task.containers[0].mounts.add(type=MOUNT_TYPE_VOLUME, source="data", target="/data")
+    return spec
+
+
+def on(node, spec):
+    spec.task.placement.constraints.append(f"node.hostname == {node}")
+    return spec
+
+
+def shop(*services):
+    return StackSpec(name="shop", services=services)
+
+
+async def deploy(client, *services):
+    await client.wait_done(await client.deploy(shop(*services)))
+
+
+def names(outcomes):
+    return [RevisionOutcome.Name(one).removeprefix("REVISION_OUTCOME_").lower() for one in outcomes]
+
+
+async def history(client):
+    return names(row.outcome for row in await client.stack_revisions("shop"))
+
+
+async def verdicts(client):
+    return names(row.verdict.outcome for row in await client.revisions("shop_web"))
+
+
+def serving(swarm, name="web"):
+    tasks = (task for task in swarm.newest_view().tasks if task.service_name == f"shop_{name}")
+    return sorted(task.spec.containers[0].image for task in tasks if is_serving(task))
+
+
+def problems(swarm):
+    view = swarm.newest_view()
+    now_ms = round(1000 * (EPOCH_S + asyncio.get_running_loop().time()))
+    return [one.reason for status in service_statuses(view, now_ms) for one in status.problems]
+
+
+def script(swarm, settings_of):
+    """Change what the containers do that start from now on, without a new version."""
+    for host in swarm.hosts.values():
+        host.runtime.settings_of = lambda spec: settings_of(spec.image)
+
+
+CRASHES = {"exit_after_s": "8", "exit_code": "1"}
+
+
+# --- while the command waits
+
+
+@pytest.mark.parametrize(("has_check", "took_s"), [(False, 5), (True, 0.5)])
+@simulated
+async def test_only_a_first_version_without_a_health_check_is_monitored(
+    client, swarm, has_check, took_s
+):
+    spec = app(1)
+    if has_check:
+        spec.task.containers[0].health_check.test.extend(["CMD", "true"])
+    started_s = asyncio.get_running_loop().time()
+    await deploy(client, spec)
+    assert asyncio.get_running_loop().time() - started_s == pytest.approx(took_s, abs=0.3)
+    assert await history(client) == await verdicts(client) == ["succeeded"]
+    assert serving(swarm) == ["web:1"]
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize("is_start_first", [False, True])
+@simulated
+async def test_a_version_that_exits_after_4_s_fails(client, swarm, replicas, is_start_first):
+    await deploy(client, app(1, replicas=replicas))
+    bad = app(2, life_s=4, replicas=replicas)
+    if is_start_first:
+        bad.update.order = UPDATE_ORDER_START_FIRST
+    with pytest.raises(Unhealthy):
+        await deploy(client, bad)
+    for _ in range(5):
+        await swarm.run_for(3)
+        assert serving(swarm) == ["web:1"] * replicas
+    assert await history(client) == await verdicts(client) == ["succeeded", "failed"]
+
+
+@pytest.mark.parametrize(
+    ("flaw", "action", "returns"),
+    [
+        ({"refuse_start": "command not found"}, FAILURE_ACTION_PAUSE, True),
+        ({"life_s": 0.1}, FAILURE_ACTION_PAUSE, False),
+        ({"life_s": 0.1}, FAILURE_ACTION_ROLLBACK, True),
+    ],
+)
+@simulated
+async def test_data_keeps_the_previous_version_away_only_if_the_new_one_has_started(
+    client, swarm, flaw, action, returns
+):
+    warnings = []
+    with call_warnings.handled_by(warnings.append):
+        await deploy(client, app(1, data=True, action=action))
+        with pytest.raises(Unhealthy):
+            await deploy(client, app(2, data=True, action=action, **flaw))
+    await swarm.run_for(20)
+    assert (serving(swarm) == ["web:1"]) == returns
+    announced = [text for text in warnings if "shop_web" in text and "failure_action" in text]
+    assert len(announced) == (action != FAILURE_ACTION_ROLLBACK)
+
+
+@simulated
+async def test_a_later_version_that_cannot_start_does_not_hide_one_that_did(client, swarm):
+    await deploy(client, app(1, data=True))
+    for bad in (app(2, data=True, life_s=0.1), app(3, data=True, refuse_start="not found")):
+        with pytest.raises(Unhealthy):
+            await deploy(client, bad)
+    await swarm.run_for(60)
+    assert serving(swarm) == []
+
+
+# --- probation
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize(
+    ("action", "image", "problem"),
+    [
+        (FAILURE_ACTION_ROLLBACK, "web:1", "RolledBack"),
+        (FAILURE_ACTION_PAUSE, "web:1", "RolloutPaused"),
+        (FAILURE_ACTION_CONTINUE, "web:2", "TasksFailing"),
+    ],
+)
+@simulated
+async def test_a_late_crash_loop_gets_the_failure_action(
+    client, swarm, action, image, problem, replicas
+):
+    await deploy(client, app(1, action=action, replicas=replicas))
+    await deploy(client, app(2, life_s=20, action=action, replicas=replicas))
+    assert await history(client) == ["succeeded", "succeeded"]
+    await swarm.run_for(62)
+    assert await history(client) == ["succeeded", "failed"]
+    assert (await verdicts(client))[:2] == ["succeeded", "failed"]
+    assert (set(serving(swarm)), problems(swarm)) == ({image}, [problem])
+
+
+@simulated
+async def test_every_stack_revision_with_the_crashing_version_fails(client, swarm):
+    await deploy(client, app(1), app(1, name="db"))
+    await deploy(client, app(2, life_s=30), app(1, name="db"))
+    await deploy(client, app(2, life_s=30), app(2, name="db"))
+    await swarm.run_for(100)
+    assert await history(client) == ["succeeded", "failed", "failed"]
+    assert (await client.last_good_revision("shop")).number == 1
+
+
+@simulated
+async def test_a_rollback_skips_a_version_that_was_replaced_after_one_crash(client, swarm):
+    await deploy(client, app(1))
+    await deploy(client, app(2, life_s=10))
+    await swarm.run_for(8)
+    await deploy(client, app(3))
+    assert (
+        await history(client) == await verdicts(client) == ["succeeded", "superseded", "succeeded"]
+    )
+    await client.wait_done(await client.rollback("shop_web"))
+    assert serving(swarm) == ["web:1"]
+
+
+@simulated
+async def test_a_version_that_recovers_beside_its_data_succeeds_again(client, swarm):
+    await deploy(client, app(1, data=True))
+    script(swarm, lambda _: CRASHES)
+    await deploy(client, app(2, data=True))
+    await swarm.run_for(45)
+    assert (await history(client))[1] == "failed"
+    script(swarm, lambda _: {})
+    await swarm.run_for(90)
+    assert (await history(client), problems(swarm)) == (["succeeded", "succeeded"], [])
+
+
+@simulated
+async def test_a_version_that_no_longer_starts_is_rolled_back_late(client, swarm):
+    await deploy(client, app(1, action=FAILURE_ACTION_ROLLBACK))
+    script(swarm, lambda _: CRASHES | {"exit_after_s": "20"})
+    await deploy(client, app(2, action=FAILURE_ACTION_ROLLBACK))
+    script(swarm, lambda image: CRASHES | {"exit_after_s": "0.1"} if image == "web:2" else {})
+    await swarm.run_for(100)
+    assert (await history(client))[1] == "succeeded"
+    await swarm.run_for(50)
+    assert ((await history(client))[1], serving(swarm)) == ("failed", ["web:1"])
+
+
+async def assert_not_blamed(client, swarm, for_s=100):
+    await swarm.run_for(for_s)
+    assert (await verdicts(client))[-1] == "succeeded"
+    assert (await client.service("shop_web")).spec.task.containers[0].image == "web:2"
+
+
+@pytest.mark.parametrize("fault", ["node", "crash", "scale"])
+@pytest.mark.parametrize("is_declared", [False, True])
+@simulated
+async def test_a_failed_dependency_is_not_blamed_on_the_revision(client, swarm, fault, is_declared):
+    def services(version):
+        spec = on("m1", app(version, action=FAILURE_ACTION_ROLLBACK))
+        if is_declared:
+            spec.depends_on.add(service="shop_db")
+        return spec, on("w1", app(1, name="db"))
+
+    await deploy(client, *services(1))
+    script(swarm, lambda image: CRASHES if image == "web:2" or fault == "crash" else {})
+    await deploy(client, *services(2))
+    if fault == "node":
+        await swarm.crash("w1")
+    elif fault == "crash":
+        swarm.kill_task("w1")
+    else:
+        await client.scale("shop_db", 0)
+    await assert_not_blamed(client, swarm)
+
+
+@simulated
+async def test_a_service_that_was_failing_all_along_excuses_nothing(client, swarm):
+    broken = app(1, name="worker", life_s=0.1)
+    await client.deploy(shop(app(1), broken))
+    await swarm.run_for(20)
+    await client.update_service("shop_web", app(2, life_s=20))
+    await swarm.run_for(70)
+    assert serving(swarm) == ["web:1"]
+
+
+@simulated
+async def test_services_that_crash_together_do_not_excuse_each_other(client, swarm):
+    await deploy(client, app(1), app(1, name="worker"))
+    await deploy(client, app(2, life_s=20), app(2, name="worker", life_s=20))
+    await swarm.run_for(120)
+    assert (serving(swarm), serving(swarm, "worker")) == (["web:1"], ["worker:1"])
+
+
+@simulated
+async def test_a_crash_that_the_previous_version_had_too_is_not_blamed(client, swarm):
+    await deploy(client, app(1, action=FAILURE_ACTION_ROLLBACK))
+    await swarm.run_for(310)
+    script(swarm, lambda _: {"exit_after_s": "20", "exit_code": "1"})
+    swarm.kill_task(next(iter(swarm.newest_view().tasks)).node_id)
+    await swarm.run_for(50)
+    await deploy(client, app(2, action=FAILURE_ACTION_ROLLBACK))
+    await assert_not_blamed(client, swarm)
+
+
+@simulated
+async def test_kills_and_reboots_are_not_blamed(client, swarm):
+    await deploy(client, on("w1", app(1, action=FAILURE_ACTION_ROLLBACK)))
+    await deploy(client, on("w1", app(2, action=FAILURE_ACTION_ROLLBACK)))
+    for _ in range(3):
+        swarm.kill_task("w1")
+        await swarm.run_for(10)
+        await swarm.crash("w1")
+        await swarm.run_for(3)
+        swarm.restart("w1")
+        await swarm.run_for(10)
+    await assert_not_blamed(client, swarm, 40)
+
+
+@simulated
+async def test_crashes_on_one_of_several_nodes_are_not_blamed(client, swarm):
+    await deploy(client, app(1, replicas=3, action=FAILURE_ACTION_ROLLBACK))
+    swarm.hosts["w1"].runtime.settings_of = lambda _: CRASHES | {"exit_after_s": "20"}
+    await deploy(client, app(2, replicas=3, action=FAILURE_ACTION_ROLLBACK))
+    await assert_not_blamed(client, swarm)
+    assert any(task.status.exit_code == 1 for task in swarm.newest_view().tasks)
+
+
+# --- deploying again
+
+
+@pytest.mark.parametrize("action", [FAILURE_ACTION_PAUSE, FAILURE_ACTION_ROLLBACK])
+@pytest.mark.parametrize("data", [False, True])
+@simulated
+async def test_the_same_late_crash_fails_the_second_command(client, swarm, action, data):
+    await deploy(client, app(1, action=action, data=data))
+    await deploy(client, app(2, life_s=15, action=action, data=data))
+    await swarm.run_for(55)
+    with pytest.raises(RolledBack if action == FAILURE_ACTION_ROLLBACK else Unhealthy):
+        await deploy(client, app(2, life_s=15, action=action, data=data))
+    await swarm.run_for(1)
+    assert await history(client) == ["succeeded", "failed", "failed"]
+
+
+@pytest.mark.parametrize("kind", ["first", "paused", "back-off", "not restarted", "job"])
+@simulated
+async def test_deploying_again_retries_at_once(client, swarm, kind):
+    spec = app(2, replicas=2, data=kind == "back-off")
+    if kind in {"paused", "back-off"}:
+        await deploy(client, app(1, replicas=2, data=kind == "back-off"))
+    elif kind != "first":
+        spec.task.restart.condition = RESTART_CONDITION_NONE
+    if kind == "job":
+        spec.replicated_job.completions = 1
+    script(swarm, lambda image: CRASHES | {"exit_after_s": "0.1"} if image == "web:2" else {})
+    with pytest.raises(Unhealthy):
+        await deploy(client, spec)
+    await swarm.run_for(70)
+    script(swarm, lambda _: {"exit_after_s": "1"} if kind == "job" else {})
+    await client.wait_done(await client.deploy(shop(spec)), timeout_s=15)
+    assert (await history(client))[-2:] == ["failed", "succeeded"]
+    assert serving(swarm) == ([] if kind == "job" else ["web:2"] * 2)
+    assert {one.action for one in (await client.deploy(shop(spec))).changes} == {"unchanged"}
+
+
+def with_migration(version, run_s):
+    migrate, server = app(version, name="migrate", exit_after_s=run_s), app(version)
+    migrate.task.restart.condition = RESTART_CONDITION_NONE
+    server.depends_on.add(service="shop_migrate", condition=DEPENDENCY_CONDITION_COMPLETED)
+    return migrate, server
+
+
+@pytest.mark.parametrize("take_over", [False, True])
+@simulated
+async def test_a_second_deployment_waits_for_a_migration_and_supersedes_the_first(
+    client, swarm, take_over
+):
+    await deploy(client, *with_migration(1, 1))
+    first = asyncio.create_task(deploy(client, *with_migration(2, 60)))
+    await swarm.run_for(10)
+    [running] = [one.id for one in swarm.newest_view().tasks if one.spec_version == 2]
+    second, warnings = shop(*with_migration(3, 1)), []
+    with pytest.raises(grpc.RpcError, match="shop_migrate"):  # as a client of an earlier release
+        await swarm.client().DeployStack(DeployStackRequest(spec=second), timeout=15)
+    with call_warnings.handled_by(warnings.append):
+        await client.wait_done(await client.deploy(second, take_over=take_over))
+    with pytest.raises(StateConflict, match="superseded"):
+        await first
+    assert (swarm.newest_view().tasks.get(running).status.exit_code != 0) == take_over
+    assert len([text for text in warnings if "--take-over" in text]) == (not take_over)
+    assert await history(client) == ["succeeded", "superseded", "succeeded"]
