@@ -159,7 +159,10 @@ class SimulatedSwarm:
             return False
         others = [one for one in self.tasks if (one.stack, one.service) == (STACK, app.needs)]
         lost = {name for name, host in self._hosts.items() if not host.is_up} | self._unplugged
-        is_served = any(one.ended_s > self.now() and one.node not in lost for one in others)
+        nodes = (one.node for one in others if one.ended_s > self.now())
+        is_served = any(
+            node == app.seen.node or lost.isdisjoint((node, app.seen.node)) for node in nodes
+        )
         return any(one.node in lost for one in others) and not is_served
 
     async def kill(self, task: Task) -> None:

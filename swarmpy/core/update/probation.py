@@ -3,7 +3,7 @@
 A false rollback is worse than a late one. A crash therefore does not count if
 
 - the task was killed from outside, or exited with code 0;
-- its node failed, or is short of memory or disk space;
+- any node went down or came up while the task ran, or its own is short of memory or disk space;
 - a service that it may need was unavailable at any time while the task ran; or
 - the previous version crashed too, and did not stay up at least twice as long.
 
@@ -91,7 +91,7 @@ class Probation:
                 if _has_crashed(task)
                 and is_current_version(service, task)
                 and since_ms(task) >= from_ms
-                and _healthy_since_ms(replicas.nodes.get(task.node_id)) <= task.created_at_ms
+                and _is_healthy(replicas.nodes.get(task.node_id))
             ),
             key=since_ms,
         )
@@ -99,7 +99,10 @@ class Probation:
         if not found or until_ms <= since_ms(found[0]):
             return []
         limit_ms, first_ms = self._previous_uptime_ms() / 2, since_ms(found[0])
-        calm_ms = max((self._calm_since_ms(one, first_ms) for one in self._neighbors()), default=0)
+        calm_ms = max(
+            [node.status.since_ms for node in replicas.nodes.values()]
+            + [self._calm_since_ms(one, first_ms) for one in self._neighbors()]
+        )
         found = [one for one in found if calm_ms <= one.created_at_ms and ran_ms(one) < limit_ms]
         is_over = found and self._recovered_at_ms(found) <= self._now_ms
         return [] if is_over or (found and until_ms <= since_ms(found[0])) else found
@@ -139,15 +142,20 @@ class Probation:
             max(counts.values(), default=0) < 2
             or 2 * len(counts) <= len(slots)
             or not nodes <= {task.node_id for task in crashes}
+            or self._ready_since_ms(crashes) + 2 * max(map(ran_ms, crashes)) + REPORT_SKEW_MS
+            < self._now_ms
         ):
             return inf
         return since_ms(crashes[0]) + (CONFIRM_MS if len(lives) > 1 else CONFIRM_AT_START_MS)
 
     def _recovered_at_ms(self, crashes: Sequence[Task]) -> float:
+        return self._ready_since_ms(crashes) + recovery_ms(max(map(ran_ms, crashes)))
+
+    def _ready_since_ms(self, crashes: Sequence[Task]) -> float:
+        """Return since when all the replicas that have crashed are ready again."""
         keys = set(map(slot_key, crashes))
         tasks = [one.task for one in self._replicas.slots if slot_key(one.task) in keys]
-        ready_ms = max((readiness_since_ms(t) if is_serving(t) else inf for t in tasks), default=0)
-        return ready_ms + recovery_ms(max(map(ran_ms, crashes)))
+        return max((readiness_since_ms(t) if is_serving(t) else inf for t in tasks), default=0)
 
     def _previous_uptime_ms(self) -> float:
         """Return how long the previous version stayed up between crashes; infinite without any."""
@@ -180,19 +188,18 @@ class Probation:
         )
         if (is_victim or self._was_failing(other)) and not neighbor.is_declared:
             return 0
-        used = (other.nodes.get(task.node_id) for task in other.all_tasks if task.node_id)
         troubles_ms = [
             *(since_ms(task) for task in ended if task.status.started_at_ms),
             *(readiness_since_ms(task) for task in other.tasks if task.status.started_at_ms),
-            *(node.status.since_ms for node in used if node is not None),
         ]
         is_up = any(
-            is_serving(task) and _healthy_since_ms(other.nodes.get(task.node_id)) < inf
-            for task in other.tasks
+            is_serving(task) and _is_healthy(other.nodes.get(task.node_id)) for task in other.tasks
         )
         last_ms = max(troubles_ms, default=0)
         if is_up:
             return last_ms
+        nodes = (other.nodes.get(task.node_id) for task in other.all_tasks)
+        last_ms = max([last_ms, *(node.status.since_ms for node in nodes if node is not None)])
         is_unneeded = last_ms < self._started_ms and not (neighbor.is_declared and other.desired)
         return 0 if is_unneeded or (other.completed and not other.desired) else inf
 
@@ -218,9 +225,8 @@ def _has_worked(task: Task) -> bool:
     return has_passed or ran_ms(task) >= DEFAULT_MONITOR_MS
 
 
-def _healthy_since_ms(node: Node | None) -> float:
+def _is_healthy(node: Node | None) -> bool:
     if node is None or not is_node_ready(node):
-        return inf
+        return False
     status = node.status
-    has_problem = status.engine_silence or status.disk_pressure or status.memory_pressure
-    return inf if has_problem else status.since_ms
+    return not (status.engine_silence or status.disk_pressure or status.memory_pressure)

@@ -57,6 +57,7 @@ def _is_settled(history: History, period: Period) -> bool:
     is_busy = any(one.command and one.command.ended_s > period.started_s - 10 for one in earlier)
     revisions = getattr(last_result(history.run, period.started_s), "history", None) or ()
     is_busy = is_busy or any(row["outcome"] == "in-progress" for row in revisions)
+    is_busy = is_busy or any(row["outcome"] == "failed" for row in revisions[-1:])  # it is retried
     files = filter(None, (state.file, period.file))
     has_flaws = any(one.flaw for file in files for one in file.active)
     return state.is_certain and not (is_busy or has_flaws or state.drained)
