@@ -2470,6 +2470,7 @@ class TaskForecast(_message.Message):
     NODES_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     LOOPBACK_NOTES_FIELD_NUMBER: _builtins.int
+    STOPS_FIRST_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     started: _builtins.int
     """new tasks that replace none"""
@@ -2478,6 +2479,8 @@ class TaskForecast(_message.Message):
     """tasks stopped without a replacement"""
     reason: _builtins.str
     """why the other tasks would be pending; empty if all are schedulable"""
+    stops_first: _builtins.bool
+    """despite start-first, because a new task only fits without the old one"""
     @_builtins.property
     def nodes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """hostname -> number of new tasks expected there"""
@@ -2496,10 +2499,11 @@ class TaskForecast(_message.Message):
         nodes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         reason: _builtins.str = ...,
         loopback_notes: _abc.Iterable[_builtins.str] | None = ...,
+        stops_first: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["loopback_notes", b"loopback_notes", "nodes", b"nodes", "reason", b"reason", "replaced", b"replaced", "service", b"service", "started", b"started", "stopped", b"stopped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["loopback_notes", b"loopback_notes", "nodes", b"nodes", "reason", b"reason", "replaced", b"replaced", "service", b"service", "started", b"started", "stopped", b"stopped", "stops_first", b"stops_first"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -17,6 +17,8 @@ from tests.release.checkout import LATEST, RELEASES, environment_for, release_tr
 
 SAFE_TO_IGNORE = {
     "ListVolumesRequest.host_paths": "such a manager has no records of host paths",
+    "ImagePull.missing_paths": "it stops the old task without that check, as it always did",
+    "Task.predecessor_node_id": "it takes any node on which the host port is free",
     "RolloutStatus.unplaceable": "it stops the old task first, as it always did",
     "RolloutStatus.unplaceable_since_ms": "as above",
     "Task.awaited_ports": "its tasks get traffic once they run, as they always did",
