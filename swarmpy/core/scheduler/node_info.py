@@ -92,6 +92,7 @@ class NodeInfo:
         "nano_cpus",
         "node",
         "nominated",
+        "stopping",
         "tasks",
         "total_disk_bytes",
         "total_generic",
@@ -110,6 +111,8 @@ class NodeInfo:
         """Host port -> name of the service that uses it."""
         self.tasks = 0
         self.by_service: dict[str, int] = {}
+        self.stopping: dict[str, int] = {}
+        """Service id -> its tasks that have released their slot, but not yet their resources."""
         self.failures: dict[Version, int] = {}
         """Tasks that failed within the last five minutes."""
         self.anti_affinities: dict[AffinityTerm, dict[str, int]] = {}
@@ -182,6 +185,8 @@ class NodeInfo:
                 _adjust(self.anti_affinities.setdefault(term, {}), footprint.service_name, delta)
                 if not self.anti_affinities[term]:
                     del self.anti_affinities[term]
+        else:
+            _adjust(self.stopping, footprint.service_id, delta)
 
 
 def _adjust(counts: dict[K, int], key: K, delta: int) -> None:

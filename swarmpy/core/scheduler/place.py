@@ -52,7 +52,8 @@ def place(
     """Yield an action for each pending task, except where its pending reason is unchanged.
 
     Tasks that already have a node id (global modes) are only checked against that node. One
-    with a preferred node gets it if it passes the filters, regardless of rank. Nodes that
+    with a preferred node gets it if it passes the filters, regardless of rank. A stop-first
+    task waits there, without a pending reason, while its predecessor is in the way. Nodes that
     can publish a task's loopback ports, or have pulled its images, come before the others. A
     feasibility cache from earlier decisions may be passed in as long as the nodes have not changed.
     `on_unschedulable` is called for the tasks of each group that stay pending.
@@ -104,7 +105,14 @@ def _accepts(info: NodeInfo, task: Task, requirements: TaskRequirements) -> bool
 
 
 def _preferred_node_id(task: Task) -> str:
-    return next(iter(task.preferred_node_ids), "")
+    return next(iter(task.preferred_node_ids), task.predecessor_node_id)
+
+
+def _awaits_predecessor(info: NodeInfo, task: Task, requirements: TaskRequirements) -> bool:
+    """Return whether a stop-first task may fit on its node once its predecessor has terminated."""
+    if not (task.stop_first and task.service_id in info.stopping) or task.spec.HasField("pod"):
+        return False
+    return pass_all(applicable_filters(NODE_FILTERS, requirements), requirements, info)
 
 
 def _group_key(task: Task) -> tuple[object, ...]:
@@ -186,7 +194,7 @@ class _SchedulingPass:
             return
         if self._reasons and _shared(requirements) in self._reasons:
             return
-        if any(task.preferred_node_ids for task in group):
+        if any(map(_preferred_node_id, group)):
             yield from self._assign_preselected(group, requirements, _preferred_node_id)
             if not group:
                 return
@@ -223,6 +231,8 @@ class _SchedulingPass:
             info = self._node_infos.get(node_of(task))
             if info is not None and _accepts(info, task, requirements):
                 yield self._assign(task, footprint_of(task), info, requirements)
+            elif info is not None and _awaits_predecessor(info, task, requirements):
+                self._on_unschedulable((task,), Obstacle.CAPACITY)
             else:
                 group.append(task)
 

@@ -23,7 +23,7 @@ from swarmpy.core.model.service import (
     update_pause_reason,
 )
 from swarmpy.core.model.standby import has_standby_on, is_subvolume, snapshots_error
-from swarmpy.core.model.task import has_node, is_live, should_run
+from swarmpy.core.model.task import has_node, is_live, occupies_slot, should_run
 from swarmpy.core.model.volumes import (
     VolumeLookup,
     describe,
@@ -378,9 +378,9 @@ def existing_data(volume: Volume, where: str) -> AlreadyExists:
 
 
 def _node_infos(group: _Group, state: ClusterState) -> dict[str, NodeInfo]:
-    """Return the nodes as they will be once the group's tasks have stopped."""
+    """Return the nodes as they will be without the group's tasks and the stopping ones."""
     moving = {task.id for task in group.tasks}
-    others = (task for task in state.tasks if task.id not in moving)
+    others = (task for task in state.tasks if task.id not in moving and occupies_slot(task))
     return build_node_infos(state.nodes.values(), others, state.now_ms)
 
 
