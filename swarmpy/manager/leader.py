@@ -113,7 +113,7 @@ class LeaderState:
             "metric history": self.metrics.run,
             "image cleanup": self.storage.run,
             "pushed images": self.images.run,
-            "image pulls": ImagePuller(ctx, self.transfers).run,
+            "image pulls": ImagePuller(ctx, self.transfers, self.storage).run,
             "volume moves": VolumeCopier(ctx, self.transfers).run,
             "standby copies": partial(keep_standbys, ctx, self.transfers),
             "backups": self.backups.run,

@@ -54,6 +54,13 @@ def may_preempt(services: Iterable[Service]) -> bool:
     return len({service.spec.task.priority for service in services}) > 1
 
 
+def is_preemptible(task: Task, services: Mapping[str, Service]) -> bool:
+    """Return whether a task with a higher priority may evict this one."""
+    service = services.get(task.service_id)
+    is_movable = service is not None and mode_of(service) in PREEMPTIBLE_MODES
+    return is_movable and not keeps_data_on_node(task)
+
+
 def reconcile(
     nodes: Iterable[Node], services: Mapping[str, Service], tasks: Iterable[Task], now_ms: int
 ) -> Decision:
@@ -87,13 +94,8 @@ class _Preemptor:
         self._domains = TopologyIndex(self._node_infos.values(), services)
         self._preemptible: dict[str, list[Task]] = {node_id: [] for node_id in self._node_infos}
         for task in staying:
-            service = services.get(task.service_id)
-            has_data = keeps_data_on_node(task)
-            is_movable = (
-                service is not None and mode_of(service) in PREEMPTIBLE_MODES and not has_data
-            )
             if (
-                is_movable
+                is_preemptible(task, services)
                 and task.node_id in self._preemptible
                 and has_node(task)
                 and is_live(task)

@@ -12,10 +12,9 @@ from swarmpy.core.model.volumes import VolumeLookup, is_derived, is_dispensable,
 from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
 from swarmpy.core.storage.model import Data, Location, data_of, overlaps
 from swarmpy.core.storage.volumes.binding import concurrency
-from swarmpy.core.update.strategies import budgets, has_budgets
+from swarmpy.core.update.strategies import starts_first
 from swarmpy.pb.objects_pb2 import Node, Service, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
-from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,6 +279,4 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[str]:
 
 def _overlaps_in_updates(service: Service) -> bool:
     config = service.spec.update
-    if has_budgets(config):
-        return bool(budgets(config, concurrency(service) or 1)[0])
-    return config.order == UPDATE_ORDER_START_FIRST or config.HasField("canary")
+    return starts_first(config, concurrency(service) or 1) or config.HasField("canary")

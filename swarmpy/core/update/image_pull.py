@@ -8,7 +8,8 @@ it works where the new task cannot be placed beside the old one: with a host por
 that fill the node. If it fails, the update fails while all old tasks are still running.
 
 The nodes are those of the old tasks, and those that the scheduler would choose for the new ones.
-The new tasks prefer them (`Task.image_node_ids`).
+The new tasks prefer them (`Task.image_node_ids`). Each is also asked for the new version's bind
+sources and devices, and is not preferred if it lacks one.
 """
 
 from __future__ import annotations
@@ -16,23 +17,28 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeAlias
 
+from swarmpy.core.container.devices import parse_device
+from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.actions import AssignTask
+from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import format_ms_as_seconds
+from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.service import is_stateful
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_node, is_live
-from swarmpy.core.model.volumes import VolumeLookup, volume_affinity_of, volume_uses
-from swarmpy.core.orchestrator.task_factory import near_data_of, new_task
+from swarmpy.core.model.template_text import is_template
+from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import FeasibilityCache, place
+from swarmpy.core.update.fit import pending_task
 from swarmpy.core.update.update import Update, deadline_ms
 from swarmpy.pb.objects_pb2 import ImagePull, Node, Service, Task
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_CONTINUE,
     NODE_STATE_READY,
     NODE_STATE_UNKNOWN,
-    TASK_STATE_PENDING,
     TASK_STATE_SHUTDOWN,
     TASK_STATE_STARTING,
 )
@@ -58,6 +64,16 @@ def required_pull(update: Update, select_nodes: NodeSelector) -> ImagePull | Non
     return ImagePull(node_ids=node_ids, started_at_ms=update.now_ms)
 
 
+def required_paths(service: Service) -> dict[str, str]:
+    """Return the paths that a node must have to start a task, each with its name in messages."""
+    spec = service.spec.task
+    sources = (one.source for one in bind_mounts(spec) if not (one.create or one.sub_path))
+    devices = (parse_device(text).path for one in all_containers(spec) for text in one.devices)
+    found = {path: f"device {path}" for path in devices if path.startswith("/")}
+    found |= {path: f"bind mount source {path}" for path in sources if not is_engine_socket(path)}
+    return {path: name for path, name in found.items() if not is_template(path)}
+
+
 def pull_deadline_ms(update: Update, pull: ImagePull) -> int:
     return pull.started_at_ms + deadline_ms(update.config)
 
@@ -67,11 +83,18 @@ def pull_failure(update: Update, pull: ImagePull) -> str:
 
     The failure settings can tolerate some nodes without the image, but never all of them.
     """
-    config, failed, total = update.config, len(pull.errors), len(pull.node_ids)
+    config, total = update.config, len(pull.node_ids)
+    lacking = pull.missing_paths
+    has_fixed_nodes = any(slot.node_id for slot in update.outdated) or is_stateful(update.service)
+    if lacking and len({*lacking, *pull.errors}) == total:
+        return lacking[min(lacking)]
+    failed = len({*pull.errors, *(lacking if has_fixed_nodes else ())})
     is_tolerated = failed < total and (
         config.failure_action == FAILURE_ACTION_CONTINUE
         or failed <= config.max_failure_ratio * total
     )
+    if not is_tolerated and not pull.errors:
+        return lacking[min(lacking)]
     if not is_tolerated:
         return f"the new image is not available on {pull.errors[min(pull.errors)]}"
     if not pull.complete and pull_deadline_ms(update, pull) <= update.now_ms:
@@ -91,7 +114,7 @@ def nodes_to_pull(
     by_id = {node.id: _as_connected(node) for node in nodes}
     if not by_id or slots[0].node_id:
         return sorted(by_id.keys() & {slot.node_id for slot in slots})
-    new = [_pending_task(service, slot, find_volume) for slot in slots]
+    new = [pending_task(service, slot, find_volume) for slot in slots]
     old = {task.id: task for slot in slots for task in slot.holders if has_node(task)}
     empty = build_node_infos(by_id.values(), (), 0)
     feasible = FeasibilityCache(empty.values()).feasible_nodes(TaskRequirements.of(new[0]))
@@ -99,7 +122,7 @@ def nodes_to_pull(
     if unbound := [task for task in new if not task.bound_by]:
         selected |= feasible.intersection(task.node_id for task in old.values())
         if not feasible <= selected:
-            others = (_as_stopping(task) if task.id in old else task for task in all_tasks)
+            others = (as_stopping(task) if task.id in old else task for task in all_tasks)
             infos = build_node_infos(by_id.values(), filter(is_live, others), 0)
             placements = place(unbound, infos, context)
             selected.update(one.node_id for one in placements if isinstance(one, AssignTask))
@@ -112,15 +135,7 @@ def _has_started(task: Task) -> bool:
     return is_live(task) and task.status.state >= TASK_STATE_STARTING
 
 
-def _pending_task(service: Service, slot: Slot, find_volume: VolumeLookup) -> Task:
-    """Return the slot's new task as the scheduler will see it."""
-    task = near_data_of(new_task(service, slot=slot.number), slot.tasks[-1])
-    task.id, task.status.state = str(slot.number), TASK_STATE_PENDING
-    volume_affinity_of(task, volume_uses(task, find_volume)).apply_to(task)
-    return task
-
-
-def _as_stopping(task: Task) -> Task:
+def as_stopping(task: Task) -> Task:
     stopping = Task()
     stopping.CopyFrom(task)
     stopping.desired_state = TASK_STATE_SHUTDOWN

@@ -4,6 +4,8 @@
     order    stop-first: the new task is prepared while the old one stops, and starts after it;
              start-first: the old task stops once the new one is stable
     canary   if configured, new tasks first serve a share of the requests (canary.py)
+    fit      no old task is stopped for a new one that has no node, and start-first stops first
+             where only the old task is in the way (fit.py)
     images   nodes pull the new images before the first old task is stopped (image_pull.py)
     stable   the new task has been RUNNING for the `monitor` period (1 s by default). A batch ends
              when all its tasks are stable, and the next one starts `delay` later
@@ -25,7 +27,7 @@ run.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -39,12 +41,13 @@ from swarmpy.core.model.actions import (
     batch_steps,
 )
 from swarmpy.core.model.canary import has_active_canary
-from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, awaits_dependencies
 from swarmpy.core.model.slots import slot_key
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.orchestrator.stop_first import start_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
 from swarmpy.core.update.canary import canary_steps, is_canary_due, start_canary
+from swarmpy.core.update.fit import Fit
 from swarmpy.core.update.image_pull import (
     NodeSelector,
     pull_deadline_ms,
@@ -53,10 +56,22 @@ from swarmpy.core.update.image_pull import (
 )
 from swarmpy.core.update.progress import UpdateProgress
 from swarmpy.core.update.status import complete_update, fail_update
-from swarmpy.core.update.strategies import has_budgets, may_stop_first, next_batch, within_budgets
-from swarmpy.core.update.update import Update, current_update
+from swarmpy.core.update.strategies import (
+    Replacement,
+    due_replacements,
+    has_budgets,
+    may_stop_first,
+    start_first,
+    stop_first,
+)
+from swarmpy.core.update.update import Update, current_update, deadline_ms
 from swarmpy.pb.objects_pb2 import Node, RolloutStatus, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
+
+UNPLACEABLE_MS = 5000
+"""How long a definite obstacle must last to fail an update. Other changes may be about to begin."""
+RECHECK_MS = 1000
+"""Capacity on other nodes does not wake an update. After `UNPLACEABLE_MS`, that is the interval."""
 
 
 class ClusterLookup(NamedTuple):
@@ -64,9 +79,12 @@ class ClusterLookup(NamedTuple):
 
     pull_nodes: NodeSelector
     canary_obstacle: Callable[[Service], str]
+    check_fit: Callable[[Update, Sequence[Replacement]], Fit]
 
 
-NO_LOOKUP = ClusterLookup(lambda _service, _slots: [], lambda _service: "")
+NO_LOOKUP = ClusterLookup(
+    lambda _service, _slots: [], lambda _service: "", lambda _update, due: Fit(due)
+)
 
 
 def roll_out(
@@ -96,19 +114,63 @@ def roll_out(
         return batch_steps((*cleanup, start_canary(update, lookup.canary_obstacle(service))))
     cleanup = (*cleanup, *_retire(update.progress))
     if is_delayed or not update.is_active:
-        has_superseded = any(entry.superseded for entry in update.progress.slots)
-        return batch_steps(cleanup, update.progress.next_ms if has_superseded else None)
-    return _continue(update, lookup.pull_nodes, cleanup)
+        return _hold(update, lookup, cleanup)
+    return _continue(update, lookup, cleanup)
 
 
 def _continue(
-    update: Update, select_pull_nodes: NodeSelector, cleanup: tuple[tuple[Action, ...], ...]
+    update: Update, lookup: ClusterLookup, cleanup: tuple[tuple[Action, ...], ...]
 ) -> Decision:
     if update.has_failed:
         return batch_steps((*cleanup, fail_update(update)))
+    fit = lookup.check_fit(update, due_replacements(update))
+    if fit.obstacle:
+        return _await_node(update, fit, cleanup)
+    update = _with_obstacle(update, "")
     if update.is_finished:
         return batch_steps((*cleanup, complete_update(update)))
-    return _await_images(update, select_pull_nodes, cleanup) or _advance(update, cleanup)
+    stops = may_stop_first(update) or not all(one.starts_first for one in fit.replacements)
+    pulling = _await_images(update, lookup.pull_nodes, cleanup) if stops else None
+    return pulling or _advance(update, fit.replacements, cleanup)
+
+
+def _hold(
+    update: Update, lookup: ClusterLookup, cleanup: tuple[tuple[Action, ...], ...]
+) -> Decision:
+    """Wait for a user, a dependency or a volume's move. An impossible move is an obstacle."""
+    service = update.service
+    if update.is_active and not awaits_dependencies(service):
+        fit = lookup.check_fit(update, due_replacements(update)) if service.volume_error else Fit()
+        if fit.obstacle:
+            return _await_node(update, fit, cleanup)
+        if update.status.unplaceable:
+            cleanup = (*cleanup, *_record_status(_with_obstacle(update, "")))
+    has_superseded = any(entry.superseded for entry in update.progress.slots)
+    return batch_steps(cleanup, update.progress.next_ms if has_superseded else None)
+
+
+def _await_node(update: Update, fit: Fit, cleanup: Iterable[tuple[Action, ...]]) -> Decision:
+    """Store why a new task has no node, and fail the update if that has lasted too long."""
+    update = _with_obstacle(update, fit.obstacle)
+    since_ms = max(update.status.unplaceable_since_ms, update.status.resumed_at_ms)
+    waited_ms = update.now_ms - since_ms
+    is_overdue = bool(update.outdated) and waited_ms >= deadline_ms(update.config)
+    if is_overdue or (fit.is_definite and waited_ms >= UNPLACEABLE_MS):
+        cause = f"the new version cannot be placed: {fit.obstacle}"
+        return batch_steps((*cleanup, fail_update(update, cause)))
+    due_ms = update.now_ms + (RECHECK_MS if waited_ms < UNPLACEABLE_MS else UNPLACEABLE_MS)
+    due_ms = min(due_ms, update.progress.next_ms or due_ms)
+    return batch_steps((*cleanup, *_record_status(update)), due_ms)
+
+
+def _with_obstacle(update: Update, obstacle: str) -> Update:
+    if obstacle == update.status.unplaceable:
+        return update
+    status = RolloutStatus()
+    status.CopyFrom(update.status)
+    status.unplaceable = obstacle
+    status.unplaceable_since_ms = (status.unplaceable_since_ms or update.now_ms) if obstacle else 0
+    return replace(update, status=status)
 
 
 def is_rollout_idle(service: Service, tasks: Iterable[Task]) -> bool:
@@ -130,23 +192,22 @@ def _is_up_to_date(service: Service, tasks: list[Task]) -> bool:
     )
 
 
-def _advance(update: Update, cleanup: Iterable[tuple[Action, ...]]) -> Decision:
-    steps = (*cleanup, *_record_status(update))
-    if has_budgets(update.config):
-        return batch_steps((*steps, *within_budgets(update)), update.progress.next_ms)
-    batch_ms = update.next_batch_ms
-    if batch_ms is None:
-        return batch_steps(steps, update.progress.next_ms)
-    if batch_ms > update.now_ms:
-        return batch_steps(steps, batch_ms)
-    return batch_steps((*steps, *next_batch(update)))
+def _advance(
+    update: Update, replacements: Iterable[Replacement], cleanup: Iterable[tuple[Action, ...]]
+) -> Decision:
+    steps = [*cleanup, *_record_status(update)]
+    for slot, starts_first in replacements:
+        steps.append((start_first if starts_first else stop_first)(update, slot))
+    batch_ms = None if has_budgets(update.config) else update.next_batch_ms
+    is_early = batch_ms is not None and batch_ms > update.now_ms
+    return batch_steps(steps, batch_ms if is_early else update.progress.next_ms)
 
 
 def _await_images(
     update: Update, select_nodes: NodeSelector, cleanup: Iterable[tuple[Action, ...]]
 ) -> Decision | None:
     """Start, await or fail the pull of the new images. Return None if tasks may be replaced."""
-    pull = required_pull(update, select_nodes) if may_stop_first(update) else None
+    pull = required_pull(update, select_nodes)
     if pull is not None and (failure := pull_failure(update, pull)):
         return batch_steps((*cleanup, fail_update(update, failure)))
     if pull is None or pull.complete:

@@ -16,7 +16,8 @@ Source: Kubernetes, Deployment v1, strategy.rollingUpdate.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from swarmpy.core.model.actions import Action, CreateTask, SetDesiredState
 from swarmpy.core.model.service import resolve_budget
@@ -24,6 +25,7 @@ from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_node, is_live, is_serving
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, stop_deadline_ms
 from swarmpy.core.orchestrator.task_factory import near_data_of, new_task
+from swarmpy.core.scheduler.node_info import host_ports
 from swarmpy.core.update.progress import SlotProgress, UpdateStage
 from swarmpy.core.update.update import Update
 from swarmpy.pb.objects_pb2 import ImagePull, Task
@@ -33,14 +35,41 @@ MAX_PREFERRED_NODES = 32
 """A longer list is not copied to each task."""
 
 
-def next_batch(update: Update) -> Iterator[tuple[Action, ...]]:
-    """Yield a step for each slot of the next batch."""
-    remaining = update.ordered_slots
-    for slot in remaining[: batch_size(update.config)]:
-        if update.config.order == UPDATE_ORDER_START_FIRST:
-            yield start_first(update, slot)
-        else:
-            yield stop_first(update, slot)
+class Replacement(NamedTuple):
+    slot: Slot
+    starts_first: bool
+
+
+def due_replacements(update: Update) -> list[Replacement]:
+    """Return the slots that the strategy replaces now."""
+    config = update.config
+    if has_budgets(config):
+        return list(_within_budgets(update))
+    batch_ms = update.next_batch_ms
+    if batch_ms is None or batch_ms > update.now_ms:
+        return []
+    batch = update.ordered_slots[: batch_size(config)]
+    return [Replacement(slot, config.order == UPDATE_ORDER_START_FIRST) for slot in batch]
+
+
+def spare_stops(update: Update, planned: int) -> int:
+    """Return how many slots may stop first instead of surging, besides `planned` others.
+
+    With budgets that is one at a time, unless `max_unavailable` is set.
+    """
+    config, entries = update.config, update.progress.slots
+    if not has_budgets(config):
+        return batch_size(config)
+    allowed = resolve_budget(config.max_unavailable, len(entries), rounds_up=False)
+    allowed = allowed if config.HasField("max_unavailable") else 1
+    return max(0, allowed - planned - sum(not _is_available(entry) for entry in entries))
+
+
+def starts_first(config: UpdateConfig, size: int) -> bool:
+    """Return whether an update of `size` slots begins with a new task beside an old one."""
+    if has_budgets(config):
+        return bool(budgets(config, size)[0])
+    return config.order == UPDATE_ORDER_START_FIRST
 
 
 def batch_size(config: UpdateConfig) -> int:
@@ -68,6 +97,7 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
         stop_first=bool(stopping),
     )
     _prefer_pulled_nodes(new, update.status.image_pull)
+    keep_host_ports(new, stopping)
     stops = (SetDesiredState(task.id, TASK_STATE_SHUTDOWN) for task in slot.holders)
     return (
         *stops,
@@ -75,10 +105,17 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
     )
 
 
+def keep_host_ports(task: Task, stopping: Iterable[Task]) -> None:
+    """Keep a new task with host ports on its predecessor's node, where their clients connect."""
+    if task.slot and host_ports(task.ports) and not task.spec.HasField("pod"):
+        task.predecessor_node_id = next((old.node_id for old in stopping), "")
+
+
 def _prefer_pulled_nodes(task: Task, pull: ImagePull) -> None:
     """Make a new task prefer the nodes that have pulled its images."""
     if task.slot and len(pull.node_ids) <= MAX_PREFERRED_NODES:
-        task.image_node_ids.extend(key for key in pull.node_ids if key not in pull.errors)
+        unable = {*pull.errors, *pull.missing_paths}
+        task.image_node_ids.extend(key for key in pull.node_ids if key not in unable)
 
 
 def has_budgets(config: UpdateConfig) -> bool:
@@ -108,21 +145,21 @@ def set_update_all_at_once(config: UpdateConfig) -> None:
     (config.max_surge if starts_first else config.max_unavailable).ratio = 1.0
 
 
-def within_budgets(update: Update) -> Iterator[tuple[Action, ...]]:
-    """Yield a step for each slot that the budgets allow now. Unavailable slots need no budget."""
+def _within_budgets(update: Update) -> Iterator[Replacement]:
+    """Yield each slot that the budgets allow now. Unavailable slots need no budget."""
     entries = update.progress.slots
     surge, max_unavailable = budgets(update.config, len(entries))
     surging = sum(_is_surging(entry) for entry in entries)
     unavailable = sum(not _is_available(entry) for entry in entries)
     for slot in update.ordered_slots:
         if not slot.is_available:
-            yield stop_first(update, slot)
+            yield Replacement(slot, starts_first=False)
         elif surging < surge:
             surging += 1
-            yield start_first(update, slot)
+            yield Replacement(slot, starts_first=True)
         elif unavailable < max_unavailable:
             unavailable += 1
-            yield stop_first(update, slot)
+            yield Replacement(slot, starts_first=False)
 
 
 def budgets(config: UpdateConfig, size: int) -> tuple[int, int]:

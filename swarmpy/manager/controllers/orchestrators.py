@@ -42,8 +42,11 @@ from swarmpy.core.orchestrator.stateful import reconcile as reconcile_stateful
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.relocation import delays_update
 from swarmpy.core.update.canary import canary_obstacle
+from swarmpy.core.update.fit import Capacity, Fit, check_fit
 from swarmpy.core.update.image_pull import nodes_to_pull
 from swarmpy.core.update.rollout import ClusterLookup, is_rollout_idle, roll_out
+from swarmpy.core.update.strategies import Replacement
+from swarmpy.core.update.update import Update
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.auth.quotas import ScheduledRuns
@@ -273,7 +276,11 @@ class RolloutController(ServiceController):
         if runs_to_completion(service):
             self._converged.discard(service.id)
             return update_migration(service, tasks, nodes, now_ms, is_delayed=is_delayed)
-        lookup = ClusterLookup(partial(_nodes_to_pull, view), partial(_canary_obstacle, view))
+        lookup = ClusterLookup(
+            partial(_nodes_to_pull, view),
+            partial(_canary_obstacle, view),
+            partial(_check_fit, view),
+        )
         decision = roll_out(service, tasks, nodes, now_ms, is_delayed=is_delayed, lookup=lookup)
         if not decision.actions and (fallback := fall_back(service, tasks, nodes, now_ms)).actions:
             decision = fallback
@@ -287,6 +294,17 @@ class RolloutController(ServiceController):
 def _nodes_to_pull(view: View, service: Service, slots: Sequence[Slot]) -> list[str]:
     context = scheduling_context(view)
     return nodes_to_pull(service, slots, view.nodes, view.tasks, context, volume_finder(view))
+
+
+def _check_fit(view: View, update: Update, due: Sequence[Replacement]) -> Fit:
+    capacity = Capacity(
+        view.nodes.by_id(),
+        partial(view.tasks.by, "node_id"),
+        partial(view.tasks.by, "service_id"),
+        scheduling_context(view),
+        volume_finder(view),
+    )
+    return check_fit(update, due, capacity)
 
 
 def _canary_obstacle(view: View, service: Service) -> str:

@@ -12,17 +12,21 @@ from typing import Final, TypeAlias
 
 import structlog
 
+from swarmpy.core.auth.pod_security import runs_host_processes
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import is_pulling
 from swarmpy.core.orchestrator.task_factory import new_task
 from swarmpy.core.storage.volumes.transfers import IMAGES
+from swarmpy.core.update.image_pull import required_paths
 from swarmpy.errors import SwarmPyError, TaskRefused
+from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.dispatcher.assignments import image_assignments
 from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
+from swarmpy.pb.binds_pb2 import PATH_STATE_MISSING
 from swarmpy.pb.objects_pb2 import RolloutStatus, Service
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -38,9 +42,12 @@ JobKey: TypeAlias = tuple[str | int, ...]
 class ImagePuller:
     """Runs one job for each service whose update is waiting for its images."""
 
-    def __init__(self, ctx: ManagerContext, transfers: TransferBroker) -> None:
+    def __init__(
+        self, ctx: ManagerContext, transfers: TransferBroker, storage: StorageBroker
+    ) -> None:
         self._ctx = ctx
         self._transfers = transfers
+        self._storage = storage
 
     async def run(self) -> None:
         await run_keyed_jobs(self._ctx.store, "services", self._jobs, "image pull")
@@ -60,6 +67,7 @@ class ImagePuller:
 
         async def pull_on_all() -> None:
             async with TaskGroup() as group:
+                group.create_task(self._check_paths(service))
                 for node_id in node_ids:
                     group.create_task(self._pull(service, node_id))
             await self._record(service, complete)
@@ -87,6 +95,24 @@ class ImagePuller:
             else:
                 return
             await self._ctx.clock.sleep(RETRY_S)
+
+    async def _check_paths(self, service: Service) -> None:
+        """Store which nodes lack a bind source or a device. One that cannot tell is not stored."""
+        if not (paths := required_paths(service)):
+            return
+        rows = filter(
+            None, map(self._ctx.store.view.nodes.find, service.rollout.image_pull.node_ids)
+        )
+        nodes = {node.id: node for node in rows if not runs_host_processes(node)}
+        found = await self._storage.inspect_paths(list(nodes.values()), sorted(paths))
+        missing = {
+            key: f"{paths[path]} does not exist on {node_name(nodes[key], key)}"
+            for key, states in found.items()
+            for path in paths
+            if states.get(path) == PATH_STATE_MISSING
+        }
+        if missing:
+            await self._record(service, lambda one: one.image_pull.missing_paths.update(missing))
 
     async def _record_error(self, service: Service, node_id: str, reason: str) -> None:
         name = node_name(self._ctx.store.view.nodes.find(node_id), node_id)

@@ -7,7 +7,8 @@ The move is what takes the tasks away. Until it has switched, they are not evict
 (orchestrator/eviction.py) and their service is not updated (`delays_update`). While the node is
 down nothing can be copied, so the tasks wait for it.
 
-A volume also moves to the node of another one, if a task needs both.
+A volume also moves if an update does not fit on its node (update/fit.py), and to the node of
+another one if a task needs both.
 """
 
 from __future__ import annotations
@@ -78,6 +79,9 @@ def relocate(
     if node is None or not (is_movable and is_readable) or is_moving(volume):
         return None
     causes = {item.id: cause for item in users if (cause := _cause(item, node, state))}
+    blocked = [item for item in users if item.rollout.unplaceable and not update_pause_reason(item)]
+    if blocked and not causes and not fits_on_source(volume, state):
+        causes = {item.id: "has no room for the new version" for item in blocked}
     if not causes and (others := _needed_with(volume, users, state)):
         if any(map(is_moving, others)):
             return Relocation()
