@@ -7,6 +7,7 @@ scheduled at a time, and the others wait until that task has a node. All data of
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import islice
@@ -31,6 +32,11 @@ from swarmpy.core.storage.writers import DepartingWriters
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
+_BRIEF_WAIT = re.compile(
+    r"volume \S+ (is held for a|has no node until|is on node \S+, and volume) "
+    r"|waiting for \S+ to stop"
+)
+
 
 @dataclass(frozen=True, slots=True)
 class AffinityState:
@@ -49,6 +55,14 @@ def may_start(task: Task, used: list[VolumeUse], departing: DepartingWriters) ->
     affinity = volume_affinity_of(task, used)
     reason = affinity.conflict or departing.wait_reason(task, affinity.node_id)
     return VolumeAffinity(conflict=reason) if reason else affinity
+
+
+def awaits_data(task: Task) -> bool:
+    """Return whether a task waits for a hold, a move, a departing writer or another task's node.
+
+    These waits end by themselves, unlike that for a missing volume.
+    """
+    return bool(_BRIEF_WAIT.match(task.pending_reason))
 
 
 def group_of(volumes: Iterable[Volume], state: AffinityState) -> DataGroup[Service]:
