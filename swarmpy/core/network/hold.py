@@ -27,6 +27,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.network.gossip_endpoints import tasks_of
 from swarmpy.core.orchestrator.restart import count_failure
+from swarmpy.core.storage.affinity import awaits_data
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE
@@ -40,10 +41,9 @@ def hold_s(service: Service, tasks: Collection[Task]) -> float:
     if service.removing or is_job(service) or is_bare(service) or any(map(is_serving, tasks)):
         return 0.0
     has_served = any(task.status.started_at_ms and not should_run(task) for task in tasks)
-    is_stopping = any(map(is_being_stopped, tasks))
+    is_stopping = any(map(is_being_stopped, tasks))  # the new task may need the old one's resources
     is_replacing = any(
-        _may_become_ready(task)
-        and (is_stopping or not is_unschedulable(task))  # it may need the old task's resources
+        _may_become_ready(task) and (is_stopping or not is_unschedulable(task) or awaits_data(task))
         for task in tasks
         if should_run(task) and (has_served or _follows_a_run(task))
     )
