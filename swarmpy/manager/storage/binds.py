@@ -22,6 +22,7 @@ from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.volumes import VolumeLookup
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.stack.history import is_good
+from swarmpy.core.storage.binds.deployed import describe_deployed
 from swarmpy.core.storage.binds.devices import device_paths, with_devices
 from swarmpy.core.storage.binds.directories import Directory, recorded, unrecorded, with_records
 from swarmpy.core.storage.binds.plan import BindPlan, plan_binds
@@ -38,6 +39,7 @@ from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.binds_pb2 import BindSource, PathState
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -45,6 +47,21 @@ from swarmpy.store.view import View
 def needs_plan(spec: StackSpec, described: Sequence[BindSource]) -> bool:
     """Return whether a deployment has to call `inspect_and_plan`."""
     return bool(sources_of(spec, described)) or any(with_devices(spec))
+
+
+def deployed_sources(view: View, spec: StackSpec) -> list[BindSource]:
+    """Describe the bind sources for a client that sends none, so that the stack keeps them."""
+    if not any(any(bind_mounts(one.task)) for one in workloads_of(spec).values()):
+        return []
+    deployed, _ = _deployed(view, spec.name)
+    names = {one.name for one in recorded(view.nodes, spec.name)}
+    described = describe_deployed(spec, deployed, names, view.secrets.find)
+    if kept := sorted(one.name for one in described if one.content.entries):
+        warn(
+            f"the client sent no project files, so the deployed content of {', '.join(kept)} is "
+            "kept; to update it, use swarmpy stack deploy, or pass bind_sources in the SDK"
+        )
+    return described
 
 
 def may_use_host_paths(view: View, name: str) -> bool:

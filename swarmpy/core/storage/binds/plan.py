@@ -89,6 +89,7 @@ def plan_binds(
         with _collecting(errors, source):
             if names := unplaced.get(source.path):
                 locator.create(source, case, names)
+            locator.reject_if_missing(source, case)
             locator.describe(source, case)
     _raise_all([*errors.values(), *_forbidden(plan.spec, state, errors)])
     mounted = {source.uses[0].mount.source for source, _ in on_nodes}
@@ -298,6 +299,23 @@ class _Locator:
                     use.mount.create &= any(one.create for one in state.in_use.get(path, ()))
                 use.mount.source = path
                 use.mount.node_ids[:] = sorted(node_ids) or sorted(use.mount.node_ids)
+
+    def reject_if_missing(self, source: Source, case: OnNodes) -> None:
+        """Raise InvalidInput if a deployed workload gets a new source that all its nodes lack."""
+        state = self.state
+        for name, _, mount in source.uses:
+            path, eligible = mount.source, state.eligible(self.workloads[name])
+            is_new = name in state.deployed and all(
+                one.source != path for one in bind_mounts(state.deployed[name])
+            )
+            is_created = mount.create or any(path in paths for paths in self.plan.create.values())
+            is_missing = eligible and eligible <= state.lacking(path) and not is_created
+            if is_new and is_missing and case.why_not_created:
+                raise InvalidInput(
+                    f"{path} is missing on {state.names(eligible)}, so {name} cannot start; "
+                    f"{case.why_not_created}",
+                    remedy="correct the path, or create it on a node; the stack has not changed",
+                )
 
     def describe(self, source: Source, case: OnNodes) -> None:
         """Add the note about a source, and a warning for the tasks that will not find it."""

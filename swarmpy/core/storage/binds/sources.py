@@ -122,7 +122,7 @@ class Source:
 
     def may_be_at(self, path: str) -> bool:
         """Return whether its relative path may have named this path in another directory."""
-        suffix = re.sub(r"^(~|\.\.?)(/\.\.)*(?=/|$)", "", self.project.name)
+        suffix = relative_suffix(self.project.name)
         # Below these directories, another path has another name.
         roots = [
             PROJECTS_DIRECTORY,
@@ -155,6 +155,11 @@ class Source:
 
     def _room(self) -> int:
         return max(NAME_MAX - len(self.stack) - 1, 9)
+
+
+def relative_suffix(name: str) -> str:
+    """Return the end of every path that a relative name resolves to: "/data" for "../data"."""
+    return re.sub(r"^(~|\.\.?)(/\.\.)*(?=/|$)", "", name)
 
 
 def workloads_of(spec: StackSpec) -> dict[str, ServiceSpec]:
