@@ -1,12 +1,15 @@
 """Predicts which tasks a change will start, replace or stop, and the nodes that will get them.
 
 It runs the real scheduler as if all new tasks were pending at once, next to the tasks that remain.
+Before that, the first replacement of each service is placed as in the update: while the old tasks
+still use their resources.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, field
 from itertools import count, islice
 
@@ -14,7 +17,7 @@ from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import desired_replicas, desired_slots, is_skipped, mode_of
 from swarmpy.core.model.slots import SlotKey, slot_key
-from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.orchestrator.eviction import is_eligible_node
@@ -24,6 +27,8 @@ from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
 from swarmpy.core.stack.port_forecast import PortState, loopback_notes, with_ports
 from swarmpy.core.storage.affinity import AffinityState, VolumeAffinityResolver
+from swarmpy.core.update.image_pull import as_stopping
+from swarmpy.core.update.strategies import keep_host_ports, starts_first
 from swarmpy.pb.control_pb2 import TaskForecast
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
@@ -62,6 +67,7 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
     node_ids: dict[str, str] = {}
     reasons: dict[str, str] = {}
     created = [task for change in changes for task in change.created]
+    stop_first = _place_first_replacements(changes, cluster)
     for placed in _placements(created, staying, node_infos, cluster):
         match placed:
             case AssignTask(task_id, node_id):
@@ -75,8 +81,25 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
     notes = loopback_notes(created, staying, services, cluster.nodes, cluster.ports, cluster.now_ms)
     forecasts = [change.to_forecast(assigned, reasons) for change in changes]
     for one in forecasts:
+        one.stops_first = one.service in stop_first and not one.reason
         one.loopback_notes.extend(notes.get(one.service, ()))
     return forecasts
+
+
+def _place_first_replacements(changes: Iterable[_Change], cluster: ClusterSnapshot) -> set[str]:
+    """Make each first replacement prefer its node. Return the services that cannot start first."""
+    first = [(change, *change.first) for change in changes if change.first is not None]
+    if not first:
+        return set()
+    stopping = {old.id for change, old, _ in first if not change.starts_first}
+    tasks = [as_stopping(task) if task.id in stopping else task for task in cluster.tasks]
+    infos = build_node_infos(cluster.nodes, tasks, cluster.now_ms)
+    probes = [deepcopy(new) for _, _, new in first if not new.predecessor_node_id]
+    placements = _placements(probes, tasks, infos, cluster)
+    node_ids = {one.task_id: one.node_id for one in placements if isinstance(one, AssignTask)}
+    for _, old, new in first:
+        new.predecessor_node_id = node_ids.get(new.id, old.node_id)
+    return {one.service for one, _, new in first if one.starts_first and new.id not in node_ids}
 
 
 def _placements(
@@ -135,6 +158,9 @@ class _Change:
     service: str
     stopped: Sequence[Task]
     created: Sequence[Task]
+    first: tuple[Task, Task] | None = None
+    """The first task on a node that is replaced, and its replacement."""
+    starts_first: bool = False
 
     @classmethod
     def of(cls, service: Service, existing: Sequence[Task], cluster: ClusterSnapshot) -> _Change:
@@ -149,11 +175,16 @@ class _Change:
         stopped = [task for task in existing if slot_key(task) not in up_to_date | waiting]
         previous = {slot_key(task): task for task in stopped}
         created = [_pending_task(service, slot) for slot in sorted(slots - up_to_date)]
+        surges, first = starts_first(service.spec.update, len(slots)), None
         for task in created:
             cluster.name_volumes(task)
-            if slot_key(task) in previous:
-                near_data_of(task, previous[slot_key(task)])
-        return cls(name, stopped, created)
+            if (old := previous.get(slot_key(task))) is None:
+                continue
+            near_data_of(task, old)
+            if has_node(old) and is_live(old) and not task.spec.HasField("pod"):
+                keep_host_ports(task, () if surges else [old])
+                first = first or (old, task)
+        return cls(name, stopped, created, first, surges)
 
     def to_forecast(self, assigned: Mapping[str, str], reasons: Mapping[str, str]) -> TaskForecast:
         replaced = min(len(self.stopped), len(self.created))

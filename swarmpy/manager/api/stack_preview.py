@@ -21,6 +21,7 @@ from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.selectors import reserved_ports, scheduling_context, served_routes
 from swarmpy.manager.storage.binds import (
+    deployed_sources,
     inspect_and_plan,
     may_use_host_paths,
     needs_plan,
@@ -32,6 +33,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -52,7 +54,10 @@ async def plan_storage(
     """Fill `survey`. Return the plan for the bind mounts, if any, and the index to check."""
     view = await ctx.read()
     spec, _ = requested(view, request)
-    has_binds = needs_plan(spec, request.bind_sources)
+    described = list(request.bind_sources)
+    if not (described or request.revision):
+        described = deployed_sources(view, spec)
+    has_binds = needs_plan(spec, described)
     if not (has_binds or any(any(mount_sources(one.task)) for one in workloads_of(spec).values())):
         return None, request.check_index
     validate_stack(spec)
@@ -72,7 +77,7 @@ async def plan_storage(
         return None, request.check_index
     stack = next(iter(view.stacks.by("name", spec.name)), Stack())
     index = stack_revisions.index(view, stack.id)
-    binds = await inspect_and_plan(ctx, broker, spec, request.bind_sources, preview.find)
+    binds = await inspect_and_plan(ctx, broker, spec, described, preview.find)
     await surveyed(binds.spec)
     # A concurrent deployment may have created the same directories on another node.
     return binds, request.check_index or (index if binds.create else 0)
@@ -103,7 +108,13 @@ def forecast_tasks(
             has_routes=bool(served_routes(view) or any(tx.routes.written())),
         ),
     )
-    return forecast([row for row in rows if row is not None], swarm)
+    forecasts = forecast([row for row in rows if row is not None], swarm)
+    for name in (one.service for one in forecasts if one.stops_first):
+        warn(
+            f"{name} stops first despite start-first, because its new task needs the host port or "
+            "the resources of the old one; requests to it wait or fail meanwhile"
+        )
+    return forecasts
 
 
 def preview_data(tx: Transaction, spec: StackSpec, survey: Survey) -> Preview:
