@@ -82,7 +82,7 @@ class Repositories:
         known = view.repositories.by("name", name)
         access.restic_id = known[0].access.restic_id if known else ""
         access.key_hint = known[0].access.key_hint if known else ""
-        with _not_retried():
+        with not_retried():
             initialized = await self._open_or_init(name, access)
             key = await self._create_recovery_key(request, view)
         new_id = ctx.ids.new_id()
@@ -172,7 +172,7 @@ class Repositories:
         failure: SwarmPyError | None = None
         try:
             async with leader.enter(), leader.backups.locks[row.id].exclusive(CHECK_WAIT_S):
-                with _not_retried():
+                with not_retried():
                     await ctx.backup_engine().check(row.access, read_data=request.read_data)
             if problems := await self._node_problems(row):
                 raise WrongState("; ".join(problems), remedy="repair that, and check again")
@@ -246,7 +246,7 @@ class VolumeSnapshots:
         volume = find_volume(view, request.volume)
         repository = repository_for(volume, view.repositories, request.repository)
         await send(BackupProgress(phase=BACKUP_PHASE_WAITING))
-        with _not_retried():
+        with not_retried():
             result = await self._leader_state().backups.attempts.run(volume, repository, send)
         await send(result)
 
@@ -261,7 +261,7 @@ class VolumeSnapshots:
             repository=repository.name, volume_id=volume.id, swarm_id=view.cluster.id
         )
         async with self._listings:
-            with _not_retried():
+            with not_retried():
                 found = await self._ctx.backup_engine().snapshots(repository.access, selector)
         if not found and not volume.id:
             raise NotFound(
@@ -295,7 +295,7 @@ def _users(view: View, repository: Repository) -> Iterator[Volume]:
 
 
 @contextmanager
-def _not_retried() -> Iterator[None]:
+def not_retried() -> Iterator[None]:
     """Keep clients from taking an error of the storage for one of the swarm or of their account."""
     try:
         yield

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from typing import Final
 
@@ -13,15 +14,18 @@ from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
-from swarmpy.manager.storage.backups.api import snapshot_selector
+from swarmpy.manager.storage.backups.api import not_retried, snapshot_selector
 from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.pb.backups_pb2 import CancelVolumeRestoreRequest, RestoreSnapshotRequest, VolumeRestore
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.store.transaction import Transaction
+from swarmpy.task_group import cancel_and_wait, raising_first_error
 
 MAX_TIME_MS: Final = 253_402_300_799_000
 """The end of the year 9999."""
+LOOKUP_S: Final = 20.0
+"""If a repository takes longer to list its snapshots, the restore starts without that check."""
 
 
 class VolumeRestores:
@@ -67,7 +71,28 @@ class VolumeRestores:
                 volume.restore.node_id = node.id
                 return volume
 
+        if request.into and (planned := await ctx.dry_run(decide)).restore.created_volume:
+            await self._require_snapshot(planned)
         return await ctx.write(decide)
+
+    async def _require_snapshot(self, row: Volume) -> None:
+        """Raise the error that a restore would begin with, before its volume is created."""
+        from swarmpy.manager.storage.recovery.restores import find_snapshot  # noqa: PLC0415  seldom used
+
+        async def look_up() -> None:
+            try:
+                await find_snapshot(self._ctx, row)
+            except NotFound as error:  # clients do not know its subclass NoSnapshot
+                raise NotFound(error.message, remedy=error.remedy) from error
+
+        with not_retried():
+            async with raising_first_error() as group:
+                race = (
+                    group.create_task(look_up()),
+                    group.create_task(self._ctx.clock.sleep(LOOKUP_S)),
+                )
+                await asyncio.wait(race, return_when=asyncio.FIRST_COMPLETED)
+                await cancel_and_wait(race)
 
     def _target(self, tx: Transaction, request: RestoreSnapshotRequest) -> Volume:
         if not request.into:

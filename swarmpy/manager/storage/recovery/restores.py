@@ -34,7 +34,7 @@ from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.manager.storage.volumes.holds import Hold, hold_volume
 from swarmpy.manager.storage.volumes.restored import record_restored
-from swarmpy.pb.backups_pb2 import RepositoryAccess, SnapshotSource
+from swarmpy.pb.backups_pb2 import SnapshotSource
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.volume_archive_pb2 import VolumeArchiveStart
 from swarmpy.store.transaction import Transaction
@@ -82,7 +82,7 @@ class RestoreJob:
     async def _attempt(self) -> None:
         ctx, row = self._ctx, self._row(self._ctx.store.view)
         access = find_repository(ctx.store.view.repositories, row.restore.repository).access
-        snapshot = self._snapshot = self._snapshot or await self._find_snapshot(row, access)
+        snapshot = self._snapshot = self._snapshot or await self._find_snapshot(row)
         node = await ctx.write(self._claim_node)
         row = self._row(ctx.store.view)
         source = SnapshotSource(access=access, snapshot_id=snapshot.id, tags=snapshot.tags)
@@ -93,11 +93,8 @@ class RestoreJob:
         ):
             await self._transfer(row, node, source, stream, hold)
 
-    async def _find_snapshot(self, row: Volume, access: RepositoryAccess) -> Snapshot:
-        selector = volume_selector(row.restore.namespace, row.restore.source)
-        selector = {key: value for key, value in selector.items() if value}  # as in a listing
-        snapshots = await self._ctx.backup_engine().snapshots(access, selector)
-        snapshot = choose_snapshot(snapshots, row, self._ctx.store.view.cluster.id)
+    async def _find_snapshot(self, row: Volume) -> Snapshot:
+        snapshot = await find_snapshot(self._ctx, row)
 
         def change(volume: Volume) -> None:
             volume.restore.snapshot_id, volume.restore.snapshot_at_ms = snapshot.id, snapshot.at_ms
@@ -212,6 +209,15 @@ class RestoreJob:
         if row is None or row.removing or row.restore.id != self._id:
             raise NotFound("the restore was cancelled")
         return row
+
+
+async def find_snapshot(ctx: ManagerContext, row: Volume) -> Snapshot:
+    """Return the snapshot for `row.restore`. Raises as `choose_snapshot`."""
+    access = find_repository(ctx.store.view.repositories, row.restore.repository).access
+    selector = volume_selector(row.restore.namespace, row.restore.source)
+    selector = {key: value for key, value in selector.items() if value}  # as in a listing
+    snapshots = await ctx.backup_engine().snapshots(access, selector)
+    return choose_snapshot(snapshots, row, ctx.store.view.cluster.id)
 
 
 def _clear_error(volume: Volume) -> None:
