@@ -85,6 +85,23 @@ def simulate(tmp_path):
     return simulate
 
 
+def test_a_client_that_sends_no_bind_sources_keeps_the_mounts(simulate, tmp_path):
+    text = SHOP + '  api: {image: app, volumes: ["./conf/site:/site:ro"]}\n'
+
+    async def scenario(shop):
+        await shop.deploy(text)
+        created = shop.created()
+        for directory in (tmp_path, tmp_path / "other"):
+            directory.mkdir(exist_ok=True)
+            (directory / "compose.yaml").write_text(text)
+            spec = load_stack([directory / "compose.yaml"], name="shop", environment={}).spec
+            response, _ = await shop.send(spec=spec)
+            assert {one.action for one in response.changes} == {"unchanged"}
+        assert ((await shop.deploy(text))[1], shop.created()) == ([], created)
+
+    simulate(scenario)
+
+
 def test_data_stays_on_its_node_while_project_files_roll_and_roll_back(simulate):
     async def scenario(shop):
         planned, _ = await shop.deploy(dry_run=True)

@@ -13,7 +13,7 @@ from swarmpy.core.storage.recovery.state_snapshots import (
     image_id,
     key_id,
 )
-from swarmpy.errors import Ambiguous, PermissionDenied, Unavailable
+from swarmpy.errors import Ambiguous, NotFound, PermissionDenied, Unavailable
 from swarmpy.pb import backups_pb2 as pb
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO
 from swarmpy.security.backup_file import EncryptedBackup
@@ -88,6 +88,15 @@ def test_a_cancelled_restore_keeps_the_data_and_leaves_no_staging_copy():
         await site.swarm.run_for(30)
         assert list(site.mounted().values()) == [NEW]
         assert not [key for key in site.runtime.volume_data.staging if "restore" in key.id]
+
+    simulate(scenario)
+
+
+def test_a_restore_without_a_snapshot_creates_no_volume():
+    async def scenario(site):
+        with pytest.raises(NotFound, match="has no snapshot up to 1970"):
+            await restore(site, into="copy", not_after_ms=1)
+        assert not site.view.volumes.by("name", "copy")
 
     simulate(scenario)
 

@@ -185,7 +185,7 @@ class _Model:
             return Fit((), service.volume_error, is_definite=True)  # only the data cannot follow
         gone.update(task.id for row in changing for task in capacity.tasks_of(row.id))
         is_definite = bool(self._place(tasks, gone, map(_as_recovered, self._nodes())))
-        return Fit((), service.volume_error or reason, is_definite)
+        return Fit((), reason, is_definite)
 
     def _new_tasks(self, service: Service, slots: Iterable[Slot]) -> list[Task]:
         find = self.capacity.find_volume

@@ -7,6 +7,7 @@ from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_FAILED,
+    TASK_STATE_NEW,
     TASK_STATE_PENDING,
     TASK_STATE_REMOVE,
     TASK_STATE_RUNNING,
@@ -30,6 +31,10 @@ STARTING = task(TASK_STATE_STARTING)
 UNSCHEDULABLE = task(TASK_STATE_PENDING, pending_reason="no node has enough memory")
 
 
+def waiting(reason):
+    return task(TASK_STATE_NEW, pending_reason=reason)
+
+
 def unready(since_ms):
     return task(TASK_STATE_RUNNING, status={**RAN, "unready": True, "readiness_since_ms": since_ms})
 
@@ -39,6 +44,8 @@ HELD = {
     "the new task starts": [STOPPED, STARTING],
     "the old task is no longer stored": [task(TASK_STATE_STARTING, stop_first=True)],
     "the new task needs the old one's resources": [DRAINING, UNSCHEDULABLE],
+    "its volume moves": [STOPPED, waiting("volume data is held for a move; the task starts")],
+    "its volume awaits a node": [STOPPED, waiting("volume data has no node until db.1 is")],
     "a new pod is not ready yet": [STOPPED, unready(5000)],
     "a task has just crashed": [task(TASK_STATE_FAILED, status=RAN)],
     "its first restart": [task(TASK_STATE_STARTING, previous={"failures": 1, "started_at_ms": 1})],
@@ -50,6 +57,7 @@ REFUSED = {
     "a second crash": [STOPPED, task(TASK_STATE_FAILED, status=RAN, previous={"failures": 1})],
     "a crash loop": [STOPPED, task(TASK_STATE_STARTING, previous={"failures": 2})],
     "no node fits": [STOPPED, UNSCHEDULABLE],
+    "its volume is missing": [STOPPED, waiting("volume data is missing: it was removed")],
     "a pod has lost its readiness": [STOPPED, unready(9000)],
 }
 

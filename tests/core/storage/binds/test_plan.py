@@ -186,6 +186,14 @@ def test_what_is_not_created_gets_a_warning(world, mount, reason):
     assert not plan.create
 
 
+def test_a_deployed_service_does_not_get_a_source_that_all_nodes_lack(world):
+    world.deploy(service(""))
+    with pytest.raises(InvalidInput, match="/srv/typo is missing on n1, n2, n3, so shop_web"):
+        world.plan(service("'/srv/typo:/d:ro'"))
+    del world.paths["n3"]  # it does not respond
+    assert "is missing on n1, n2" in world.plan(service("'/srv/typo:/d:ro'")).warnings[0]
+
+
 @pytest.mark.parametrize("name", ["conf.d", ".db", "example.com", "v1.2"])
 def test_a_dot_in_its_name_does_not_make_it_a_file(world, name):
     assert list(created(world.plan(service(f"'/srv/{name}:/d'")))) == [f"/srv/{name}"]
