@@ -226,9 +226,10 @@ async def test_an_impossible_move_leaves_the_task_running_and_is_reported(scene)
     await scene.set_node("w1", t.AVAILABILITY_ACTIVE)
     assert scene.problems() == {}
     await scene.deploy(user("db", "node.labels.fast == yes"))
-    assert "no longer meets the constraints" in scene.problems()["VolumeMoveFailed"].cause
+    assert "needs node.role == worker and node.labels" in scene.problems()["RolloutPaused"].cause
     assert [task.id for task in scene.tasks()] == [task_id]
     await scene.call("UpdateNode", api.UpdateNodeRequest(node="w2", labels_add={"fast": "yes"}))
+    await scene.call("ResumeService", api.ResumeServiceRequest(service="s_db"))
     assert (scene.nodes(), scene.read(), scene.problems()) == (["w2"], b"row", {})
 
 

@@ -120,7 +120,7 @@ def test_an_update_waits_for_an_unreachable_node(data):
         await site.swarm.run_for(40)
         await site.deploy(app(2, on="w1", data=data), wait_s=30)
         assert (site.rollout().state, site.serving()) == (UPDATING, old)
-        await site.swarm.boot("w1")
+        site.swarm.restart("w1")
         await site.completes()
 
     simulate(scenario)
