@@ -20,6 +20,8 @@ SAFE_TO_IGNORE = {
     "DeployStackRequest.take_over": "it never waits for a migration",
     "Revision.verdict": "clients stop waiting for a verdict that nobody updates",
     "RolloutStatus.has_crash_loop": "it treats the update as any other paused one",
+    "ImagePull.missing_paths": "it stops the old task without that check, as it always did",
+    "Task.predecessor_node_id": "it takes any node on which the host port is free",
     "RolloutStatus.unplaceable": "it stops the old task first, as it always did",
     "RolloutStatus.unplaceable_since_ms": "as above",
     "Task.awaited_ports": "its tasks get traffic once they run, as they always did",
