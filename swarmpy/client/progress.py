@@ -16,7 +16,7 @@ from swarmpy.core.model.service import (
     requests_ports,
     update_pause_reason,
 )
-from swarmpy.core.model.task import is_live, is_terminated
+from swarmpy.core.model.task import awaits_handover, is_live, is_terminated
 from swarmpy.core.status.fallback import pause_message
 from swarmpy.core.status.replicas import (
     Replica,
@@ -258,7 +258,8 @@ def _task_progress(replica: Replica, nodes: Mapping[str, Node]) -> TaskProgress:
         reason="" if replica.is_converged else _reason(replica, nodes),
         node_id=task.node_id,
         served=replica.is_converged,
-        unplaced=replica.state in {ReplicaState.UNSCHEDULABLE, ReplicaState.NODE_DOWN},
+        unplaced=replica.state in {ReplicaState.UNSCHEDULABLE, ReplicaState.NODE_DOWN}
+        and not awaits_handover(task),
     )
 
 

@@ -17,21 +17,14 @@ KNOWN_FAILURES: dict[str, str] = {
     "rename-fails-requests": "failed-requests renamed",
     "port-change-fails-requests": "failed-requests port-changed",
     "conversion-fails-requests": "failed-requests volume-converted refused|503",
-    "move-fails-requests": "failed-requests volume-moved refused|503",
-    "host-port-fails-requests": "failed-requests shares-volume-with-host-port refused|503",
     "no-health-check": "failed-requests no-health-check refused|502",
     "held-connection-times-out": "failed-requests slow-start timeout",
     "failed-deployment-removes": "previous-version-down entry-removed",
     "wrong-port": (
         "false-success|false-history|previous-version-down|rollback-to-bad-version wrong-port"
     ),
-    "host-port-start-first": (
-        "false-failure|false-history exit-3|exit-4|exit-5|in-progress host-port start-first"
-    ),
-    "unplaceable-update": "previous-version-down too-big",
     "failed-rename": "previous-version-down renamed",
     "failed-port-change": "previous-version-down port-changed",
-    "missing-bind-stops-service": "previous-version-down missing-bind writable-data",
     # 3. Protection
     "rollback-reverts-protection": "protection-shrinks rollback",
     "stop-loses-writes": "recovery-loses-more stop",
@@ -48,9 +41,6 @@ KNOWN_FAILURES: dict[str, str] = {
     "unready-task-is-silent": "silent-failure slow-start",
     "rollback-stays-reported": "false-alarm RolledBack",
     # 5. Plans
-    "plan-names-other-node": "plan-differs node start-first",
-    "host-port-changes-node": "plan-differs node host-port",
-    "host-port-moves-volume": "plan-differs stopped host-port-and-volume",
     "deployment-removes-workloads": "bystander-stopped kubernetes same-namespace deploy|rollback",
     "removal-hides-workloads": "bystander-stopped kubernetes same-namespace remove|remove-volumes",
     "sdk-changes-mounts": "repeated-deployment-changes sdk",
@@ -58,7 +48,6 @@ KNOWN_FAILURES: dict[str, str] = {
     "shared-host": "shared-host",
     "deployment-undoes-scale": "undone scale",
     "deployment-undoes-suspend": "undone suspend",
-    "failed-restore-leaves-volume": "half-applied restore-copy",
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.

@@ -16,6 +16,7 @@ and each decision reads all of its tasks.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 
 from swarmpy.core.model.node import is_down
@@ -34,6 +35,7 @@ from swarmpy.pb.types_pb2 import (
 )
 
 FAILED_STATES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
+_HANDOVER = re.compile(r"volume \S+ is held for a |waiting for \S+ to stop")
 HEALTH_CHECK_FAILED = "health check failed"
 """How the error of a task that was stopped as unhealthy begins."""
 
@@ -108,6 +110,11 @@ def has_node(task: Task) -> bool:
 def is_unschedulable(task: Task) -> bool:
     """Return whether the task should run, and the scheduler has found no node for it."""
     return bool(task.pending_reason) and not has_node(task) and should_run(task)
+
+
+def awaits_handover(task: Task) -> bool:
+    """Return whether a pending task only waits for a volume's hold or a departing writer."""
+    return bool(_HANDOVER.match(task.pending_reason))
 
 
 def should_run(task: Task) -> bool:

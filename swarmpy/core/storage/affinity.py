@@ -14,7 +14,7 @@ from itertools import islice
 
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import task_name
-from swarmpy.core.model.task import is_unschedulable, occupies_slot
+from swarmpy.core.model.task import awaits_handover, is_unschedulable, occupies_slot
 from swarmpy.core.model.volumes import (
     NO_AFFINITY,
     VolumeAffinity,
@@ -32,10 +32,7 @@ from swarmpy.core.storage.writers import DepartingWriters
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
-_BRIEF_WAIT = re.compile(
-    r"volume \S+ (is held for a|has no node until|is on node \S+, and volume) "
-    r"|waiting for \S+ to stop"
-)
+_BRIEF_WAIT = re.compile(r"volume \S+ (has no node until|is on node \S+, and volume) ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +59,7 @@ def awaits_data(task: Task) -> bool:
 
     These waits end by themselves, unlike that for a missing volume.
     """
-    return bool(_BRIEF_WAIT.match(task.pending_reason))
+    return awaits_handover(task) or bool(_BRIEF_WAIT.match(task.pending_reason))
 
 
 def group_of(volumes: Iterable[Volume], state: AffinityState) -> DataGroup[Service]:

@@ -27,7 +27,7 @@ from swarmpy.core.model.service import (
     recorded_job_status,
     runs_to_completion,
 )
-from swarmpy.core.model.task import ran_ms, readiness_since_ms, since_ms
+from swarmpy.core.model.task import awaits_handover, ran_ms, readiness_since_ms, since_ms
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
 from swarmpy.core.update.probation import CONFIRM_MS, Neighbor, Probation, recovery_ms
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
@@ -273,7 +273,11 @@ class Convergence:
     def _unplaced(self) -> list[Assessment]:
         """Fail if tasks have no node. Those that wait for a stopping task will get one."""
         replicas, rollout = self.replicas, self.replicas.service.rollout
-        waits = [(task.created_at_ms, task.pending_reason) for task in replicas.pending]
+        waits = [
+            (task.created_at_ms, task.pending_reason)
+            for task in replicas.pending
+            if not awaits_handover(task)
+        ]
         if rollout.unplaceable_since_ms:
             waits.append((rollout.unplaceable_since_ms, rollout.unplaceable))
         if not waits:
