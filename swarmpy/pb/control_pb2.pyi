@@ -2332,6 +2332,7 @@ class DeployStackRequest(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     KEEP_CONTENT_FIELD_NUMBER: _builtins.int
     BIND_SOURCES_FIELD_NUMBER: _builtins.int
+    REMOVE_NOW_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2340,6 +2341,8 @@ class DeployStackRequest(_message.Message):
     """fail if the stack's index differs; 0 skips the check"""
     dry_run: _builtins.bool
     """only report the changes and the expected placement"""
+    remove_now: _builtins.bool
+    """Remove the services, ports and routes that spec lacks at once, and not when the rest has succeeded."""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec: ...
     @_builtins.property
@@ -2367,10 +2370,11 @@ class DeployStackRequest(_message.Message):
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         keep_content: _abc.Iterable[Global___ObjectName] | None = ...,
         bind_sources: _abc.Iterable[_binds_pb2.BindSource] | None = ...,
+        remove_now: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "revision", b"revision", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "remove_now", b"remove_now", "revision", b"revision", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2384,11 +2388,14 @@ class StackChange(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     ACTION_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
+    DEFERRED_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """"service", "cron job", "load balancer", "route", "network", ..."""
     name: _builtins.str
     action: _builtins.str
     """"created", "updated", "unchanged", "removed" """
+    deferred: _builtins.bool
+    """it is removed only when the deployment has succeeded"""
     @_builtins.property
     def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldChange]:
         """for updated objects"""
@@ -2400,10 +2407,11 @@ class StackChange(_message.Message):
         name: _builtins.str = ...,
         action: _builtins.str = ...,
         fields: _abc.Iterable[Global___FieldChange] | None = ...,
+        deferred: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "fields", b"fields", "kind", b"kind", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "deferred", b"deferred", "fields", b"fields", "kind", b"kind", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

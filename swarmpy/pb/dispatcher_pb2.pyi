@@ -1165,6 +1165,9 @@ class Frontend(_message.Message):
 
     PORT_FIELD_NUMBER: _builtins.int
     BACKENDS_FIELD_NUMBER: _builtins.int
+    RETIRING_FIELD_NUMBER: _builtins.int
+    retiring: _builtins.bool
+    """another service with this port takes precedence once it has backends"""
     @_builtins.property
     def port(self) -> _types_pb2.PortConfig: ...
     @_builtins.property
@@ -1174,10 +1177,11 @@ class Frontend(_message.Message):
         *,
         port: _types_pb2.PortConfig | None = ...,
         backends: _abc.Iterable[Global___Backend] | None = ...,
+        retiring: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["port", b"port"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "port", b"port"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "port", b"port", "retiring", b"retiring"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1188,6 +1188,8 @@ class Service(_message.Message):
     LOOPBACK_PORTS_FIELD_NUMBER: _builtins.int
     POD_METADATA_FIELD_NUMBER: _builtins.int
     ORPHANED_FIELD_NUMBER: _builtins.int
+    RETIREMENT_FIELD_NUMBER: _builtins.int
+    RETIRING_PORTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1275,6 +1277,14 @@ class Service(_message.Message):
     def pod_metadata(self) -> Global___PodMetadata:
         """the relabeling of a stored Pod; its tasks get it"""
 
+    @_builtins.property
+    def retirement(self) -> Global___Retirement:
+        """set while its removal waits for its stack's deployment to succeed"""
+
+    @_builtins.property
+    def retiring_ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortConfig]:
+        """earlier ports, which serve until that has succeeded"""
+
     def __init__(
         self,
         *,
@@ -1315,14 +1325,90 @@ class Service(_message.Message):
         loopback_ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
         pod_metadata: Global___PodMetadata | None = ...,
         orphaned: _builtins.bool = ...,
+        retirement: Global___Retirement | None = ...,
+        retiring_ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
+
+@_typing.final
+class Retirement(_message.Message):
+    """The state of a service that its stack's file no longer has."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class SuccessorsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    CLAIMS_FIELD_NUMBER: _builtins.int
+    SHARER_IDS_FIELD_NUMBER: _builtins.int
+    SUCCESSORS_FIELD_NUMBER: _builtins.int
+    STOPPED_FIELD_NUMBER: _builtins.int
+    REPLACED_FIELD_NUMBER: _builtins.int
+    OBSTACLE_FIELD_NUMBER: _builtins.int
+    NETWORK_IDS_FIELD_NUMBER: _builtins.int
+    stopped: _builtins.bool
+    """it runs no tasks, so that its successors can"""
+    replaced: _builtins.bool
+    """a successor may have changed its data, so it never starts again"""
+    obstacle: _builtins.str
+    """why it does not stop for a successor that waits"""
+    @_builtins.property
+    def claims(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What it cannot use at the same time as a successor: written data, host ports, static addresses."""
+
+    @_builtins.property
+    def sharer_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """services that used those beside it before; never successors"""
+
+    @_builtins.property
+    def successors(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """id -> spec_version, of the services that it has to stop for"""
+
+    @_builtins.property
+    def network_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """removed with it, unless they are in use again"""
+
+    def __init__(
+        self,
+        *,
+        claims: _abc.Iterable[_builtins.str] | None = ...,
+        sharer_ids: _abc.Iterable[_builtins.str] | None = ...,
+        successors: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        stopped: _builtins.bool = ...,
+        replaced: _builtins.bool = ...,
+        obstacle: _builtins.str = ...,
+        network_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claims", b"claims", "network_ids", b"network_ids", "obstacle", b"obstacle", "replaced", b"replaced", "sharer_ids", b"sharer_ids", "stopped", b"stopped", "successors", b"successors"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Retirement: _TypeAlias = Retirement  # noqa: Y015
 
 @_typing.final
 class DependencyStatus(_message.Message):
@@ -3375,6 +3461,8 @@ class Route(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     STACK_ID_FIELD_NUMBER: _builtins.int
     MADE_FROM_FIELD_NUMBER: _builtins.int
+    RETIRING_FIELD_NUMBER: _builtins.int
+    PREVIOUS_BACKENDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3382,8 +3470,16 @@ class Route(_message.Message):
     stack_id: _builtins.str
     made_from: _builtins.str
     """the service whose labels define it"""
+    retiring: _builtins.bool
+    """its stack's file no longer has it; removed when the deployment has succeeded"""
     @_builtins.property
     def spec(self) -> _http_pb2.RouteSpec: ...
+    @_builtins.property
+    def previous_backends(self) -> _containers.RepeatedCompositeFieldContainer[_http_pb2.RouteBackend]:
+        """Where its requests went before, newest first. They reach tasks of an earlier version that lack
+        the current port, and other services while no current backend has a task.
+        """
+
     def __init__(
         self,
         *,
@@ -3394,10 +3490,12 @@ class Route(_message.Message):
         spec: _http_pb2.RouteSpec | None = ...,
         stack_id: _builtins.str = ...,
         made_from: _builtins.str = ...,
+        retiring: _builtins.bool = ...,
+        previous_backends: _abc.Iterable[_http_pb2.RouteBackend] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "previous_backends", b"previous_backends", "retiring", b"retiring", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

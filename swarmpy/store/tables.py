@@ -154,6 +154,12 @@ SCHEMAS: tuple[Schema, ...] = (
             "published": lambda service: {
                 str(port.published) for port in (*service.ports, *service.spec.endpoint.ports)
             },
+            "retiring_in": lambda service: (
+                _STACK(service)
+                if (service.HasField("retirement") or service.retiring_ports)
+                and not service.removing
+                else ()
+            ),
         },
     ),
     Schema(

@@ -16,6 +16,7 @@ from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, RELEASES, environment_for, release_tree
 
 SAFE_TO_IGNORE = {
+    "DeployStackRequest.remove_now": "it always removes at once",
     "ListVolumesRequest.host_paths": "such a manager has no records of host paths",
     "RolloutStatus.unplaceable": "it stops the old task first, as it always did",
     "RolloutStatus.unplaceable_since_ms": "as above",

@@ -152,6 +152,13 @@ DATA_LOCATIONS: Final = _register(
         "VolumeBinding.VOLUME_BINDING_DISPOSABLE",
     ),
 )  # fmt: skip
+DEFERRED_REMOVAL: Final = _register(
+    "deferred-removal",
+    "keep a service, port or route until a deployment has succeeded",
+    fields=(
+        "Service.retirement", "Service.retiring_ports", "Route.retiring", "Route.previous_backends",
+    ),
+)  # fmt: skip
 DEVICE_NODES: Final = _register(
     "device-nodes", "look for a device", fields=("ContainerSpec.device_node_ids",)
 )

@@ -8,10 +8,12 @@ from typing import TypeAlias
 
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.volumes import NO_AFFINITY, VolumeAffinity
+from swarmpy.pb.http_pb2 import RouteBackend
 from swarmpy.pb.objects_pb2 import (
     DependencyStatus,
     JobStatus,
     NetworkAddress,
+    Retirement,
     RevisionOutcome,
     RolloutStatus,
     Service,
@@ -210,6 +212,29 @@ class RemoveService:
 
 
 @dataclass(frozen=True, slots=True)
+class SetRetirement:
+    """Change the state of a service whose removal waits for its stack's deployment."""
+
+    service_id: str
+    retirement: Retirement
+
+
+@dataclass(frozen=True, slots=True)
+class CloseRetiringPorts:
+    """Stop serving the ports that a service's spec no longer has."""
+
+    service_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class SetPreviousBackends:
+    """Replace the backends that a route falls back to."""
+
+    route_id: str
+    backends: tuple[RouteBackend, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class CreateRun:
     """Create a run of a cron job. Its id is empty and is generated when the action is applied.
 
@@ -382,6 +407,9 @@ Action: TypeAlias = (
     | SetDependencyStatus
     | SetAwaitedToCompletion
     | RemoveService
+    | SetRetirement
+    | CloseRetiringPorts
+    | SetPreviousBackends
     | CreateRun
     | RecordSchedule
     | RemoveVolume

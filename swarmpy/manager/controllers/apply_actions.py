@@ -23,6 +23,7 @@ from swarmpy.core.model.actions import (
     AllocateVxlanId,
     AssignTask,
     BindVolume,
+    CloseRetiringPorts,
     CreateRun,
     CreateTask,
     DeleteRow,
@@ -41,7 +42,9 @@ from swarmpy.core.model.actions import (
     SetMaintenance,
     SetNeedsSnapshots,
     SetPendingReason,
+    SetPreviousBackends,
     SetReplicas,
+    SetRetirement,
     SetRevisionOutcome,
     SetRollout,
     SetVolumeCopies,
@@ -245,6 +248,8 @@ def apply_actions(  # noqa: C901  # one case per group of actions
                 | SetVolumeStandby()
             ):
                 _edit_volume(tx, action)
+            case SetRetirement() | CloseRetiringPorts() | SetPreviousBackends():
+                _edit_retiring(tx, action)
             case DeleteTask() | DeleteRow():
                 _delete(tx, action)
             case (
@@ -314,6 +319,22 @@ def _delete(tx: Transaction, action: DeleteTask | DeleteRow) -> None:
         tx.tasks.delete(action.task_id)
     else:
         tx.table(action.table).delete(action.row_id)
+
+
+def _edit_retiring(
+    tx: Transaction, action: SetRetirement | CloseRetiringPorts | SetPreviousBackends
+) -> None:
+    match action:
+        case SetRetirement(service_id, retirement):
+            with tx.services.edit(service_id) as service:
+                service.retirement.CopyFrom(retirement)
+        case CloseRetiringPorts(service_id):
+            with tx.services.edit(service_id) as service:
+                del service.retiring_ports[:]
+        case SetPreviousBackends(route_id, backends):
+            with tx.routes.edit(route_id) as route:
+                del route.previous_backends[:]
+                route.previous_backends.extend(backends)
 
 
 def _extend_drain(tx: Transaction, task: Task, desired_state: int) -> None:
