@@ -3,7 +3,8 @@
 A routing mesh port listens on every node, so nothing else in the swarm may publish it. A host port
 listens only where its tasks run, so services may share one; the scheduler keeps their tasks on
 different nodes. A routed port is not published. A service holds its ports until it is deleted.
-A loopback port conflicts with nothing here, because each node decides who gets it.
+A loopback port conflicts with nothing here, because each node decides who gets it. A retiring port
+is held for its stack: only another service of that stack may publish it too.
 """
 
 from __future__ import annotations
@@ -36,6 +37,8 @@ class PortHolder(NamedTuple):
     """The address that it listens on, or "" for all addresses."""
     is_loopback: bool = False
     """Such a port is only excluded from the dynamic ports."""
+    stack_id: str = ""
+    is_retiring: bool = False
 
 
 PortHolders: TypeAlias = dict[PortKey, list[PortHolder]]
@@ -62,7 +65,8 @@ def holders_of(services: Iterable[Service], balancers: Iterable[LoadBalancer] = 
 def _holder(service: Service, port: PortConfig) -> PortHolder:
     description = f"service {service.spec.name}"
     on_host = port.mode == PUBLISH_MODE_HOST
-    return PortHolder(service.id, description, on_host, port.address)
+    holder = PortHolder(service.id, description, on_host, port.address, stack_id=service.stack_id)
+    return holder._replace(is_retiring=True) if service.HasField("retirement") else holder
 
 
 def _held(
@@ -72,6 +76,8 @@ def _held(
         yield _key(port), _holder(service, port)
     for port in loopback:
         yield _key(port), _holder(service, port)._replace(is_loopback=True)
+    for port in service.retiring_ports:
+        yield _key(port), _holder(service, port)._replace(is_retiring=True)
 
 
 def allocate_ports(
@@ -107,6 +113,11 @@ def set_ports(service: Service, allocated: AllocatePorts) -> None:
     service.loopback_ports.extend(allocated.loopback_ports)
     service.ports_allocated = not allocated.error
     service.allocation_error = allocated.error
+
+
+def dropped_ports(held: Iterable[PortConfig], requested: Sequence[PortConfig]) -> list[PortConfig]:
+    """Return the allocated ports that satisfy none of the requested ones."""
+    return [port for port in held if not any(_satisfies(port, one) for one in requested)]
 
 
 def _satisfy(ports: Sequence[PortConfig], requested: Sequence[PortConfig]) -> bool:
@@ -168,6 +179,7 @@ def conflicting_holder(
         if (
             holder.owner_id != requester.owner_id
             and not holder.is_loopback
+            and not (holder.is_retiring and holder.stack_id == requester.stack_id)
             and not (requester.on_host and holder.on_host)
             and addresses_overlap(requester.address, holder.address)
         ):
@@ -229,7 +241,7 @@ def _key(port: PortConfig) -> PortKey:
 
 def _hold(service: Service, allocated: AllocatePorts, holders: PortHolders) -> None:
     """Replace the service's entries in `holders` with these ports."""
-    for key in {_key(port) for port in (*service.ports, *service.loopback_ports)}:
+    for key in {key for key, _ in _held(service, service.ports, service.loopback_ports)}:
         holders[key] = [holder for holder in holders[key] if holder.owner_id != service.id]
     for key, holder in _held(service, allocated.ports, allocated.loopback_ports):
         add_holder(holders, key, holder)

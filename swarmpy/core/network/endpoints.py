@@ -56,6 +56,11 @@ def copy_with(
     return copy
 
 
+def with_backends(frontend: Frontend, backends: Iterable[Backend]) -> Frontend:
+    """Return a copy of a frontend with other backends."""
+    return Frontend(port=frontend.port, backends=backends, retiring=frontend.retiring)
+
+
 def service_endpoints(
     service: Service,
     tasks: Collection[Task],
@@ -71,22 +76,10 @@ def service_endpoints(
     """
     live = reachable_tasks(filter(is_serving, tasks), nodes)
     unready = reachable_tasks(filter(has_started_unready, tasks), nodes)
-    frontends = [
-        Frontend(
-            port=port,
-            backends=[
-                backend
-                for task in live
-                for backend in backends_of(task, port.protocol, port.target, nodes)
-            ],
-        )
-        for port in service.ports
-        if _is_cluster_wide(port)
-    ]
     return ServiceEndpoints(
         id=service.id,
         name=service.spec.name,
-        frontends=frontends,
+        frontends=_frontends(service, live, nodes),
         stack=stack,
         networks=_networks(service, live, find_network, stack),
         members=members_of(live, nodes),
@@ -98,6 +91,49 @@ def service_endpoints(
             task.id for task in tasks if task.status.state == TASK_STATE_ORPHANED and task.volumes
         ),
     )
+
+
+def _frontends(
+    service: Service, live: Collection[Task], nodes: Mapping[str, Node]
+) -> Iterator[Frontend]:
+    """Yield the current ports, the retiring ones, and for routes those of other versions."""
+    targets = _targets(service.ports)
+    outdated = {task.id: task for task in live if task.ports and _targets(task.ports) != targets}
+    is_leaving = service.removing or service.HasField("retirement")
+    for ports, is_retiring in ((service.ports, is_leaving), (service.retiring_ports, True)):
+        for port in filter(is_cluster_wide, ports):
+            frontend = Frontend(port=port, retiring=is_retiring)
+            for task in live:
+                target = _own_target(port, task, service) if task.id in outdated else port.target
+                frontend.backends.extend(backends_of(task, port.protocol, target, nodes))
+            yield frontend
+    routed: dict[tuple[str, Protocol.ValueType, int], list[Backend]] = {}
+    for task in outdated.values():
+        for port in filter(is_cluster_wide, task.ports):
+            backends = routed.setdefault((port.name, port.protocol, port.target), [])
+            backends += backends_of(task, port.protocol, port.target, nodes)
+    for (name, protocol, target), backends in routed.items():
+        port = PortConfig(name=name, protocol=protocol, target=target, mode=PUBLISH_MODE_ROUTED)
+        yield Frontend(port=port, backends=backends, retiring=True)
+
+
+def _targets(ports: Iterable[PortConfig]) -> set[tuple[int, int]]:
+    return {(port.protocol, port.target) for port in ports}
+
+
+def _own_target(port: PortConfig, task: Task, service: Service) -> int:
+    """Return the container port to which a published port leads in a task's own version.
+
+    A task is not replaced when only a published number changes, so it may not know that number.
+    """
+    own = _targets(task.ports)
+    found = (
+        other.target
+        for other in (*task.ports, *service.retiring_ports)
+        if (other.protocol, other.published) == (port.protocol, port.published)
+        and (other.protocol, other.target) in own
+    )
+    return next(found, port.target) if port.published else port.target
 
 
 def _canary_split(service: Service, live: Iterable[Task]) -> CanarySplit | None:
@@ -119,9 +155,7 @@ def without_canary_tasks(endpoints: ServiceEndpoints) -> ServiceEndpoints:
     old = set(endpoints.canary.old_task_ids)
     members = [member for member in endpoints.members if member.task_id in old]
     frontends = [
-        Frontend(
-            port=frontend.port, backends=[one for one in frontend.backends if one.task_id in old]
-        )
+        with_backends(frontend, (one for one in frontend.backends if one.task_id in old))
         for frontend in endpoints.frontends
     ]
     if not members and not any(frontend.backends for frontend in frontends):
@@ -148,10 +182,11 @@ def member_of(task: Task, node: Node | None = None) -> ServiceMember:
 
 def is_sent_to_all_nodes(service: Service) -> bool:
     """Return whether every node serves a port of the service or may have a route to it."""
-    return any(_is_cluster_wide(port) for port in service.ports)
+    return bool(service.retiring_ports) or any(map(is_cluster_wide, service.ports))
 
 
-def _is_cluster_wide(port: PortConfig) -> bool:
+def is_cluster_wide(port: PortConfig) -> bool:
+    """Return whether a port belongs to the routing mesh or is open to routes."""
     is_published = port.mode == PUBLISH_MODE_MESH and bool(port.published)
     return is_published or port.mode == PUBLISH_MODE_ROUTED
 

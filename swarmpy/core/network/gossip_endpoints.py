@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from swarmpy.core.model.task import is_serving
-from swarmpy.core.network.endpoints import copy_with
-from swarmpy.pb.dispatcher_pb2 import Backend, Frontend, ServiceEndpoints, ServiceMember
+from swarmpy.core.network.endpoints import copy_with, with_backends
+from swarmpy.pb.dispatcher_pb2 import Backend, ServiceEndpoints, ServiceMember
 from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY, GossipEndpoint
 from swarmpy.pb.objects_pb2 import NetworkAddress, Task
 from swarmpy.pb.types_pb2 import PortConfig
@@ -90,7 +90,7 @@ def _apply_to_service(
             if _is_alive(backend, gossiped)
         ]
         backends.extend(_backends(frontend.port, new, gossiped))
-        frontends.append(Frontend(port=frontend.port, backends=backends or frontend.backends))
+        frontends.append(with_backends(frontend, backends or frontend.backends))
     members = [member for member in balancer.members if _keeps_member(member, balancer, gossiped)]
     members.extend(_members(new))
     return copy_with(balancer, frontends=frontends, members=members or balancer.members)

@@ -84,6 +84,8 @@ class RoutingTable:
     """Addresses of the nodes that accept tunnelled traffic with client addresses preserved."""
     held: frozenset[Listener | Vip | VirtualPort] = frozenset()
     """Entries without endpoints at which new TCP connections wait, until a later table decides."""
+    retiring: frozenset[Listener] = frozenset()
+    """Listeners that another service may take over. Set only in the table of a single service."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +138,7 @@ class RoutingTableBuilder:
 def routing_table(
     balancers: Iterable[ServiceEndpoints], local_node: LocalNode = NO_NODE
 ) -> RoutingTable:
-    """Return a node's routing table. If two services claim a port, the smaller id wins."""
+    """Return a node's routing table. `_precedence` decides between two claims of a port."""
     return RoutingTableBuilder().next({service.id: service for service in balancers}, local_node)
 
 
@@ -159,10 +161,11 @@ def _merge(by_id: Mapping[str, RoutingTable]) -> RoutingTable:
     ports: dict[VirtualPort, tuple[tuple[str, int], ...]] = {}
     owner: dict[Listener, RoutingTable] = {}
     for part in parts:
-        endpoints.update(part.endpoints)
         virtual.update(part.virtual)
         ports.update(part.ports)
-        owner.update(dict.fromkeys(part.endpoints, part))
+        for key, found in part.endpoints.items():
+            if key not in owner or _precedence(part, key) >= _precedence(owner[key], key):
+                endpoints[key], owner[key] = found, part
     return RoutingTable(
         endpoints,
         virtual,
@@ -178,6 +181,11 @@ def _merge(by_id: Mapping[str, RoutingTable]) -> RoutingTable:
             if not isinstance(key, Listener) or owner[key] is part
         ),
     )
+
+
+def _precedence(part: RoutingTable, key: Listener) -> tuple[bool, bool, bool]:
+    """A retiring port serves until its successor can. Among equals, the smaller id wins."""
+    return bool(part.endpoints[key]), key in part.held, key not in part.retiring
 
 
 def _service_table(_id: str, balancer: ServiceEndpoints, local_node: LocalNode) -> RoutingTable:
@@ -205,6 +213,7 @@ def _service_table(_id: str, balancer: ServiceEndpoints, local_node: LocalNode) 
         frozenset(key for key, frontend in frontends.items() if frontend.port.proxy_protocol),
         frozenset(key for key, frontend in frontends.items() if frontend.port.snat),
         held=frozenset(_held(balancer, frontends, virtual) if balancer.hold_s else ()),
+        retiring=frozenset(key for key, frontend in frontends.items() if frontend.retiring),
     )
 
 

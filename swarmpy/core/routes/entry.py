@@ -92,20 +92,36 @@ def _to_tls(route: HttpRoute) -> HttpRoute | None:
 def _pools(
     route: Route, services: Mapping[str, ServiceEndpoints], node_id: str
 ) -> Iterator[tuple[UpstreamPool, int]]:
-    """Yield each pool of a route with its weight."""
+    """Yield each pool of a route with its weight. Previous services serve if no other can."""
+    found = _weighted_pools(route, weighted_backends(route.spec.backends), services, node_id)
+    if route.previous_backends and not any(pool.upstreams for pool, _ in found):
+        seen = {one.service for one in route.spec.backends}
+        for backend in route.previous_backends:
+            if backend.service not in seen:
+                seen.add(backend.service)
+                found += _weighted_pools(route, [(backend, backend.weight or 1)], services, node_id)
+        found = [one for one in found if one[0].upstreams or one[0].hold] or found
+    with_upstreams = [one for one in found if one[0].upstreams]
+    yield from with_upstreams or found
+
+
+def _weighted_pools(
+    route: Route,
+    weighted: Sequence[tuple[RouteBackend, int]],
+    services: Mapping[str, ServiceEndpoints],
+    node_id: str,
+) -> list[tuple[UpstreamPool, int]]:
     backends = [
         (backend, services[backend.service], weight)
-        for backend, weight in weighted_backends(route.spec.backends)
+        for backend, weight in weighted
         if backend.service in services
     ]
     has_canary = any(endpoints.HasField("canary") for _, endpoints, _ in backends)
-    found = [
+    return [
         (pool, weight * percent if has_canary else weight)
         for backend, endpoints, weight in backends
         for pool, percent in _versions(route, backend, endpoints, node_id)
     ]
-    with_upstreams = [one for one in found if one[0].upstreams]
-    yield from with_upstreams or found
 
 
 def _versions(
@@ -138,17 +154,24 @@ def _pool(
 ) -> UpstreamPool:
     """Return the pool for one service port. During a canary, it has the old or the new tasks.
 
-    Routes without a policy share the pool, and therefore its upstream statistics.
+    A task that lacks the port is reached at one of the route's previous ports. Routes without such
+    tasks and without a policy share the pool, and therefore its upstream statistics.
     """
     port = (backend.port_name or str(backend.port)) + (POOL_SUFFIX if is_canary else "")
-    upstreams = _upstreams(endpoints, backend, node_id)
-    if endpoints.HasField("canary"):
-        old = set(endpoints.canary.old_task_ids)
-        upstreams = (one for one in upstreams if (one.task_id not in old) == is_canary)
+    upstreams = [*_upstreams(endpoints, backend, node_id)]
+    own_count = len(upstreams)
+    for previous in route.previous_backends:
+        if previous.service == backend.service:
+            known = {one.task_id for one in upstreams}
+            others = _upstreams(endpoints, previous, node_id)
+            upstreams += (one for one in others if one.task_id not in known)
     pool_id = f"{endpoints.id}:{port}"
     has_policy = route.spec.HasField("policy")
-    if has_policy:
+    if has_policy or len(upstreams) > own_count:
         pool_id += f"@{route.id}"
+    if endpoints.HasField("canary"):
+        old = set(endpoints.canary.old_task_ids)
+        upstreams = [one for one in upstreams if (one.task_id not in old) == is_canary]
     return UpstreamPool(
         id=pool_id,
         name=f"{endpoints.name}:{port}",
@@ -177,9 +200,11 @@ def _upstreams(
         port = frontend.port
         if port.name != wanted.port_name if wanted.port_name else port.target != wanted.port:
             continue
+        is_mapped = endpoints.HasField("balancer")
         for backend in frontend.backends:
             upstream = _upstream(backend, node_id)
-            if upstream.id not in seen:
+            # Behind a published port, a task of another version may have another target.
+            if (is_mapped or backend.target in {0, port.target}) and upstream.id not in seen:
                 seen.add(upstream.id)
                 yield upstream
 

@@ -33,7 +33,8 @@ def route_problems(route: Route, rivals: Iterable[Route], find: TargetLookup) ->
 
     `rivals` are the routes that share one of its `match_keys`, including the route itself.
     """
-    return [*_unusable_backends(route, find), *_shadowed_matches(route, rivals)]
+    unusable = () if route.retiring else _unusable_backends(route, find)
+    return [*unusable, *_shadowed_matches(route, rivals)]
 
 
 def endpoint_problems(
@@ -83,7 +84,11 @@ def _unusable_backends(route: Route, find: TargetLookup) -> Iterator[str]:
             if target is None:
                 yield f"{subject}points to {backend.service}, which does not exist"
             elif problem := _backend_problem(backend, target):
-                yield subject + problem
+                previous = (
+                    one for one in route.previous_backends if one.service == backend.service
+                )
+                if subject or all(_backend_problem(one, target) for one in previous):
+                    yield subject + problem
 
 
 def _backend_problem(backend: RouteBackend, target: Service | LoadBalancer) -> str:

@@ -124,7 +124,8 @@ class TableBuilder:
 
 
 def _service_names(route: Route) -> set[str]:
-    return {backend.service for backend in [*route.spec.backends, *auth_backends(route.spec)]}
+    backends = [*route.spec.backends, *route.previous_backends, *auth_backends(route.spec)]
+    return {backend.service for backend in backends}
 
 
 def ingress_table(
