@@ -477,7 +477,7 @@ async def test_a_new_service_starts_only_after_the_departing_writer_has_stopped(
     await scene.apply(user(source, "postgres"), *[stays] * (kind == "handover"), wait_s=10)
     assert old.id in scene.runtime(old.node_id).running()
     [waiting] = (task for task in scene.view.tasks if task.service_name == "s_postgres")
-    assert "s_db.1 to stop" in waiting.pending_reason
+    assert f"{'s_db.1' if kind == 'handover' else 's_db'} to stop" in waiting.pending_reason
     await scene.swarm.run_for(30)
     assert len(scene.tasks("postgres")) == 1
 

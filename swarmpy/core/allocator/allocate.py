@@ -55,6 +55,8 @@ class AllocatorInput:
     may omit the fully allocated ones.
     """
     reserved_ports: ReservedPorts = ALWAYS_RESERVED
+    wait_reason: Callable[[Task], str] = lambda _task: ""
+    """Returns why a new task waits for a retiring service or for its successor."""
 
 
 def allocate(state: AllocatorInput) -> Iterator[Action]:
@@ -101,7 +103,7 @@ def allocate(state: AllocatorInput) -> Iterator[Action]:
             {node.id: node for node in state.nodes},
         )
     )
-    yield from allocate_tasks(state.new_tasks, networks, affinities, addresses)
+    yield from allocate_tasks(state.new_tasks, networks, affinities, addresses, state.wait_reason)
 
 
 def _used_subnets(tasks: Iterable[Task]) -> set[str]:

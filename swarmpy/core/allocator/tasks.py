@@ -6,7 +6,7 @@ them.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 
 from swarmpy.core.allocator.addresses import AddressPool, HeldAddresses
 from swarmpy.core.allocator.holdings import Holdings
@@ -15,6 +15,7 @@ from swarmpy.core.allocator.vxlan_ids import needs_vxlan_id, no_vxlan_id_message
 from swarmpy.core.model.actions import Action, AllocateTask, SetPendingReason
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.volumes import VolumeAffinity
 from swarmpy.core.network.kubernetes_service import service_address
 from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.core.storage.affinity import VolumeAffinityResolver
@@ -106,13 +107,15 @@ def allocate_tasks(
     networks: NetworkIndex,
     affinities: VolumeAffinityResolver,
     addresses: AddressPools,
+    wait_reason: Callable[[Task], str] = lambda _task: "",
 ) -> Iterator[Action]:
     """Yield the actions for each NEW task that still occupies its slot."""
     reported: set[str] = set()
     for task in new_tasks:
         if not occupies_slot(task):
             continue
-        affinity = affinities.resolve(task)
+        waiting = wait_reason(task)
+        affinity = VolumeAffinity(conflict=waiting) if waiting else affinities.resolve(task)
         reason = (
             affinity.conflict
             or networks.unavailable_reason(task)

@@ -144,8 +144,9 @@ def _initial_state(task: Task) -> TaskState.ValueType:
 
 
 def can_create_tasks(service: Service) -> bool:
-    """Return whether the service is not being removed and its ports are allocated."""
-    return not service.removing and (not requests_ports(service) or is_allocated(service))
+    """Return whether the service is neither removed nor stopped, and its ports are allocated."""
+    is_leaving = service.removing or service.retirement.stopped
+    return not is_leaving and (not requests_ports(service) or is_allocated(service))
 
 
 def is_current(service: Service, task: Task) -> bool:

@@ -14,6 +14,7 @@ from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.errors import InUse
 from swarmpy.manager.api import cron_jobs
+from swarmpy.manager.api.deferred_removal import Deferral
 from swarmpy.manager.api.file_versions import update_followers
 from swarmpy.manager.api.service_changes import (
     init_service,
@@ -90,12 +91,14 @@ class StackChanges:
         digests: Mapping[str, str] = NO_DIGESTS,
         *,
         is_rollback: bool = False,
+        defer_removal: bool = False,
     ) -> StackPlan:
         """Write the changes that make the stack match `spec`, and return the plan. Raises as
         `plan`.
 
         `digests` maps images to the digests that the services are to run. With `is_rollback`, no
-        migration runs and no service waits for its dependencies.
+        migration runs and no service waits for its dependencies. With `defer_removal`, the
+        services, ports and routes that `spec` lacks stay until the newest revision has succeeded.
         """
         validate_route_certificates(self.tx.view, spec, self.ctx.clock.now())
         planned = self._plan(spec, stack_id, pruning)
@@ -107,7 +110,9 @@ class StackChanges:
         planned = with_digests(planned, stored, tasks_of, digests)
         if not is_rollback:
             planned = with_migrations(planned, stored, tasks_of)
-        _write(self.ctx, self.tx, planned, stack_id, self.reason, digests)
+        deferral = Deferral(self.tx, spec, stack_id, planned, is_wanted=defer_removal)
+        _write(self.ctx, self.tx, deferral.immediate, stack_id, self.reason, digests)
+        deferral.write(self.ctx.ids)
         update_followers(self.ctx, self.tx, [*planned.create_configs, *planned.create_secrets])
         _order(self.tx, spec, [*stored, *planned.create_services], is_rollback=is_rollback)
         return planned

@@ -23,10 +23,12 @@ from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import is_terminated, occupies_slot
 from swarmpy.core.model.volumes import may_have_data, needs_snapshots, volume_uses
 from swarmpy.core.scheduler.place import is_pending
+from swarmpy.core.stack.retirement import wait_reason
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.controllers.retirement import handovers
 from swarmpy.manager.queries.selectors import reserved_ports
 from swarmpy.manager.storage.locator import awaits_location
 from swarmpy.manager.storage.users import workloads_mounting
@@ -132,6 +134,7 @@ class Allocator(Controller):
             stranded_tasks=_stranded_tasks(view),
             holdings=self._holdings,
             reserved_ports=reserved_ports(view),
+            wait_reason=partial(wait_reason, list(handovers(view))),
         )
         outdated = list(_outdated_needs(view)) if self._standbys_changed else []
         self._standbys_changed = bool(outdated)
@@ -202,7 +205,9 @@ def _releases_allocation(old: Task | None, new: Task | None) -> bool:
         return False
     if new is None or is_terminated(new):
         return not is_terminated(old) and (
-            bool(old.addresses) or old.status.state == TASK_STATE_PENDING or may_have_data(old)
+            bool(old.addresses or old.ports or old.spec.networks)
+            or old.status.state == TASK_STATE_PENDING
+            or may_have_data(old)
         )
     # Other tasks may be waiting to learn which node this task binds a volume to.
     if new.pending_reason and not old.pending_reason and may_have_data(new):

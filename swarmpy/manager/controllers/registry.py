@@ -26,6 +26,7 @@ from swarmpy.manager.controllers.orchestrators import (
     StatefulController,
 )
 from swarmpy.manager.controllers.reaper import StackReaper, TaskReaper, VolumeController
+from swarmpy.manager.controllers.retirement import RetirementController
 from swarmpy.manager.controllers.routes import RouteController
 from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.manager.controllers.stack_outcomes import StackOutcomeController
@@ -59,6 +60,7 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     TaskReaper,
     StackReaper,
     StackOutcomeController,
+    RetirementController,
     VolumeController,
     DataLocator,
     AnonymousVolumeController,

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import filterfalse
 
 from swarmpy.core.model.kubernetes_index import ENDPOINT_KINDS
 from swarmpy.core.model.kubernetes_object import TABLE
 from swarmpy.core.model.labels import label_strings
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.task import is_running
+from swarmpy.core.model.task import is_running, should_run
 from swarmpy.core.network.balancer import balancer_endpoints, receives_traffic
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
 from swarmpy.core.network.gossip_endpoints import tasks_of
@@ -103,6 +104,8 @@ class Balancers:
             if old is None or new is None or old.spec != new.spec:
                 stack = view.services.by("stack_id", (new or old).stack_id)
                 named.update(row.id for row in stack if row.id in self._awaiting_peers)
+        for _, _, old, new in changes_of(commits, "services"):
+            named.update(key for row in (old, new) if row for key in row.retirement.successors)
         named.update(self._manual_ids(view, commits, tasks))
         return {*named, *_routing_to(view, filter(None, tasks), self._without_tasks)}
 
@@ -213,7 +216,15 @@ def _longest_hold_s(view: View, tasks: Iterable[Task]) -> float:
     for task in tasks:
         by_service.setdefault(task.service_id, []).append(task)
     services = filter(None, map(view.services.find, by_service))
-    return max((hold_s(service, by_service[service.id]) for service in services), default=0.0)
+    holds = (hold_s(row, [*by_service[row.id], *_replaced_tasks(view, row)]) for row in services)
+    return max(holds, default=0.0)
+
+
+def _replaced_tasks(view: View, service: Service) -> Iterator[Task]:
+    """Yield the tasks of the services that have stopped for this one, as in a stop-first update."""
+    for row in view.services.by("retiring_in", service.stack_id):
+        if row.retirement.stopped and service.id in row.retirement.successors:
+            yield from filterfalse(should_run, view.tasks.by("service_id", row.id))
 
 
 def _routing_to(view: View, rows: Iterable[Task], without_tasks: Collection[str]) -> Iterator[str]:

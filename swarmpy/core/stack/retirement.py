@@ -1,0 +1,270 @@
+"""Decides what a service does between its removal from a file and the success of that deployment.
+
+Such a service is retiring. It keeps serving, and is removed when the stack's newest revision has
+succeeded. It stops earlier only for a successor: a task that needs its data, a host port, a static
+address or its reserved resources.
+
+    retiring    serves │ stops │                        │ starts again
+    successor    waits │ waits │ cannot start ── failed │ waits for the next deployment
+
+`handover_steps` decides whose turn it is. Data safety does not depend on its timing, because the
+allocator asks `wait_reason` before it lets any task of either side go to the scheduler.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import TypeAlias
+
+from swarmpy.core.model.actions import (
+    Action,
+    AssignTask,
+    SetDesiredState,
+    SetPendingReason,
+    SetRetirement,
+)
+from swarmpy.core.model.events import port_name, service_event
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.task import (
+    has_node,
+    is_live,
+    is_serving,
+    is_unschedulable,
+    occupies_slot,
+)
+from swarmpy.core.model.volumes import VolumeLookup, mount_sources
+from swarmpy.core.scheduler.place import Placement
+from swarmpy.core.storage.model import Location, data_of, written_keys
+from swarmpy.core.storage.writers import shared_source
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    Node,
+    Retirement,
+    Service,
+    StackRevision,
+    Task,
+)
+from swarmpy.pb.specs_pb2 import TaskSpec
+from swarmpy.pb.types_pb2 import (
+    FAILURE_ACTION_ROLLBACK,
+    PUBLISH_MODE_HOST,
+    TASK_STATE_FAILED,
+    TASK_STATE_NEW,
+    TASK_STATE_ORPHANED,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
+    PortConfig,
+)
+
+RETURN_WITHIN_MS = 300_000
+"""How long after a failed deployment a successor's crash is attributed to its version."""
+
+TryPlacement: TypeAlias = Callable[[Task, Iterable[str]], Placement | None]
+"""Returns where a task would go if the services with these ids had no tasks."""
+
+
+def claims_of(spec: TaskSpec, ports: Iterable[PortConfig], find: VolumeLookup) -> set[str]:
+    """Return what a task cannot share with a successor. Each is also its name in messages."""
+    claims = written_keys(spec, find)
+    claims.update(f"address {one.address}" for one in spec.networks if one.address)
+    on_host = (port for port in ports if port.mode == PUBLISH_MODE_HOST and port.published)
+    return claims | {f"port {port_name(port.protocol, port.published)}" for port in on_host}
+
+
+def needed_claim(
+    retirement: Retirement, spec: TaskSpec, ports: Sequence[PortConfig], find: VolumeLookup
+) -> str:
+    """Return a claim of a retiring service that a task needs, or ""."""
+    if not retirement.claims:
+        return ""
+    needs = claims_of(spec, (), find)
+    needs.update(one.key for one in data_of(spec, find) if one.location is not Location.NOWHERE)
+    needs.update(f"port {port_name(port.protocol, port.published)}" for port in ports)
+    return shared_source(retirement.claims, needs - {""})
+
+
+def stays_during_rollout(service: Service) -> bool:
+    """Return whether a retiring service surely runs until the new tasks have been placed."""
+    has_reservations = service.spec.task.reservations.ByteSize()
+    return service.HasField("retirement") and not (
+        service.retirement.successors or has_reservations
+    )
+
+
+def may_have_started(task: Task) -> bool:
+    """Return False only if none of a task's containers has run, as far as the managers know."""
+    status = task.status
+    unknown_or_running = {TASK_STATE_STARTING, TASK_STATE_RUNNING, TASK_STATE_ORPHANED}
+    return status.state in unknown_or_running or bool(
+        status.started_at_ms
+        or status.exited
+        or status.ports
+        or any(one.started_at_ms or one.exited for one in status.containers)
+    )
+
+
+@dataclass(frozen=True)
+class Handover:
+    """A retiring service and the rest of its stack."""
+
+    service: Service
+    stack: Mapping[str, Service]
+    """The stack's services by id."""
+    tasks_of: Callable[[str], Sequence[Task]]
+    find: VolumeLookup
+    find_node: Callable[[str], Node | None]
+
+    @cached_property
+    def tasks(self) -> Sequence[Task]:
+        return self.tasks_of(self.service.id)
+
+    @cached_property
+    def has_stopped(self) -> bool:
+        """A task on a node that is down is left to `DepartingWriters`."""
+        live = filter(_is_admitted, self.tasks)
+        return self.service.retirement.stopped and all(
+            has_node(task) and is_down(self.find_node(task.node_id)) for task in live
+        )
+
+    @cached_property
+    def others(self) -> list[Task]:
+        """The tasks of the services that stay."""
+        staying = (row for row in self.stack.values() if not row.HasField("retirement"))
+        return [task for row in staying for task in self.tasks_of(row.id)]
+
+    @cached_property
+    def successors(self) -> list[Task]:
+        """Including history."""
+        return [task for task in self.others if self.contested(task)]
+
+    @cached_property
+    def admitted(self) -> list[Task]:
+        """The successors that the allocator has let pass, and that may still run."""
+        allocated = (x for x in self.successors if x.spec.networks or any(mount_sources(x.spec)))
+        return [task for task in allocated if _is_admitted(task)]
+
+    @cached_property
+    def is_replaced(self) -> bool:
+        """Whether a successor may have changed the data, and its file does not allow a rollback."""
+        return self.service.retirement.replaced or any(
+            may_have_started(task)
+            and self._written_by(task)
+            and self.stack[task.service_id].spec.update.failure_action != FAILURE_ACTION_ROLLBACK
+            for task in self.successors
+        )
+
+    def contested(self, task: Task) -> str:
+        """Return what another service's task cannot use beside the retiring service, or ""."""
+        retirement = self.service.retirement
+        if task.workload or task.service_id in retirement.sharer_ids:
+            return ""
+        if task.service_id not in self.stack:
+            return self._written_by(task)
+        if claim := needed_claim(retirement, task.spec, task.ports, self.find):
+            return claim
+        is_successor = retirement.successors.get(task.service_id) == task.spec_version
+        return "the same resources of a node" if is_successor else ""
+
+    def _written_by(self, task: Task) -> str:
+        return shared_source(self.service.retirement.claims, written_keys(task.spec, self.find))
+
+
+def _is_admitted(task: Task) -> bool:
+    is_wanted = has_node(task) or occupies_slot(task)
+    return is_live(task) and is_wanted and task.status.state != TASK_STATE_NEW
+
+
+def wait_reason(handovers: Iterable[Handover], task: Task) -> str:
+    """Return why a NEW task must wait for a retiring service or for its successor, or ""."""
+    for one in handovers:
+        name, retirement = one.service.spec.name, one.service.retirement
+        if task.service_id == one.service.id:
+            if retirement.stopped or one.is_replaced or one.admitted:
+                return "waiting for the service that replaces it to stop"
+        elif claim := one.contested(task):
+            waiting = f"waiting for {name} to stop, because both use {claim}"
+            if task.service_id not in one.stack:
+                return f"{waiting}; to remove it now: swarmpy service rm {name}"
+            if not one.has_stopped:
+                return "; ".join(filter(None, (waiting, retirement.obstacle)))
+    return ""
+
+
+def handover_steps(
+    handover: Handover, revision: StackRevision, place: TryPlacement, now_ms: int
+) -> Iterator[Action]:
+    """Yield the actions for a retiring service while `revision`, the newest, has not succeeded."""
+    service, state = handover.service, Retirement()
+    state.CopyFrom(service.retirement)
+    state.replaced, state.obstacle = handover.is_replaced, ""
+    state.stopped |= state.replaced
+    if revision.outcome == REVISION_OUTCOME_FAILED:
+        if state.stopped and not state.replaced and _should_return(handover, revision, now_ms):
+            state.stopped = False
+        state.obstacle = _describe_failure(service.spec.name, state)
+    elif revision.outcome == REVISION_OUTCOME_IN_PROGRESS:
+        _make_way(handover, state, place)
+    if state != service.retirement:
+        yield SetRetirement(service.id, state)
+    if state.stopped and not service.retirement.stopped:
+        yield service_event(service, "StoppedForSuccessor", "stopping so that its successor runs")
+    elif service.retirement.stopped and not state.stopped:
+        message = "starting again, because the deployment that removes it has failed"
+        yield service_event(service, "PreviousVersionStarted", message, warning=True)
+    for task in filter(occupies_slot, handover.tasks if state.stopped else handover.admitted):
+        yield SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
+
+
+def _describe_failure(name: str, state: Retirement) -> str:
+    cause = f"the deployment that removes {name} has failed"
+    if state.replaced:
+        return f"{cause}; it stays stopped, because its successor may have changed the data"
+    return (
+        f"{cause}; it stays stopped for its successor" if state.stopped else f"{cause}, so it stays"
+    )
+
+
+def _should_return(handover: Handover, revision: StackRevision, now_ms: int) -> bool:
+    """A successor that has started is kept, unless it crashes as part of the failed deployment."""
+    tasks = handover.successors
+    if not any(map(may_have_started, tasks)):
+        return True
+    has_crashed = any(task.status.state == TASK_STATE_FAILED for task in tasks)
+    is_recent = now_ms < revision.updated_at_ms + RETURN_WITHIN_MS
+    return has_crashed and is_recent and not any(map(is_serving, tasks))
+
+
+def _make_way(handover: Handover, state: Retirement, place: TryPlacement) -> None:
+    """Set `state` to stop the service if that lets a waiting task run."""
+    retiring = [row.id for row in handover.stack.values() if row.HasField("retirement")]
+    waiting = {task.service_id: task for task in handover.others if is_unschedulable(task)}
+    should_stop = False
+    for task in waiting.values():
+        if handover.contested(task):
+            placed = None if state.stopped else place(task, retiring)
+            if isinstance(placed, SetPendingReason):
+                name = handover.service.spec.name
+                state.obstacle = f"{task.service_name} cannot run even without {name}: "
+                state.obstacle += placed.reason
+                return
+        elif state.stopped or not _is_in_the_way(handover.service.id, task, retiring, place):
+            continue
+        state.successors[task.service_id], should_stop = task.spec_version, True
+    state.stopped |= should_stop
+
+
+def _is_in_the_way(own_id: str, task: Task, retiring: Sequence[str], place: TryPlacement) -> bool:
+    """Return whether a service is among the fewest retiring ones that keep a task off all nodes."""
+    if task.status.state == TASK_STATE_NEW or task.workload:
+        return False
+    if not isinstance(place(task, retiring), AssignTask):
+        return False
+    needed = set(retiring)
+    for key in sorted(retiring):
+        if isinstance(place(task, needed - {key}), AssignTask):
+            needed.remove(key)
+    return own_id in needed

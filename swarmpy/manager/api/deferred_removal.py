@@ -1,0 +1,237 @@
+"""Writes what a deployment drops as retiring, instead of removing it.
+
+manager/controllers/retirement.py removes it when the deployment has succeeded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from swarmpy.core.allocator.ports import dropped_ports
+from swarmpy.core.cluster.capabilities import DEFERRED_REMOVAL
+from swarmpy.core.model.actions import DeleteRow
+from swarmpy.core.model.events import port_name
+from swarmpy.core.model.file_versions import family_of
+from swarmpy.core.model.references import files_of, networks_of
+from swarmpy.core.model.service import is_job, runs_to_completion
+from swarmpy.core.model.task import is_live
+from swarmpy.core.model.volumes import GENERATED_NAME
+from swarmpy.core.network.endpoints import is_cluster_wide
+from swarmpy.core.stack.plan import StackPlan
+from swarmpy.core.stack.retirement import claims_of, may_have_started, needed_claim
+from swarmpy.core.stack.route_succession import match_set, previous_backends, remainder
+from swarmpy.core.storage.model import written_keys
+from swarmpy.core.storage.writers import shared_source
+from swarmpy.ids import IdSource
+from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.controllers.retirement import handovers
+from swarmpy.manager.version_gate import may_use
+from swarmpy.pb.objects_pb2 import Retirement, Route, Service
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PortConfig
+from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.transaction import Transaction
+
+
+class Deferral:
+    """Splits a plan: write `immediate` to the transaction, and then call `write`."""
+
+    def __init__(
+        self,
+        tx: Transaction,
+        spec: StackSpec,
+        stack_id: str,
+        planned: StackPlan,
+        *,
+        is_wanted: bool,
+    ) -> None:
+        self._tx, self._view, self._spec, self._stack_id = tx, tx.view, spec, stack_id
+        self._planned, self._find = planned, volume_finder(tx.view)
+        self._is_active = is_wanted and may_use(tx.view, DEFERRED_REMOVAL)
+        dropped = map(tx.view.services.get, planned.remove_services if self._is_active else ())
+        self._retiring = {row.id: row for row in dropped if self._should_stay(row)}
+        self._taken = match_set(spec.routes if self._is_active else ())
+        self.immediate = replace(
+            planned,
+            remove_services=tuple(x for x in planned.remove_services if x not in self._retiring),
+            delete=tuple(one for one in planned.delete if not self._is_needed(one)),
+        )
+
+    def _should_stay(self, service: Service) -> bool:
+        """A job serves nothing. Of two services that exclude each other, only one can stay."""
+        if service.HasField("retirement"):
+            return not service.retirement.replaced
+        tasks = self._view.tasks.by("service_id", service.id)
+        has_run = any(map(may_have_started, tasks))
+        return (
+            has_run
+            and not (is_job(service) or runs_to_completion(service))
+            and not any(
+                one.contested(task)
+                for one in handovers(self._view, self._stack_id)
+                if self._should_stay(one.service)
+                or one.service.id not in self._planned.remove_services
+                for task in tasks
+            )
+        )
+
+    def _is_needed(self, deletion: DeleteRow) -> bool:
+        if not self._is_active:
+            return False
+        row = self._view.table(deletion.table).get(deletion.row_id)
+        specs = [x for one in self._retiring.values() for x in (one.spec, one.previous_spec)]
+        match deletion.table:
+            case "routes":
+                return remainder(row.spec, self._taken) is not None
+            case "networks":
+                return not networks_of(specs).isdisjoint((row.id, row.spec.name))
+            case "configs" | "secrets":
+                return not files_of(specs).isdisjoint((row.id, family_of(row)))
+            case _:
+                return False
+
+    def write(self, ids: IdSource) -> None:
+        """Mark what is retiring, and unmark what the spec has again."""
+        named = (self._view.services.by("name", one.name) for one in self._spec.services)
+        stored = [row for rows in named for row in rows]
+        for old in stored:
+            ports = self._retiring_ports(old) if self._is_active else []
+            if old.HasField("retirement") or ports != list(old.retiring_ports):
+                with self._tx.services.edit(old.id) as service:
+                    service.ClearField("retirement")
+                    del service.retiring_ports[:]
+                    service.retiring_ports.extend(ports)
+        found = (self._tx.services.find(x.id) for x in (*stored, *self._planned.create_services))
+        declared = list(filter(None, found)) if self._retiring else []
+        for old in self._retiring.values():
+            self._retire(old, declared)
+        self._write_routes(ids)
+        self._announce(stored)
+
+    def _announce(self, stored: Iterable[Service]) -> None:
+        """Mark the deferred changes, and warn of what an earlier deployment has left."""
+        view, kept = self._view, set(self._planned.delete) - set(self.immediate.delete)
+        rows = [("service", row) for row in self._retiring.values()]
+        rows += (
+            (one.table.removesuffix("s"), view.table(one.table).get(one.row_id))
+            for one in self._planned.delete
+            if one in kept
+        )
+        names = {(kind, row.spec.name) for kind, row in rows}
+        for change in self._planned.changes:
+            change.deferred = (change.kind, change.name) in names
+        left = [
+            f"{kind} {row.spec.name}"
+            for kind, row in rows
+            if (kind == "service" and row.HasField("retirement")) or getattr(row, "retiring", False)
+        ]
+        for old in (row for row in stored if row.retiring_ports):
+            new = self._tx.services.find(old.id) or old
+            numbers = {port.published for port in (*new.spec.endpoint.ports, PortConfig())}
+            left += (
+                f"port {port_name(port.protocol, port.published)} of {old.spec.name}"
+                for port in old.retiring_ports
+                if port in new.retiring_ports and port.published not in numbers
+            )
+        if left:
+            warn(
+                f"the removal of {', '.join(left)} still waits for a deployment of this stack to "
+                "succeed; to remove without waiting, deploy with --remove-now"
+            )
+
+    def _retiring_ports(self, old: Service) -> list[PortConfig]:
+        """A port closes at once if the file publishes its number in another mode or elsewhere."""
+        new = self._tx.services.find(old.id) or old
+        held = filter(is_cluster_wide, (*old.ports, *old.retiring_ports))
+        if new.spec.endpoint == old.spec.endpoint and not old.retiring_ports:
+            return []
+        endpoints = [one.endpoint for one in self._spec.services]
+        wanted = [port for one in endpoints for port in (*one.ports, *one.loopback_ports)]
+        kept: list[PortConfig] = []
+        for port in dropped_ports(held, new.spec.endpoint.ports):
+            is_in_the_way = port.published and any(
+                (one.protocol, one.published) == (port.protocol, port.published)
+                and (one.mode, one.address) != (port.mode, port.address)
+                for one in wanted
+            )
+            if not (is_in_the_way or port in kept):
+                kept.append(port)
+        return kept
+
+    def _retire(self, old: Service, declared: Iterable[Service]) -> None:
+        state = Retirement()
+        state.CopyFrom(old.retirement if old.HasField("retirement") else self._new_state(old))
+        state.successors.clear()
+        deleted = (one.row_id for one in self._planned.delete if one.table == "networks")
+        state.network_ids[:] = deleted
+        for new in (row for row in declared if row.id not in state.sharer_ids):
+            if claim := needed_claim(state, new.spec.task, new.spec.endpoint.ports, self._find):
+                state.successors[new.id] = new.spec_version
+                if not state.stopped:
+                    warn(self._handover_warning(old, new, claim))
+        with self._tx.services.edit(old.id) as service:
+            service.retirement.SetInParent()
+            service.retirement.CopyFrom(state)
+
+    def _new_state(self, old: Service) -> Retirement:
+        claims = claims_of(old.spec.task, old.ports, self._find)
+        for task in self._view.tasks.by("service_id", old.id):
+            if is_live(task):
+                claims |= claims_of(task.spec, task.ports, self._find)
+            claims.update(filter(GENERATED_NAME.fullmatch, task.volumes))
+        state = Retirement(claims=sorted(claims))
+        state.sharer_ids.extend(self._sharer_ids(state) if claims else ())
+        return state
+
+    def _sharer_ids(self, state: Retirement) -> Iterator[str]:
+        for row in self._view.services:
+            tasks = filter(is_live, self._view.tasks.by("service_id", row.id))
+            versions = {task.spec_version: (task.spec, task.ports) for task in tasks}
+            uses = ((row.spec.task, row.ports), *versions.values())
+            if any(needed_claim(state, spec, ports, self._find) for spec, ports in uses):
+                yield row.id
+
+    def _handover_warning(self, old: Service, new: Service, claim: str) -> str:
+        before, after = old.spec.name, new.spec.name
+        text = f"{before} stops before {after} starts, because both use {claim}; "
+        written = (written_keys(row.spec.task, self._find) for row in (old, new))
+        is_rolled_back = new.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
+        if is_rolled_back or not shared_source(next(written), next(written)):
+            return f"{text}it starts again if {after} fails"
+        return (
+            f"{text}if {after} starts and then fails, {before} stays down, unless {after} has "
+            "failure_action: rollback"
+        )
+
+    def _write_routes(self, ids: IdSource) -> None:
+        tx, view = self._tx, self._view
+        named = {one.name for one in self._spec.routes}
+        deleted = {one.row_id for one in self._planned.delete if one.table == "routes"}
+        rows = view.routes.by("stack_id", self._stack_id) if named or deleted else []
+        old_routes = [row for row in rows if row.spec.name in named or row.id in deleted]
+        created = (row.id for table, row in self._planned.objects.create if table == "routes")
+        for key in (*created, *(row.id for row in old_routes if row.spec.name in named)):
+            new = tx.routes.find(key)
+            assert new is not None, "the plan has written it"
+            is_same = new == view.routes.find(key) and not (new.retiring or deleted)
+            if is_same and self._is_active:
+                continue
+            previous = previous_backends(new.spec, old_routes) if self._is_active else []
+            if new.retiring or previous != list(new.previous_backends):
+                with tx.routes.edit(key) as route:
+                    route.retiring = False
+                    del route.previous_backends[:]
+                    route.previous_backends.extend(previous)
+        for old in old_routes if self._is_active else ():
+            if (rest := remainder(old.spec, self._taken)) is None:
+                continue
+            if old.id in deleted:
+                with tx.routes.edit(old.id) as route:
+                    route.retiring = True
+                    route.spec.CopyFrom(rest)
+            else:
+                copy = Route(id=ids.new_id(), stack_id=old.stack_id, spec=rest, retiring=True)
+                copy.spec.name += f"-old-{copy.id[-6:]}"
+                copy.previous_backends.extend(old.previous_backends)
+                tx.routes.create(copy)

@@ -1,0 +1,140 @@
+"""Removes retiring services, ports and routes when their stack's newest revision has succeeded.
+
+Until then, core/stack/retirement.py decides whether such a service runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import ClassVar
+
+from swarmpy.core.model.actions import (
+    NO_ACTION,
+    Action,
+    CloseRetiringPorts,
+    Decision,
+    DeleteRow,
+    RemoveService,
+    SetPreviousBackends,
+)
+from swarmpy.core.model.references import networks_of
+from swarmpy.core.model.service import has_unfinished_update
+from swarmpy.core.model.task import is_up, occupies_slot
+from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
+from swarmpy.core.scheduler.node_info import build_node_infos
+from swarmpy.core.scheduler.place import Placement, place
+from swarmpy.core.stack.retirement import Handover, handover_steps
+from swarmpy.core.stack.route_succession import after_success
+from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.stack_revisions import revisions_of
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Route, Service, StackRevision, Task
+from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+from swarmpy.store.view import View
+from swarmpy.store.watch import RowChange
+
+
+def handovers(view: View, stack_id: str = "") -> Iterator[Handover]:
+    """Yield the retiring services of one stack, or of all."""
+    for key in [stack_id] if stack_id else view.services.distinct("retiring_in"):
+        rows = [row for row in view.services.by("retiring_in", key) if row.HasField("retirement")]
+        stack = {row.id: row for row in view.services.by("stack_id", key)} if rows else {}
+        for row in rows:
+            tasks_of = partial(view.tasks.by, "service_id")
+            yield Handover(row, stack, tasks_of, volume_finder(view), view.nodes.find)
+
+
+class RetirementController(Controller):
+    """One key per stack."""
+
+    tables: ClassVar[tuple[str, ...]] = ("stack_revisions", "services", "routes", "tasks", "nodes")
+
+    def keys(self, view: View) -> Iterable[str]:
+        return [stack.id for stack in view.stacks]
+
+    def affected_keys(self, change: RowChange) -> Iterable[str]:
+        if change.table == "nodes":
+            return list(self.store.view.services.distinct("retiring_in"))
+        row = change.new or change.old
+        if change.table == "services":
+            is_relevant = change.new is None or self._has_retiring(row.stack_id)
+        else:
+            is_relevant = change.table != "routes" or row.retiring or row.previous_backends
+        return [row.stack_id] if is_relevant else []
+
+    def affected_keys_for_tasks(
+        self, service_id: str, changes: Sequence[RowChange]
+    ) -> Iterable[str]:
+        service = self.store.view.services.find(service_id)
+        return [service.stack_id] if service and self._has_retiring(service.stack_id) else []
+
+    def _has_retiring(self, stack_id: str) -> bool:
+        return bool(self.store.view.services.among("retiring_in", [stack_id]))
+
+    def decide(self, view: View, key: str, now_ms: int) -> Decision:
+        if not (revisions := revisions_of(view, key)):
+            return NO_ACTION
+        if revisions[-1].outcome == REVISION_OUTCOME_SUCCEEDED:
+            if any(_is_changing_ports(view, row) for row in view.services.by("retiring_in", key)):
+                return NO_ACTION
+            return Decision(tuple(_removals(view, revisions[-1])))
+        unused = (row for row in view.routes.by("stack_id", key) if _is_abandoned(view, row))
+        actions: list[Action] = [DeleteRow("routes", row.id) for row in unused]
+        for one in handovers(view, key):
+            actions += handover_steps(one, revisions[-1], partial(_place, view, now_ms), now_ms)
+        return Decision(tuple(actions))
+
+
+def _is_changing_ports(view: View, service: Service) -> bool:
+    """A change of ports alone replaces tasks without a new spec version, which outcomes follow."""
+    if service.HasField("retirement"):
+        return False
+    tasks = view.tasks.by("service_id", service.id)
+    return (
+        not can_create_tasks(service)
+        or has_unfinished_update(service)
+        or any(is_up(x, view.nodes.find(x.node_id)) and not is_current(service, x) for x in tasks)
+    )
+
+
+def _is_abandoned(view: View, route: Route) -> bool:
+    """Return whether the services of a retiring route have been removed by other means."""
+    names = [one.service for one in route.spec.backends] if route.retiring else []
+    return bool(names) and not any(
+        table.among("name", names) for table in (view.services, view.load_balancers)
+    )
+
+
+def _removals(view: View, revision: StackRevision) -> Iterator[Action]:
+    network_ids: set[str] = set()
+    for service in view.services.by("retiring_in", revision.stack_id):
+        network_ids.update(service.retirement.network_ids)
+        is_retiring = service.HasField("retirement")
+        yield RemoveService(service.id) if is_retiring else CloseRetiringPorts(service.id)
+    for route in view.routes.by("stack_id", revision.stack_id):
+        if route.retiring:
+            yield DeleteRow("routes", route.id)
+        elif len(kept := after_success(route)) < len(route.previous_backends):
+            yield SetPreviousBackends(route.id, kept)
+    for network in filter(None, map(view.networks.find, sorted(network_ids))):
+        names = (network.id, network.spec.name)
+        users = (row for name in names for row in view.services.by("network", name))
+        if (
+            all(row.removing or row.HasField("retirement") for row in users)
+            and all(one.name != network.spec.name for one in revision.spec.networks)
+            and networks_of(row.spec.job for row in view.cron_jobs).isdisjoint(names)
+        ):
+            yield DeleteRow("networks", network.id)
+
+
+def _place(view: View, now_ms: int, task: Task, without: Iterable[str]) -> Placement | None:
+    """Implement `TryPlacement`. Tasks that are stopping count as gone."""
+    gone = set(without)
+    staying = (one for one in view.tasks if occupies_slot(one) and one.service_id not in gone)
+    node_infos = build_node_infos(view.nodes, staying, now_ms)
+    pending = Task()
+    pending.CopyFrom(task)
+    pending.status.state, pending.pending_reason = TASK_STATE_PENDING, ""
+    return next(place([pending], node_infos, scheduling_context(view)), None)
