@@ -23,6 +23,7 @@ from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
 from swarmpy.core.stack.port_forecast import PortState, loopback_notes, with_ports
+from swarmpy.core.stack.retirement import stays_during_rollout
 from swarmpy.core.storage.affinity import AffinityState, VolumeAffinityResolver
 from swarmpy.pb.control_pb2 import TaskForecast
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
@@ -55,7 +56,8 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
     changes = [_Change.of(service, own.get(service.id, []), cluster) for service in services]
     changes = [change for change in changes if change.created or change.stopped]
     gone = {task.id for change in changes for task in change.stopped}
-    staying = [task for task in cluster.tasks if task.id not in gone]
+    lingering = {service.id for service in services if stays_during_rollout(service)}
+    staying = [x for x in cluster.tasks if x.id not in gone or x.service_id in lingering]
     node_infos = build_node_infos(cluster.nodes, staying, cluster.now_ms)
     names = {node.id: node.description.hostname or node.id for node in cluster.nodes}
     assigned: dict[str, str] = {}
@@ -139,7 +141,7 @@ class _Change:
     @classmethod
     def of(cls, service: Service, existing: Sequence[Task], cluster: ClusterSnapshot) -> _Change:
         name = service.spec.name
-        if service.removing:
+        if service.removing or service.HasField("retirement"):
             return cls(name, existing, ())
         if is_skipped(service):
             return cls(name, (), ())

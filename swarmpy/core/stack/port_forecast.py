@@ -66,7 +66,7 @@ def loopback_notes(
         (row.spec.name, port)
         for row in {row.id: row for row in (*state.services, *changed)}.values()
         for port in row.ports
-        if port.mode == PUBLISH_MODE_MESH and not row.removing
+        if port.mode == PUBLISH_MODE_MESH and not (row.removing or row.HasField("retirement"))
     )
     used = {node_id for node_id, _ in claiming}
     found: dict[tuple[str, str, tuple[Listener, ...]], tuple[list[PortConfig], list[str]]] = {}

@@ -55,7 +55,7 @@ class DepartingWriters:
         found = []
         for task in () if self._services is None else self._tasks:
             service = (self._services or {}).get(task.service_id)
-            is_gone = service is None or service.removing
+            is_gone = service is None or service.removing or service.retirement.stopped
             is_settled = service and should_run(task) and task.spec_version == service.spec_version
             if (is_settled and not is_gone) or not (has_node(task) and is_live(task)):
                 continue

@@ -33,7 +33,8 @@ def as_service(cron_job: CronJob) -> Service:
 
 def is_workload(service: Service) -> bool:
     """Return whether a service has data of its own, unlike a run or a one-off task."""
-    return not (service.removing or service.cron_job_id or is_one_off(service))
+    is_leaving = service.removing or service.retirement.stopped
+    return not (is_leaving or service.cron_job_id or is_one_off(service))
 
 
 def workload_name(view: View, service: Service) -> str:
