@@ -180,7 +180,7 @@ class _WaitTarget:
         self.service = requested.id if isinstance(requested, Service) else ""
         self.stack = "" if isinstance(requested, Service) else requested.stack.name
         services = [requested] if isinstance(requested, Service) else requested.services
-        self._services = {service.id: service for service in services}
+        self._services = {x.id: x for x in services if is_service or not x.HasField("retirement")}
         self._version = max(
             [service.version for service in services]
             + ([] if isinstance(requested, Service) else [requested.stack.version])

@@ -85,7 +85,9 @@ def false_health(view: View, now_ms: int) -> Iterator[str]:
     replicas are counted here without core/status/, which is what is being checked.
     """
     services = [
-        row for row in view.services if not (row.removing or is_job(row) or is_skipped(row))
+        row
+        for row in view.services
+        if not (row.removing or row.retirement.stopped or is_job(row) or is_skipped(row))
     ]
     lacking = {row.id: row.spec.name for row in services if _lacks_a_replica(view, row)}
     if not lacking:

@@ -31,6 +31,7 @@ from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.status.fallback import pause_message
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas, ReplicaState
+from swarmpy.core.status.retirement import WAITS, removal_problems
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
@@ -107,6 +108,10 @@ def service_status(service: Service, lookup: ServiceLookup, now_ms: int) -> Serv
     replicas = lookup.replicas_of(service)
     if service.removing:
         return ServiceStatus(replicas, (), ServiceState.REMOVING, "")
+    if service.HasField("retirement"):
+        own = () if service.retirement.stopped else _problems(replicas, now_ms)
+        found = [*own, *removal_problems(service)]
+        return ServiceStatus(replicas, found, ServiceState.REMOVING, WAITS)
     awaited = _awaited(replicas, lookup)
     delay = _dependency_delay(replicas, awaited, lookup, now_ms)
     problems = _problems(replicas, now_ms, "" if replicas.all_tasks else delay)

@@ -133,7 +133,9 @@ def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -
     if not has_same_manifest(revision, last):
         return False
     is_bad = last.outcome in {REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED}
-    changes_services = bool(planned.update_services or planned.create_services)
+    changes_services = any(
+        (planned.update_services, planned.create_services, planned.remove_services)
+    )
     has_new_digests = revision.image_digests != last.image_digests
     return not (changes_services and (is_bad or has_new_digests))
 
