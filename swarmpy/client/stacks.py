@@ -26,7 +26,7 @@ from swarmpy.pb.specs_pb2 import StackSpec
 class StackCalls(Calls):
     """A stack is referenced by name."""
 
-    async def deploy(
+    async def deploy(  # noqa: PLR0913  # keyword options
         self,
         spec: StackSpec,
         *,
@@ -35,6 +35,7 @@ class StackCalls(Calls):
         image_digests: Mapping[str, str] | None = None,
         keep_content: Sequence[tuple[str, str]] = (),
         bind_sources: Sequence[BindSource] = (),
+        remove_now: bool = False,
     ) -> DeployStackResponse:
         """Create or update a stack atomically so that it matches `spec`.
 
@@ -43,7 +44,8 @@ class StackCalls(Calls):
         `resolve_stack_images`; a service whose digest has changed is updated. `keep_content` lists
         the ("config" or "secret", name) of files in `spec` that keep their deployed content.
         With the `bind_sources` of a loaded file, missing directories are created and project files
-        travel with the stack.
+        travel with the stack. The services, ports and routes that `spec` lacks are removed when the
+        deployment has succeeded, or at once with `remove_now`.
 
         Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput or
         StateConflict.
@@ -57,6 +59,7 @@ class StackCalls(Calls):
             image_digests=image_digests,
             keep_content=[ObjectName(kind=kind, name=name) for kind, name in keep_content],
             bind_sources=bind_sources,
+            remove_now=remove_now,
         )
         return await self._connection.write(lambda c: c.DeployStack, request)
 
@@ -68,6 +71,7 @@ class StackCalls(Calls):
         keep_content: Sequence[tuple[str, str]] = (),
         check_index: int = 0,
         bind_sources: Sequence[BindSource] = (),
+        remove_now: bool = False,
     ) -> DeployStackResponse:
         """Return what `deploy` would change and where new tasks would run, without deploying."""
         request = DeployStackRequest(
@@ -76,6 +80,7 @@ class StackCalls(Calls):
             image_digests=image_digests,
             check_index=check_index,
             bind_sources=bind_sources,
+            remove_now=remove_now,
         )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
         response = await self._connection.read(lambda c: c.DeployStack, request)

@@ -30,7 +30,7 @@ from swarmpy.cli.flags.stack import (
 )
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.changes import show_changes
+from swarmpy.cli.output.changes import note_deferred, show_changes
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import show_services
@@ -81,6 +81,14 @@ class DeployFlags(WaitFlags):
     """Objects missing from the manifest are always removed; false refuses to remove workloads."""
     with_registry_auth: Annotated[bool, typer.Option("--with-registry-auth", hidden=True)] = False
     """Accepted for Docker compatibility: nodes use the logins from `swarmpy registry login`."""
+    remove_now: Annotated[
+        bool,
+        typer.Option(
+            "--remove-now",
+            help="Remove the services, ports and routes that the file lacks at once, and not "
+            "when the deployment has succeeded.",
+        ),
+    ] = False
     no_build: NoBuildOption = False
     verbose: VerboseOption = False
 
@@ -136,11 +144,20 @@ def _submit(
     )
     if flags.dry_run:
         response = client.plan_stack(
-            spec, check_index=index, image_digests=digests, bind_sources=binds
+            spec,
+            check_index=index,
+            image_digests=digests,
+            bind_sources=binds,
+            remove_now=flags.remove_now,
         )
     else:
         response = client.deploy(
-            spec, reason=flags.reason, check_index=index, image_digests=digests, bind_sources=binds
+            spec,
+            reason=flags.reason,
+            check_index=index,
+            image_digests=digests,
+            bind_sources=binds,
+            remove_now=flags.remove_now,
         )
     if not response.planned_binds and (names := [one.name for one in binds if one.name]):
         render.warn(
@@ -176,6 +193,7 @@ def deploy(
             warn_if_renamed(client, response.stack.name, response.changes)
         for change in response.changes:
             render.echo(f"{change.action:9} {change.kind} {change.name}")
+        note_deferred(response.changes)
         for note in response.bind_notes:
             render.note(note)
         wait(client, response, flags)

@@ -19,4 +19,11 @@ def show_changes(changes: Iterable[StackChange]) -> bool:
         for field in change.fields:
             before, after = field.before or "nothing", field.after or "nothing"
             render.echo(escape_controls(f"    {field.field}: {before} -> {after}"))
+    note_deferred(found)
     return bool(found)
+
+
+def note_deferred(changes: Iterable[StackChange]) -> None:
+    """Print which removals wait for the deployment to succeed."""
+    if names := [f"{change.kind} {change.name}" for change in changes if change.deferred]:
+        render.note(f"removed only when the deployment has succeeded: {', '.join(names)}")

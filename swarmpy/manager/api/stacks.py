@@ -116,7 +116,14 @@ class Stacks:
             revisions = stack_revisions.revisions_of(tx.view, stack.id)
             previous = revisions[-1].spec if revisions else StackSpec()
             pruning = deployment_pruning(tx.view, stack.id, spec, previous)
-            planned = changes.apply(spec, stack.id, pruning, digests, is_rollback=is_rollback)
+            planned = changes.apply(
+                spec,
+                stack.id,
+                pruning,
+                digests,
+                is_rollback=is_rollback,
+                defer_removal=not request.remove_now,
+            )
             recorded = spec if binds is None else without_node_ids(spec)
             stack_revisions.record(self._ctx, tx, stack, recorded, planned, request.reason)
             record_directories(tx, spec.name, binds, planned.remove_services)
@@ -155,7 +162,7 @@ class Stacks:
         response.services.extend(
             row
             for row in view.services.by("stack_id", stack.id)
-            if not (row.removing or row.cron_job_id or row.standalone)
+            if not (row.removing or row.HasField("retirement") or row.cron_job_id or row.standalone)
         )
         return response
 
