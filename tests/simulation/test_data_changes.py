@@ -116,7 +116,9 @@ async def test_a_new_mount_inside_another_one_is_announced(scene):
 
 
 @for_each("s_other", PATH)
-async def test_renamed_services_that_keep_their_mounts_get_no_warning_about_their_data(scene, source):
+async def test_renamed_services_that_keep_their_mounts_get_no_warning_about_their_data(
+    scene, source
+):
     await scene.apply(user("s_data", "a"), user(source, "b"))
     scene.fill("b")
     await scene.apply(user("s_data", "a2"), user(source, "b2"))
