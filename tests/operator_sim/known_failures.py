@@ -14,17 +14,12 @@ EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
     # 2. Deployments
-    "rename-fails-requests": "failed-requests renamed",
-    "port-change-fails-requests": "failed-requests port-changed",
     "conversion-fails-requests": "failed-requests volume-converted refused|503",
     "no-health-check": "failed-requests no-health-check refused|502",
     "held-connection-times-out": "failed-requests slow-start timeout",
-    "failed-deployment-removes": "previous-version-down entry-removed",
     "wrong-port": (
         "false-success|false-history|previous-version-down|rollback-to-bad-version wrong-port"
     ),
-    "failed-rename": "previous-version-down renamed",
-    "failed-port-change": "previous-version-down port-changed",
     # 3. Protection
     "rollback-reverts-protection": "protection-shrinks rollback",
     "stop-loses-writes": "recovery-loses-more stop",

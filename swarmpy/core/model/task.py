@@ -27,6 +27,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
     TASK_STATE_NEW,
+    TASK_STATE_ORPHANED,
     TASK_STATE_REJECTED,
     TASK_STATE_REMOVE,
     TASK_STATE_RUNNING,
@@ -35,7 +36,7 @@ from swarmpy.pb.types_pb2 import (
 )
 
 FAILED_STATES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
-_HANDOVER = re.compile(r"volume \S+ is held for a |waiting for \S+ to stop")
+_HANDOVER = re.compile(r"volume \S+ is held for a |waiting for \S+ to stop[^;]*$")
 HEALTH_CHECK_FAILED = "health check failed"
 """How the error of a task that was stopped as unhealthy begins."""
 
@@ -65,6 +66,23 @@ def is_running(task: Task) -> bool:
     least once.
     """
     return task.status.state == TASK_STATE_RUNNING
+
+
+def may_have_started(task: Task) -> bool:
+    """Return False only if none of a task's containers has run, as far as the managers know."""
+    status = task.status
+    unknown_or_running = {
+        TASK_STATE_STARTING,
+        TASK_STATE_RUNNING,
+        TASK_STATE_FAILED,
+        TASK_STATE_ORPHANED,
+    }
+    return status.state in unknown_or_running or bool(
+        status.started_at_ms
+        or status.exited
+        or status.ports
+        or any(one.started_at_ms or one.exited for one in status.containers)
+    )
 
 
 def has_run_before(task: Task) -> bool:

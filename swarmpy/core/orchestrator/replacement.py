@@ -116,9 +116,9 @@ def fall_back(
     previous = previous_version(service, tasks) if failing else None
     if previous is None:
         return NO_ACTION
-    may_have_started = any(may_be_running(t) and is_down(nodes.get(t.node_id)) for t in current)
+    is_uncertain = any(may_be_running(t) and is_down(nodes.get(t.node_id)) for t in current)
     may_return = not written_data(service, tasks) and not (
-        may_have_started and stays_down(service.spec)
+        is_uncertain and stays_down(service.spec)
     )
     steps: list[tuple[Action, ...]] = []
     for slot in failing:

@@ -9,11 +9,12 @@ from collections.abc import Collection, Iterable, Sequence
 
 from swarmpy.core.model.service import GLOBAL, REPLICATED, STATEFUL
 from swarmpy.core.model.slots import oldest_first
+from swarmpy.core.model.task import may_have_started
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.model import data_of
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, TASK_STATE_FAILED, TASK_STATE_STARTING
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 
 
 def written_data(service: Service, tasks: Collection[Task]) -> str:
@@ -29,16 +30,8 @@ def written_data(service: Service, tasks: Collection[Task]) -> str:
 
 def last_started(service: Service, tasks: Iterable[Task]) -> Task | None:
     """Return the newest task of a version after the proven one whose container has run."""
-    started = (
-        task
-        for task in tasks
-        if task.spec_version > service.proven_version
-        and (
-            task.status.started_at_ms
-            or task.status.exited
-            or task.status.state in {TASK_STATE_STARTING, TASK_STATE_FAILED}
-        )
-    )
+    unproven = (task for task in tasks if task.spec_version > service.proven_version)
+    started = filter(may_have_started, unproven)
     return max(started, key=oldest_first, default=None)
 
 

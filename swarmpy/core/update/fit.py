@@ -4,7 +4,7 @@
     fits without it ─────────── stop-first
     does not fit ────────────── the old task keeps running, and the update reports an obstacle
 
-The scheduler runs on a model of the nodes, in which stopping and preemptible tasks are gone. The
+The scheduler runs on a model of the nodes, without stopping, retiring and preemptible tasks. The
 nodes of the old tasks are tried first, so the usual cost does not depend on the size of the swarm.
 """
 
@@ -211,7 +211,9 @@ class _Model:
         def stays(task: Task) -> bool:
             is_lower = task.service_id != self.service.id and task.spec.priority < spec.priority
             is_victim = preempts and is_lower and is_preemptible(task, context.services)
-            return is_live(task) and occupies_slot(task) and task.id not in gone and not is_victim
+            owner = context.services.get(task.service_id)
+            makes_way = is_victim or (owner is not None and owner.HasField("retirement"))
+            return is_live(task) and occupies_slot(task) and task.id not in gone and not makes_way
 
         staying = (task for node in nodes for task in self.capacity.tasks_on(node.id))
         infos = build_node_infos(nodes, filter(stays, staying), 0)

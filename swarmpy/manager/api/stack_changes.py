@@ -14,6 +14,7 @@ from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.reruns import ONLY_MIGRATIONS, Reruns, with_reruns
 from swarmpy.errors import InUse
 from swarmpy.manager.api import cron_jobs
+from swarmpy.manager.api.deferred_removal import Deferral
 from swarmpy.manager.api.file_versions import update_followers
 from swarmpy.manager.api.service_changes import (
     init_service,
@@ -92,12 +93,14 @@ class StackChanges:
         *,
         is_rollback: bool = False,
         reruns: Reruns = ONLY_MIGRATIONS,
+        defer_removal: bool = False,
     ) -> StackPlan:
         """Write the changes that make the stack match `spec`, and return the plan. Raises as
         `plan`.
 
         `digests` maps images to the digests that the services are to run. With `is_rollback`, no
-        migration runs and no service waits for its dependencies.
+        migration runs and no service waits for its dependencies. With `defer_removal`, the
+        services, ports and routes that `spec` lacks stay until the newest revision has succeeded.
         """
         validate_route_certificates(self.tx.view, spec, self.ctx.clock.now())
         planned = self._plan(spec, stack_id, pruning)
@@ -109,7 +112,9 @@ class StackChanges:
         planned = with_digests(planned, stored, tasks_of, digests)
         if not is_rollback:
             planned = with_reruns(planned, stored, tasks_of, reruns)
-        _write(self.ctx, self.tx, planned, stack_id, self.reason, digests)
+        deferral = Deferral(self.tx, spec, stack_id, planned, is_wanted=defer_removal)
+        _write(self.ctx, self.tx, deferral.immediate, stack_id, self.reason, digests)
+        deferral.write(self.ctx.ids)
         for service_id, _ in planned.update_services if reruns.verdict_of else ():
             with self.tx.services.edit(service_id) as service:
                 retry_update(service, self.ctx.now_ms)

@@ -121,9 +121,14 @@ class Stacks:
             revisions = stack_revisions.revisions_of(tx.view, stack.id)
             previous = revisions[-1].spec if revisions else StackSpec()
             pruning = deployment_pruning(tx.view, stack.id, spec, previous)
-            reruns = Reruns(partial(verdict_of, tx.view), request.take_over)
             planned = changes.apply(
-                spec, stack.id, pruning, digests, is_rollback=is_rollback, reruns=reruns
+                spec,
+                stack.id,
+                pruning,
+                digests,
+                is_rollback=is_rollback,
+                reruns=Reruns(partial(verdict_of, tx.view), request.take_over),
+                defer_removal=not request.remove_now,
             )
             _check_migrations(tx.view, stack.id, planned, request)
             _warn_of_no_fallback(tx.view, planned, spec)
@@ -166,7 +171,7 @@ class Stacks:
         response.services.extend(
             row
             for row in view.services.by("stack_id", stack.id)
-            if not (row.removing or row.cron_job_id or row.standalone)
+            if not (row.removing or row.HasField("retirement") or row.cron_job_id or row.standalone)
         )
         return response
 
