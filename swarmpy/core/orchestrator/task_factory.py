@@ -22,6 +22,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.task import has_node
 from swarmpy.core.model.volumes import keeps_data_on_node, mount_sources
 from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_HOST,
     TASK_STATE_NEW,
@@ -166,6 +167,15 @@ def is_current(service: Service, task: Task) -> bool:
     if not task.ports and not service.ports:
         return True
     return _immutable_ports(task.ports) == _immutable_ports(service.ports)
+
+
+def changes_tasks(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """Return whether a new spec replaces the tasks of the old one, whatever their images are."""
+    before, after = (
+        _immutable_ports((*spec.endpoint.ports, *spec.endpoint.loopback_ports))
+        for spec in (old, new)
+    )
+    return old.task != new.task or before != after
 
 
 def _immutable_ports(ports: Iterable[PortConfig]) -> set[tuple[int, int, int, str]]:

@@ -28,6 +28,7 @@ from swarmpy.core.model.service import (
     runs_to_completion,
 )
 from swarmpy.core.model.task import awaits_handover, ran_ms, readiness_since_ms, since_ms
+from swarmpy.core.orchestrator.task_factory import can_create_tasks
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
 from swarmpy.core.update.probation import CONFIRM_MS, Neighbor, Probation, recovery_ms
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
@@ -111,7 +112,11 @@ def judge(
     A crash loop also gets the service's failure action. `find` looks up a service by name.
     """
     service, stored = replicas.service, revision.verdict
-    if service.removing or stored.spec_version != service.spec_version:
+    if (
+        service.removing
+        or service.HasField("retirement")
+        or stored.spec_version != service.spec_version
+    ):
         return NO_ACTION
     started_ms, verdict = start_of(revision), Verdict()
     verdict.CopyFrom(stored)
@@ -222,8 +227,8 @@ class Convergence:
     def _tasks(self) -> Assessment:
         replicas = self.replicas
         found = [self._replica(replica) for replica in replicas.slots if replica.is_awaited]
-        if replicas.lacks_tasks:
-            found.append(self._waiting(replicas.service.allocation_error or "tasks are missing"))
+        if replicas.lacks_tasks or not can_create_tasks(replicas.service):
+            found.append(self._waiting("tasks or ports are missing"))
         return worst([*found, *self._unplaced(), self._monitor()])
 
     def _replica(self, replica: Replica) -> Assessment:
@@ -280,6 +285,8 @@ class Convergence:
         ]
         if rollout.unplaceable_since_ms:
             waits.append((rollout.unplaceable_since_ms, rollout.unplaceable))
+        if error := replicas.service.allocation_error:
+            waits.append((self.since_ms, error))
         if not waits:
             return []
         created_ms, reason = min(waits)

@@ -28,6 +28,7 @@ from swarmpy.core.model.service import (
     with_current_scale,
 )
 from swarmpy.core.orchestrator.depends_on import is_awaited_to_completion
+from swarmpy.core.orchestrator.task_factory import changes_tasks
 from swarmpy.core.routes.takeover import takeover_notice
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
@@ -107,18 +108,18 @@ def set_spec(
 ) -> None:
     """Set a service's spec. `resolved` is as in `init_service`.
 
-    Tasks are replaced only if the task spec or an image digest changed, and ports are reallocated
-    only if the endpoint spec changed. Changing only the replica count does not create a new
-    version.
+    Tasks are replaced only if the task spec, a container port or an image digest changed, and
+    ports are reallocated only if the endpoint spec changed. Changing only the replica count does
+    not create a new version.
     """
     rows = view.tasks.by("service_id", service.id)
     has_new_digest = bool(changed_digests(service, spec, resolved, rows))
     if with_current_scale(service, spec) == service.spec and not has_new_digest:
         service.spec.CopyFrom(spec)
         return
-    changes_tasks = has_new_digest or service.spec.task != spec.task
-    _keep_as_previous(service, view, changes_tasks=changes_tasks)
-    _replace(service, spec, next_pins(service, spec, resolved), changes_tasks=changes_tasks)
+    is_new_version = has_new_digest or changes_tasks(service.spec, spec)
+    _keep_as_previous(service, view, is_new_version=is_new_version)
+    _replace(service, spec, next_pins(service, spec, resolved), is_new_version=is_new_version)
 
 
 def replace_spec(
@@ -174,7 +175,7 @@ def restore_revision(
 ) -> None:
     """Restore the spec of a revision and its image digests."""
     spec = with_current_scale(service, revision)
-    _keep_as_previous(service, view, changes_tasks=True)
+    _keep_as_previous(service, view, is_new_version=True)
     _apply_rollback(service, spec, digests, now_ms)
 
 
@@ -228,10 +229,10 @@ def restart(service: Service, view: View) -> None:
     spec = ServiceSpec()
     spec.CopyFrom(service.spec)
     spec.task.force_update += 1
-    _replace(service, spec, next_pins(service, spec, NO_DIGESTS), changes_tasks=True)
+    _replace(service, spec, next_pins(service, spec, NO_DIGESTS), is_new_version=True)
 
 
-def _keep_as_previous(service: Service, view: View, *, changes_tasks: bool) -> None:
+def _keep_as_previous(service: Service, view: View, *, is_new_version: bool) -> None:
     """Make the current version the rollback target, unless it failed, or it is unproven and a safer
     earlier target exists.
     """
@@ -240,7 +241,7 @@ def _keep_as_previous(service: Service, view: View, *, changes_tasks: bool) -> N
     if service.proven_revision != service.revision:
         if is_known_bad(service, tasks, verdict) or has_active_canary(service):
             return
-        is_uncertain = not changes_tasks or not has_working_task(service, tasks)
+        is_uncertain = not is_new_version or not has_working_task(service, tasks)
         if is_uncertain and service.HasField("previous_spec"):
             return
     service.previous_spec.CopyFrom(service.spec)
@@ -260,9 +261,9 @@ def _apply_rollback(
 ) -> None:
     pins = restored_pins(service, spec, digests)
     changes_digests = not spec.no_resolve_image and dict(pins.digests) != dict(digests_for(service))
-    changes_tasks = changes_digests or service.spec.task != spec.task
-    _replace(service, spec, pins, changes_tasks=changes_tasks)
-    if changes_tasks:
+    is_new_version = changes_digests or changes_tasks(service.spec, spec)
+    _replace(service, spec, pins, is_new_version=is_new_version)
+    if is_new_version:
         service.restored_version = service.spec_version
         if not is_job(service):
             _start_rollback(service, now_ms)
@@ -275,9 +276,9 @@ def _start_rollback(service: Service, now_ms: int) -> None:
     service.rollout.spec_version = service.spec_version
 
 
-def _replace(service: Service, spec: ServiceSpec, pins: ImagePins, *, changes_tasks: bool) -> None:
-    """Set the spec and image pins. With `changes_tasks`, start a new spec version."""
-    if changes_tasks:
+def _replace(service: Service, spec: ServiceSpec, pins: ImagePins, *, is_new_version: bool) -> None:
+    """Set the spec and image pins. With `is_new_version`, start a new spec version."""
+    if is_new_version:
         service.spec_version += 1
         service.ClearField("rollout")
     if service.spec.endpoint != spec.endpoint:

@@ -19,9 +19,7 @@ from swarmpy.core.model.actions import (
     SetPreviousBackends,
 )
 from swarmpy.core.model.references import networks_of
-from swarmpy.core.model.service import has_unfinished_update
-from swarmpy.core.model.task import is_up, occupies_slot
-from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
+from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
 from swarmpy.core.stack.retirement import Handover, handover_steps
@@ -30,7 +28,7 @@ from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.stack_revisions import revisions_of
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Route, Service, StackRevision, Task
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Route, StackRevision, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
@@ -77,26 +75,12 @@ class RetirementController(Controller):
         if not (revisions := revisions_of(view, key)):
             return NO_ACTION
         if revisions[-1].outcome == REVISION_OUTCOME_SUCCEEDED:
-            if any(_is_changing_ports(view, row) for row in view.services.by("retiring_in", key)):
-                return NO_ACTION
             return Decision(tuple(_removals(view, revisions[-1])))
         unused = (row for row in view.routes.by("stack_id", key) if _is_abandoned(view, row))
         actions: list[Action] = [DeleteRow("routes", row.id) for row in unused]
         for one in handovers(view, key):
             actions += handover_steps(one, revisions[-1], partial(_place, view, now_ms), now_ms)
         return Decision(tuple(actions))
-
-
-def _is_changing_ports(view: View, service: Service) -> bool:
-    """A change of ports alone replaces tasks without a new spec version, which outcomes follow."""
-    if service.HasField("retirement"):
-        return False
-    tasks = view.tasks.by("service_id", service.id)
-    return (
-        not can_create_tasks(service)
-        or has_unfinished_update(service)
-        or any(is_up(x, view.nodes.find(x.node_id)) and not is_current(service, x) for x in tasks)
-    )
 
 
 def _is_abandoned(view: View, route: Route) -> bool:
