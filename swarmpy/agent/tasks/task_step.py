@@ -226,6 +226,7 @@ def _report(
         started_at_ms=before.started_at_ms,
         image_digests=before.image_digests,
         has_anonymous_volumes=before.has_anonymous_volumes,
+        has_health_check=before.has_health_check,
         volume_identities=before.volume_identities,
         warnings=before.warnings or (container.warnings if container else ()),
     )
@@ -233,6 +234,7 @@ def _report(
         status.offline_restarts.CopyFrom(before.offline_restarts)
     if state == TASK_STATE_RUNNING and container is not None:
         status.unready = not container.running or (before.unready and container.healthy is False)
+        status.has_health_check = container.healthy is not None
     has_flipped = status.unready != before.unready
     status.readiness_since_ms = now_ms if has_flipped else before.readiness_since_ms
     if container is not None:
