@@ -20,6 +20,8 @@ SAFE_TO_IGNORE = {
     "RolloutStatus.unplaceable": "it stops the old task first, as it always did",
     "RolloutStatus.unplaceable_since_ms": "as above",
     "Task.awaited_ports": "its tasks get traffic once they run, as they always did",
+    "Task.previous_listening": "as above",
+    "TaskStatus.listening": "as above",
     "TaskStatus.has_health_check": "it watches all tasks for the same time",
 }
 """New fields and enum values that a manager of release 0.3 may ignore -> why.
