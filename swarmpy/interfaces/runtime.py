@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.model.file_versions import is_live, newest_id
 from swarmpy.core.storage.writers import MountConflict
 from swarmpy.interfaces.overlay import Bridge
@@ -227,6 +227,9 @@ class Runtime(Protocol):
 
     async def inspect_pod(self, task_id: str) -> Mapping[str, Container]:
         """Return the containers of a pod by name, including the sandbox if there is one."""
+
+    async def listeners(self, container: Container) -> Listeners | None:
+        """Return the ports on which a running container listens now; None if that is unknown."""
 
     async def wait(self, task_id: str, container: str = "") -> Exit:
         """Wait until the container has exited or no longer exists."""

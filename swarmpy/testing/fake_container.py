@@ -11,6 +11,8 @@ fake.exit_code           exit code                                             0
 fake.oom = yes           the exit is an out-of-memory kill
 fake.healthy_after_s     the health check passes from this time on             0
 fake.unhealthy_after_s   the health check fails permanently from this time on  never
+fake.ports               the TCP ports it listens on, separated by commas      the awaited ones
+fake.listens_after_s     it listens on them from this time on                  0
 fake.stop_s              time to exit after the stop signal                    0
 fake.unreadable = WHY    reading its logs fails
 fake.log, fake.log_err   lines that it prints on start
@@ -34,7 +36,7 @@ import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.container.step import stop_grace_period_s
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
@@ -144,6 +146,15 @@ class FakeContainer:
             warnings=self._warnings,
             stop_grace_s=stop_grace_period_s(self.spec),
             has_anonymous_volumes=self.has_anonymous_volumes,
+        )
+
+    def listeners(self, now: float) -> Listeners:
+        assert self.started_at is not None, "the container has not been started"
+        if now < self.started_at + self.seconds("listens_after_s", 0):
+            return Listeners()
+        ports = self.label("ports")
+        return Listeners(
+            frozenset(map(int, ports.split(",")) if ports else self.task.awaited_ports)
         )
 
     def says(self, question: str, now: float) -> bool:

@@ -21,7 +21,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
-from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.model.pod import all_containers, is_pod
 from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.core.model.volumes import GENERATED_NAME, engine_name
@@ -311,6 +311,10 @@ class FakeRuntime:
         self._check_available()
         now = self._clock.monotonic()
         return {fake.name: fake.at(now) for fake in self._task_containers(task_id) if fake.name}
+
+    async def listeners(self, container: Container) -> Listeners | None:
+        fake = self._lookup(container.task_id, container.name)
+        return None if fake is None else fake.listeners(self._clock.monotonic())
 
     async def wait(self, task_id: str, container: str = "") -> Exit:
         while True:

@@ -123,6 +123,8 @@ class SimulatedSwarm:
         given = spec.environment
         settings = {
             "healthy_after_s": str(int(given.get("START_S", "0")) + START_INTERVAL_S),
+            "listens_after_s": str(int(given.get("START_S", "0")) + _App.STARTUP_S),
+            "ports": given.get("PORT", "80"),
             "stop_s": given.get("STOP_S", "0"),
             "exit_code": given.get("EXIT_CODE", "0"),
         }

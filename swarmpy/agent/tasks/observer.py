@@ -15,7 +15,8 @@ from typing import Any
 import structlog
 
 from swarmpy.agent.swarm_time import SwarmTime
-from swarmpy.core.container.state import Container
+from swarmpy.core.container.port_readiness import PortCheck, check_ports, needs_check
+from swarmpy.core.container.state import Container, Listeners
 from swarmpy.core.container.step import (
     RETRY_MAX_S,
     MountCheck,
@@ -79,6 +80,7 @@ class TaskObserver:
         self._time = time
         self._stale = True
         """The container may have changed since the last inspection."""
+        self._port_wait_since_ms: int | None = None
         self._failures: Counter[str] = Counter()
         """Consecutive failures by engine operation."""
 
@@ -104,6 +106,22 @@ class TaskObserver:
             self._stale = False
             await (self._inspect_pod() if is_pod(task.spec) else self._inspect_container())
             self.update(engine_unreachable=self.observed.retry_at_ms > now_ms)
+        if task.awaited_ports:
+            self.update(port_check=await self._check_ports(task))
+
+    async def _check_ports(self, task: Task) -> PortCheck:
+        status, container = self.observed.status, self.observed.container
+        if container is None or should_stop(task) or not needs_check(task, status, container):
+            self._port_wait_since_ms = None
+            return PortCheck()
+        found = await self._runtime.listeners(container)
+        if self._port_wait_since_ms is None:
+            if found is None:
+                return PortCheck()
+            self._port_wait_since_ms = self.now_ms()
+        waited_ms = self.now_ms() - self._port_wait_since_ms
+        found = found or Listeners()  # they were readable before, so it has just exited
+        return check_ports(task, status, found, waited_ms, is_healthy=bool(container.healthy))
 
     async def _inspect_container(self) -> None:
         container = await self.call_engine("inspect", self._runtime.inspect(self._task_id))

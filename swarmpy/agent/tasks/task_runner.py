@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import structlog
@@ -290,7 +291,9 @@ class TaskRunner:
             case Wait(until_ms):
                 await self._wait_for_wakeup((until_ms - self._context.time.now_ms()) / 1000)
             case _:
-                await self._wait_for_wakeup(None)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(observer.observed.port_check.next_s):
+                        await self._wakeup.wait()
 
     async def _restart(self) -> None:
         """Start the exited container of a plain task again."""
@@ -360,7 +363,7 @@ class TaskRunner:
                 self.wake()
                 return
 
-    async def _wait_for_wakeup(self, timeout_s: float | None) -> None:
+    async def _wait_for_wakeup(self, timeout_s: float) -> None:
         try:
             async with asyncio.timeout(timeout_s):
                 await self._wakeup.wait()
@@ -372,9 +375,9 @@ class TaskRunner:
     # --- reporting
 
     async def _report(self, status: TaskStatus) -> None:
+        """Checkpoint a status, then send it."""
         if status.has_anonymous_volumes and status.state != self.status.state:
             self._context.inventory_due.set()
-        """Checkpoint a status, then send it."""
         is_recoverable = status.state in RECOVERABLE_STATES and not status.containers
         if not is_recoverable and not self._try_checkpoint(status):
             await self._wait_for_wakeup(DISK_RETRY_S)

@@ -7,6 +7,9 @@
 The only persistent state is the last checkpointed status. A restarted agent resumes from it and
 learns everything else by inspecting the container.
 
+A task is STARTING until it passes its health check and listens on one of its awaited ports
+(core/container/port_readiness.py).
+
 While the agent has no leader, an exit may lead to a restart in place instead of a terminal state
 (core/container/offline_restart.py).
 """
@@ -21,6 +24,7 @@ from swarmpy.core.container.offline_restart import (
     record_restart,
     restart_due_ms,
 )
+from swarmpy.core.container.port_readiness import describe_ports, record_check
 from swarmpy.core.container.state import Container, Exit
 from swarmpy.core.container.step import (
     ENGINE_STEPS,
@@ -140,26 +144,33 @@ def _before_start(task: Task, observed: ObservedState, now_ms: int) -> Step:
 
 
 def _while_running(task: Task, observed: ObservedState, container: Container, now_ms: int) -> Step:
-    state = observed.status.state
-    if reason := container.unhealthy_reason or observed.failed:
+    status, state, check = observed.status, observed.status.state, observed.port_check
+    if reason := container.unhealthy_reason or observed.failed or check.error:
         return Stop(_grace_s(task), reason=reason)
-    if state < TASK_STATE_RUNNING and container.healthy is False:
-        if state < TASK_STATE_STARTING:
-            return _report(observed, TASK_STATE_STARTING, now_ms)
-        return AwaitExit()
-    status = observed.status
+    if state < TASK_STATE_RUNNING and _is_starting(observed, container):
+        report = _report(observed, TASK_STATE_STARTING, now_ms)
+        if check.is_waiting:
+            report.status.message = f"not listening on {describe_ports(task.awaited_ports)} yet"
+        is_new = state < TASK_STATE_STARTING or (check.is_waiting and not status.message)
+        return report if is_new else AwaitExit()
     targets = loopback_targets(task, container)
     has_changed = (
         tuple(status.ports) != container.ports
         or tuple(status.loopback_targets) != targets
-        or (status.unready and container.healthy is not False)
+        or (status.unready and not _is_starting(observed, container))
+        or check.listening is not None
     )
     if state < TASK_STATE_RUNNING or has_changed:
         report = _report(observed, TASK_STATE_RUNNING, now_ms)
         del report.status.loopback_targets[:]
         report.status.loopback_targets.extend(targets)
+        record_check(report.status, check)
         return report
     return AwaitExit()
+
+
+def _is_starting(observed: ObservedState, container: Container) -> bool:
+    return container.healthy is False or observed.port_check.is_waiting
 
 
 def _once_exited(
@@ -232,8 +243,11 @@ def _report(
     )
     if before.HasField("offline_restarts"):
         status.offline_restarts.CopyFrom(before.offline_restarts)
+    if before.HasField("listening"):
+        status.listening.CopyFrom(before.listening)
     if state == TASK_STATE_RUNNING and container is not None:
-        status.unready = not container.running or (before.unready and container.healthy is False)
+        is_restarting = before.unready and _is_starting(observed, container)
+        status.unready = not container.running or is_restarting
         status.has_health_check = container.healthy is not None
     has_flipped = status.unready != before.unready
     status.readiness_since_ms = now_ms if has_flipped else before.readiness_since_ms

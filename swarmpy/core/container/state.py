@@ -21,6 +21,15 @@ class Exit:
 
 
 @dataclass(frozen=True, slots=True)
+class Listeners:
+    """The TCP ports on which a container listens."""
+
+    reachable: frozenset[int] = frozenset()
+    """Those on an address that its published ports and routes can lead to."""
+    loopback: frozenset[int] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
 class Container:
     """One container of a task, as the runtime sees it."""
 
@@ -54,6 +63,8 @@ class Container:
     stop_grace_s: float = 0.0
     """The grace period it was created with; 0 if the runtime has no record of it."""
     has_anonymous_volumes: bool = False
+    has_own_kernel: bool = False
+    """Its OCI runtime may be a sandbox such as gVisor, whose sockets the host does not see."""
     health_probe: Probe | None = field(default=None, compare=False)
     """Its health check as a command that the agent can run, until the check first passes."""
 

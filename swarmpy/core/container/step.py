@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from swarmpy.core.container.pod_container import PodObservation
+from swarmpy.core.container.port_readiness import PortCheck
 from swarmpy.core.container.probe import ProbeKind
 from swarmpy.core.container.requests import DRAIN_TIMEOUT_S
 from swarmpy.core.container.state import Container
@@ -71,6 +72,8 @@ class ObservedState:
     """After the task was removed from the routes, its published ports had no connections."""
     mount_check: MountCheck | None = None
     """The latest one; None before the first."""
+    port_check: PortCheck = field(default_factory=PortCheck)
+    """Whether a plain task listens on its awaited ports."""
     clock_offset_ms: int = 0
     """How far the node's own clock is ahead of the managers'."""
     offline_since_ms: int | None = None

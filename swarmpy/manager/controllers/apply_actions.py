@@ -11,6 +11,7 @@ from typing import TypeVar, assert_never
 
 from swarmpy.core.allocator.ports import set_ports
 from swarmpy.core.container.images import digests_for
+from swarmpy.core.container.port_readiness import awaited_ports, last_listening
 from swarmpy.core.container.template import STACK_LABEL, may_use_service_labels
 from swarmpy.core.model.actions import (
     Action,
@@ -62,7 +63,7 @@ from swarmpy.core.model.pod_identity import (
     service_variables,
     template_hash,
 )
-from swarmpy.core.model.service import NO_STACK, is_one_off, resize
+from swarmpy.core.model.service import NO_STACK, is_job, is_one_off, resize
 from swarmpy.core.model.standby import wanted_storage
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import (
@@ -84,7 +85,7 @@ from swarmpy.core.storage.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
 from swarmpy.manager.queries.service_revisions import revert_to_revision
 from swarmpy.manager.storage.users import records_locations, tasks_of, workload_name
-from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
+from swarmpy.pb.objects_pb2 import Event, Eviction, Listening, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_PENDING,
@@ -226,12 +227,13 @@ def apply_actions(  # noqa: C901  # one case per group of actions
 ) -> None:
     """Write every action to `tx`, which takes ownership of the objects that the actions carry."""
     task_ids = TaskIds(tx.view, ids)
+    listening: dict[str, Listening | None] = {}
     for action in actions:
         match action:
             case AssignTask():
                 _assign(tx, action.task_id, action.node_id, ids, now_ms)
             case CreateTask():
-                _create_task(tx, action.task, task_ids)
+                _create_task(tx, action.task, task_ids, listening)
             case CreateRun() | RecordEvent() | BindVolume():
                 _create(tx, action, ids)
             case RecordSchedule():
@@ -286,13 +288,16 @@ def apply_actions(  # noqa: C901  # one case per group of actions
                 assert_never(action)
 
 
-def _create_task(tx: Transaction, task: Task, ids: TaskIds) -> None:
+def _create_task(
+    tx: Transaction, task: Task, ids: TaskIds, listening: dict[str, Listening | None]
+) -> None:
     task.id, task.sequence = ids.new_id(task.service_id), tx.view.index
     _copy_stack_name(tx, task)
     _mark_one_off(tx, task)
     _copy_service_labels(tx, task)
     _set_pod_identity(tx, task)
     _name_data(tx, task)
+    _set_awaited_ports(tx, task, listening)
     tx.tasks.create(task)
     if task.service_id:
         tx.services.check(task.service_id)
@@ -343,6 +348,19 @@ def _name_data(tx: Transaction, task: Task) -> None:
         others = (tx.tasks.find(one.id) for one in tasks_of(view, name) if one.slot == task.slot)
         rows = view.volumes.by("anonymous_slot", f"{name}.{task.slot}")
         assign_volumes(task, rows, filter(None, others))
+
+
+def _set_awaited_ports(tx: Transaction, task: Task, known: dict[str, Listening | None]) -> None:
+    """`known` caches `last_listening` by service id."""
+    ports = awaited_ports(task)
+    service = tx.view.services.find(task.service_id) if ports else None
+    if service is None or is_job(service) or is_one_off(service):
+        return
+    task.awaited_ports[:] = ports
+    if service.id not in known:
+        known[service.id] = last_listening(tx.view.tasks.by("service_id", service.id))
+    if (previous := known[service.id]) is not None:
+        task.previous_listening.CopyFrom(previous)
 
 
 def _mark_one_off(tx: Transaction, task: Task) -> None:
@@ -629,7 +647,7 @@ def _replace_if_held(tx: Transaction, task: Task, ids: IdSource) -> None:
     if any(map(_must_wait, used)):
         siblings = tx.view.tasks.by("service_id", task.service_id)
         node_id = "" if task.bound_by else task.node_id
-        _create_task(tx, replacement_of(task, siblings, node_id), TaskIds(tx.view, ids))
+        _create_task(tx, replacement_of(task, siblings, node_id), TaskIds(tx.view, ids), {})
 
 
 def _set_state(task: Task, state: TaskState.ValueType, now_ms: int) -> None:

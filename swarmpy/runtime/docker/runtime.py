@@ -19,7 +19,7 @@ from docker.errors import APIError, NotFound
 from swarmpy import __version__
 from swarmpy.core.container.cleanup import pressure_threshold_bytes
 from swarmpy.core.container.devices import plugin_name
-from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name
@@ -63,6 +63,7 @@ from swarmpy.runtime.docker.volumes import (
     volume_identity,
 )
 from swarmpy.runtime.host_resources import host_generic_resources
+from swarmpy.runtime.listeners import container_listeners
 from swarmpy.runtime.pause.docker import DockerHold
 from swarmpy.runtime.pause.pauses import Pauses
 from swarmpy.runtime.storage.btrfs.lazy import LazyPools
@@ -243,6 +244,14 @@ class DockerRuntime:
         async with self._pauses.changing(task_id):
             inspected = await self._containers.start(task_id, container, again=True)
         return await self._container_of(inspected)
+
+    async def listeners(self, container: Container) -> Listeners | None:
+        found = None if container.has_own_kernel else await container_listeners(container)
+        if found is None or container.address:
+            return found
+        # On the host's network, other ports belong to other programs. Without any, none is reached.
+        targets = {one.target for one in (*container.ports, *container.loopback_targets)}
+        return Listeners((found.reachable | found.loopback) & targets) if targets else None
 
     async def wait(self, task_id: str, container: str = "") -> Exit:
         with self._events.changes(task_id) as changed:

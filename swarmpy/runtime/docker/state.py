@@ -68,6 +68,7 @@ def _stats_error(_: int, message: str) -> EngineUnavailable:
 
 NEVER = "0001-01-01"
 """The date of Go's zero time."""
+HOST_KERNEL_RUNTIMES = ("runc", "crun", "nvidia", "youki")
 HEALTH_OUTPUT_MAX_CHARS = 200
 """The maximum number of characters of health check output in a status message."""
 
@@ -77,6 +78,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
     state, config = inspected["State"], inspected["Config"]
     running = bool(state["Running"])
     healthy, unhealthy = _health(state, config)
+    oci_runtime = (inspected.get("HostConfig") or {}).get("Runtime") or "runc"
     return Container(
         task_id=config["Labels"][TASK_LABEL],
         container_id=inspected["Id"],
@@ -94,6 +96,7 @@ def container_of(inspected: dict[str, Any]) -> Container:
         image_digests=_image_digests(config["Labels"]),
         stop_grace_s=float(config.get("StopTimeout") or 0),
         has_anonymous_volumes=bool(anonymous_mounts(inspected)),
+        has_own_kernel=not any(name in oci_runtime for name in HOST_KERNEL_RUNTIMES),
     )
 
 

@@ -22,7 +22,7 @@ import psutil
 import structlog
 
 from swarmpy import __version__
-from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name, mounted_volumes
@@ -47,6 +47,7 @@ from swarmpy.runtime.architecture import go_architecture
 from swarmpy.runtime.disk_space import disk_space, tree_bytes
 from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.host_resources import host_generic_resources
+from swarmpy.runtime.listeners import process_listeners
 from swarmpy.runtime.pause.pauses import Pauses
 from swarmpy.runtime.pause.process import ProcessHold
 from swarmpy.runtime.process import cgroup
@@ -334,6 +335,9 @@ class ProcessRuntime:
             await self._clock.sleep(POLL_S)
         if refused := directory.ended().get("refused"):
             raise TaskRefused(f"the process could not be started: {refused}")
+
+    async def listeners(self, container: Container) -> Listeners | None:
+        return await process_listeners(container)
 
     async def wait(self, task_id: str, container: str = "") -> Exit:
         while (directory := self._find_directory(task_id, container)) is not None:

@@ -1,0 +1,136 @@
+"""Decides when a plain task with a published TCP port or a route is ready for traffic.
+
+    container starts ── passes its health check, if any ── listens on an awaited port ── RUNNING
+
+The wait for a port has a limit. A task that reaches it gets traffic and a warning. It fails instead
+if it is a new version, its predecessor did listen, and it is healthy or listens elsewhere. A task
+does not wait if its predecessor did not listen either, or if its sockets cannot be read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from swarmpy.core.container.state import Container, Listeners
+from swarmpy.core.model.pod import is_pod
+from swarmpy.pb.objects_pb2 import Listening, Task, TaskStatus
+from swarmpy.pb.types_pb2 import PROTOCOL_TCP, TASK_STATE_RUNNING
+
+LIMIT_MS: Final = 60_000
+"""The shortest wait of a task that may still be starting."""
+STARTED_LIMIT_MS: Final = 15_000
+"""The same for one that appears to have finished starting."""
+SLOWDOWN: Final = 2
+"""A task may take this many times as long as its predecessor."""
+POLL_MIN_S, POLL_MAX_S, POLL_SHARE = 0.05, 0.5, 0.05
+"""The delay between two checks is this share of the time waited, within these bounds."""
+LATE_POLL_S: Final = 5.0
+"""The delay for a task that got traffic without listening. Its successor needs to know."""
+FIRST_EPHEMERAL_PORT: Final = 32768
+MAX_OTHER_PORTS: Final = 16
+NOT_LISTENING: Final = "the task does not listen on "
+"""The start of the warning and of the error."""
+
+
+# --- the manager's part
+
+
+def awaited_ports(task: Task) -> list[int]:
+    """Return the container ports to which a plain task's published TCP ports and routes lead."""
+    ports = (*task.ports, *(claim.port for claim in task.loopback_ports))
+    targets = {port.target for port in ports if port.protocol == PROTOCOL_TCP}
+    return sorted(targets) if targets and not is_pod(task.spec) else []
+
+
+def last_listening(tasks: Iterable[Task]) -> Listening | None:
+    """Return what the latest of a service's tasks showed, for a new task to compare itself with."""
+    tasks = sorted(tasks, key=lambda task: task.sequence, reverse=True)
+    reported = (task.status.listening for task in tasks if task.status.HasField("listening"))
+    inherited = (task.previous_listening for task in tasks if task.HasField("previous_listening"))
+    return next(reported, None) or next(inherited, None)
+
+
+# --- the agent's part
+
+
+@dataclass(frozen=True, slots=True)
+class PortCheck:
+    """The result of one check. The defaults leave a task's readiness to its container's state."""
+
+    is_waiting: bool = False
+    error: str = ""
+    """Why the task must fail."""
+    listening: Listening | None = None
+    """The new value for the task's status, which `warning` accompanies."""
+    warning: str = ""
+    next_s: float | None = None
+    """The delay until the next check; None if none is needed."""
+
+
+def needs_check(task: Task, status: TaskStatus, container: Container) -> bool:
+    """Return whether the container's sockets should be read now."""
+    if not task.awaited_ports or not container.running or container.healthy is False:
+        return False
+    return _gets_no_traffic(status) or (status.HasField("listening") and not status.listening.found)
+
+
+def check_ports(
+    task: Task, status: TaskStatus, found: Listeners, waited_ms: int, *, is_healthy: bool
+) -> PortCheck:
+    """Judge the sockets of a task that `needs_check`, and has needed it for `waited_ms`."""
+    awaited, previous = frozenset(task.awaited_ports), task.previous_listening
+    others = sorted(port for port in found.reachable - awaited if port < FIRST_EPHEMERAL_PORT)
+    result = Listening(awaited_ports=task.awaited_ports, spec_version=task.spec_version)
+    if awaited & found.reachable:
+        result.found, result.after_ms = True, waited_ms
+        result.other_ports.extend(others[:MAX_OTHER_PORTS])
+        return PortCheck(listening=result)
+    if not _gets_no_traffic(status):
+        return PortCheck(next_s=LATE_POLL_S)
+
+    # A port that the predecessor had besides the awaited ones, such as for metrics, proves nothing.
+    elsewhere = frozenset(others).difference(previous.other_ports) | (awaited & found.loopback)
+    is_update = previous.found and previous.spec_version != task.spec_version
+    may_fail = is_update and status.state < TASK_STATE_RUNNING and (is_healthy or bool(elsewhere))
+    has_started = (is_healthy and bool(elsewhere or not previous.found)) or (
+        not elsewhere.isdisjoint(set(previous.awaited_ports) - awaited)
+    )
+    limit_ms = max(STARTED_LIMIT_MS if has_started else LIMIT_MS, SLOWDOWN * previous.after_ms)
+    if may_fail:  # a start that is merely slow succeeds on a later attempt
+        limit_ms *= 1 + task.previous.failures
+    is_skipped = not previous.found and previous.awaited_ports == task.awaited_ports
+    if waited_ms < limit_ms and not is_skipped:
+        delay_s = min(max(POLL_MIN_S, POLL_SHARE * waited_ms / 1000), POLL_MAX_S)
+        return PortCheck(is_waiting=True, next_s=delay_s)
+
+    when = "yet, and neither did its predecessor" if is_skipped else f"after {waited_ms // 1000} s"
+    problem = f"{NOT_LISTENING}{describe_ports(awaited)} {when}"
+    if local := awaited & found.loopback:
+        problem += f"; it listens on {describe_ports(local)} only at localhost, so bind 0.0.0.0"
+    elif others:
+        problem += f"; it listens on {describe_ports(others)}"
+    if may_fail:
+        remedy = "correct the port, or give a slow start a health check that tests it"
+        return PortCheck(is_waiting=True, error=f"{problem}; {remedy}")
+    warning = f"{problem}; requests to its published ports and routes fail until it does"
+    return PortCheck(listening=result, warning=warning, next_s=LATE_POLL_S)
+
+
+def record_check(status: TaskStatus, check: PortCheck) -> None:
+    """Write the result of a finished wait to a status. It replaces that of an earlier one."""
+    if check.listening is not None:
+        status.listening.CopyFrom(check.listening)
+        kept = [text for text in status.warnings if not text.startswith(NOT_LISTENING)]
+        status.warnings[:] = [*kept, check.warning] if check.warning else kept
+
+
+def describe_ports(ports: Collection[int]) -> str:
+    """Return "port 80" or "ports 80, 443". A long list is shortened."""
+    shown = [*map(str, sorted(ports)[:5]), *(["..."] if len(ports) > 5 else [])]
+    return f"port{'s' if len(ports) > 1 else ''} {', '.join(shown)}"
+
+
+def _gets_no_traffic(status: TaskStatus) -> bool:
+    return status.state < TASK_STATE_RUNNING or status.unready
