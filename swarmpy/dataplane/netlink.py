@@ -27,7 +27,8 @@ _HEADER: Final = struct.Struct("=IHHII")
 _ATTRIBUTE: Final = struct.Struct("=HH")
 _ERROR: Final = 2
 _DONE: Final = 3
-_SOL_NETLINK, _GET_STRICT_CHECK = 270, 12
+_SOL_NETLINK, _NO_ENOBUFS, _GET_STRICT_CHECK = 270, 5, 12
+_SO_RCVBUFFORCE: Final = 33
 _F_DUMP_INTERRUPTED: Final = 0x10
 _DUMP_ATTEMPTS: Final = 10
 _RECEIVE_BYTES: Final = 1 << 18
@@ -58,6 +59,22 @@ class Netlink:
         """Have the kernel apply the filters in dump requests. Before Linux 4.20 it returns all."""
         with contextlib.suppress(OSError):
             self._socket.setsockopt(_SOL_NETLINK, _GET_STRICT_CHECK, 1)
+
+    def set_receive_buffer(self, size_bytes: int) -> None:
+        """Set the buffer for notifications. Those that do not fit are lost without an error."""
+        with contextlib.suppress(PermissionError):  # in a user namespace
+            self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, size_bytes)
+        self._socket.setsockopt(_SOL_NETLINK, _NO_ENOBUFS, 1)
+
+    def send(self, message: Message) -> None:
+        """Send a request without waiting for its result."""
+        self._send([message], F_REQUEST)
+
+    def notifications(self, limit: int) -> Iterator[tuple[int, bytes]]:
+        """Yield the kind and body of the messages that have arrived, in at most `limit` reads."""
+        with contextlib.suppress(BlockingIOError):
+            for _ in range(limit):
+                yield from self._receive(socket.MSG_DONTWAIT)
 
     def execute(self, messages: Iterable[Message], *, missing_ok: bool = False) -> None:
         """Send requests and wait for their acks. `missing_ok` ignores ENOENT and ESRCH."""
@@ -129,8 +146,8 @@ class Netlink:
             self._pending = list(self._receive())
         yield self._pending.pop(0)
 
-    def _receive(self) -> Iterator[tuple[int, bytes]]:
-        data = self._socket.recv(_RECEIVE_BYTES)
+    def _receive(self, flags: int = 0) -> Iterator[tuple[int, bytes]]:
+        data = self._socket.recv(_RECEIVE_BYTES, flags)
         offset = 0
         while offset + _HEADER.size <= len(data):
             length, kind, flags, _, _ = _HEADER.unpack_from(data, offset)

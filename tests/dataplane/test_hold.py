@@ -15,6 +15,8 @@ from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import CLIENT, NODE, KernelStage, kernel_stage, loopback, virtual_mesh
 
 pytestmark = pytest.mark.slow
+ANSWER_S = 0.5
+"""A client repeats its SYN only a second after the first."""
 
 
 async def ask(sock: socket.socket, address: tuple[str, int]) -> str:
@@ -39,7 +41,7 @@ async def check_hold(stage, new_socket, address, key, table_for) -> str:
         waiting = asyncio.create_task(ask(new_socket(), address))
         assert not (await asyncio.wait([waiting], timeout=0.3))[0], waiting.result()
         await stage.plane.install(after)
-        results.append(await asyncio.wait_for(waiting, 20))
+        results.append(await asyncio.wait_for(waiting, ANSWER_S))
     assert results[0].startswith("b ")
     assert results[1] == NOBODY
     return results[0]
@@ -76,6 +78,26 @@ async def test_nftables_holds_connections_and_preserves_the_client_address() -> 
         assert await check_published_port(stage) == f"b {CLIENT}"
         await check_published_port(stage, "node")
         await check_vips(stage)
+
+
+async def test_the_end_of_one_hold_releases_only_its_own_connections() -> None:
+    require_namespaces()
+    async with kernel_stage() as stage:
+        port, vip = Listener(TCP, stage.port), stage.virtual
+        held = replace(published(stage, TCP), virtual={vip: ()}, held=frozenset({port, vip}))
+        await stage.plane.install(held)
+        client, container = (stage.hosts[x].socket(socket.SOCK_STREAM) for x in ("client", "c"))
+        to_port = asyncio.create_task(ask(client, (NODE, stage.port)))
+        to_vip = asyncio.create_task(ask(container, (vip.address, stage.target)))
+        await asyncio.sleep(0.05)
+        await stage.plane.settle()  # a repair must not empty the queue
+
+        with_port = published(stage, TCP, "b")
+        await stage.plane.install(replace(with_port, virtual={vip: ()}, held=frozenset({vip})))
+        assert await asyncio.wait_for(to_port, ANSWER_S) == f"b {CLIENT}"
+        assert not to_vip.done()
+        await stage.plane.install(virtual(stage, "b"))
+        assert (await asyncio.wait_for(to_vip, ANSWER_S)).startswith("b ")
 
 
 async def test_the_proxy_holds_connections_to_a_published_port() -> None:

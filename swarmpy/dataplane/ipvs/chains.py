@@ -13,8 +13,9 @@ from collections.abc import Iterator
 from ipaddress import IPv4Address
 from typing import Final
 
-from swarmpy.core.network.routing import Vip, VirtualPort
+from swarmpy.core.network.routing import Vip
 from swarmpy.dataplane.nftables.desired import Rules
+from swarmpy.dataplane.nftables.syn_queue import held_matches
 
 CHAIN: Final = "SWARMPY-VIRTUAL"
 ENTRIES: Final = (("mangle", "PREROUTING"), ("mangle", "OUTPUT"), ("filter", "INPUT"))
@@ -37,26 +38,14 @@ def chains(rules: Rules, user_chain: str = "", published_address: str = "") -> s
         for vip, tasks in rules.virtual.items()
         if tasks
     ]
-    drops = sorted(f"{match} --syn -j DROP" for match in _held(rules, published_address))
+    # IPVS would refuse new clients of a service that drains.
+    drops = sorted(f"{match} -j DROP" for match in held_matches(rules.held, published_address))
     lines = ["*mangle", *_chain([*drops, *marks]), "*filter"]
     filters = [rule for vip in rules.virtual for rule in _vip_filter(rules, vip)]
     if user_chain:
         filters += [f"! -i lo {match} -j {user_chain}" for match in _published(rules)]
     lines += _chain(filters)
     return "\n".join(lines) + "\n"
-
-
-def _held(rules: Rules, published_address: str) -> Iterator[str]:
-    """Yield a match for each held entry. IPVS refuses new clients of a service that drains."""
-    for key in rules.held:
-        if isinstance(key, Vip):
-            yield f"-d {key.address} -p tcp"
-        elif isinstance(key, VirtualPort):
-            yield f"-d {key.address} -p tcp --dport {key.listener.port}"
-        elif not published_address:
-            yield f"! -d 127.0.0.0/8 -m addrtype --dst-type LOCAL -p tcp --dport {key.port}"
-        elif ":" not in published_address:
-            yield f"-d {published_address} -p tcp --dport {key.port}"
 
 
 def _published(rules: Rules) -> Iterator[str]:

@@ -34,6 +34,7 @@ from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.conntrack import ANY_MARK, delete_stale_flows
 from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules, changed_entries
 from swarmpy.dataplane.nftables.routes import VipRoutes
+from swarmpy.dataplane.nftables.syn_queue import remove_queue_rules
 from swarmpy.dataplane.rtnetlink import Rtnetlink
 from swarmpy.errors import Unavailable
 
@@ -115,6 +116,7 @@ class IpvsKernel:
             firewall.delete(table, chain, "-j", CHAIN)
             firewall.remove_chain(table, CHAIN)
         firewall.remove_accept_rule()
+        remove_queue_rules()
 
     def close(self) -> None:
         self._ipvs.close()

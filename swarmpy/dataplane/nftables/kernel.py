@@ -22,6 +22,7 @@ from swarmpy.dataplane.nftables.managed_table import ManagedTable
 from swarmpy.dataplane.nftables.routes import VipRoutes
 from swarmpy.dataplane.nftables.rules import changes, full_ruleset, removal
 from swarmpy.dataplane.nftables.skeleton import TABLE, Options, skeleton
+from swarmpy.dataplane.nftables.syn_queue import remove_queue_rules
 from swarmpy.dataplane.nftables.tunnel_routes import TunnelRoutes
 from swarmpy.errors import Unavailable
 
@@ -151,6 +152,7 @@ class NftablesKernel:
         self._tunnel.remove()
         self._nft.run(removal() + policies.REMOVAL)
         firewall.remove_accept_rule()
+        remove_queue_rules()
 
     def _rewrite(self, rules: Rules) -> None:
         previous, desired = self._routes.installed(), _addresses(rules)
@@ -181,6 +183,8 @@ class NftablesKernel:
             self._verified_generation, self._fingerprint = current, found
             return False
         was_modified = self._fingerprint is not None
+        if rules.held and found and not was_modified:
+            return False  # it is probably intact, and a rewrite would drop the queued SYNs
         self._rewrite(rules)
         if was_modified:
             log.warning("rules_restored", table=TABLE)

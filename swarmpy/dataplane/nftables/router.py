@@ -24,6 +24,7 @@ from swarmpy.dataplane.nftables.kernel import NftablesKernel
 from swarmpy.dataplane.nftables.node_marks import uniquely_marked_peers
 from swarmpy.dataplane.nftables.reachability import Reachability
 from swarmpy.dataplane.nftables.sctp_ports import SctpPorts, without_sctp
+from swarmpy.dataplane.nftables.syn_queue import SynQueue
 from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock
@@ -86,6 +87,7 @@ class NftablesRouter:
         self._node = node
         self._private = private
         self._sctp = SctpPorts(published_address)
+        self._syns = SynQueue(published_address)
         self._thread = ThreadPoolExecutor(1, "nftables")
         self._kernel: KernelBackend | None = None
         self._lock = asyncio.Lock()
@@ -183,11 +185,13 @@ class NftablesRouter:
         assert self._kernel is not None, "nothing is removed before start()"
         async with self._lock:
             self._table = None
+            await self._in_thread(self._syns.close)
             await self._in_thread(self._kernel.remove)
 
     async def release_kernel(self) -> None:
         """Leave the kernel's rules to the next daemon. The mesh router serves until `close`."""
         await self._in_thread(self._sctp.close)  # after any write that is still running
+        await self._in_thread(self._syns.close)
         self._on_close()
 
     async def close(self) -> None:
@@ -195,6 +199,7 @@ class NftablesRouter:
         await self._mesh.close()
         if self._kernel is not None:
             await self._in_thread(self._kernel.close)
+        await self._in_thread(self._syns.close)
         self._sctp.close()
         self._thread.shutdown()
         self._on_close()
@@ -210,6 +215,7 @@ class NftablesRouter:
         except (Unavailable, OSError) as error:
             # The mesh router serves published ports in the meantime.
             log.warning("rules_not_written", error=str(error), retry_s=REPAIR_INTERVAL_S)
+        await self._in_thread(partial(self._syns.hold, rules.held))
 
     async def _maintain(self, *, full_repair: bool) -> None:
         if self._table is None:
@@ -221,6 +227,7 @@ class NftablesRouter:
             await self._in_thread(self._kernel.repair if full_repair else self._kernel.settle)
         except (Unavailable, OSError) as error:
             log.warning("rules_repair_failed", error=str(error), retry_s=REPAIR_INTERVAL_S)
+        await self._in_thread(self._syns.collect)
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         """Run blocking work in the backend's thread, and return its result."""

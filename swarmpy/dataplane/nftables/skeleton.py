@@ -202,6 +202,7 @@ def _held(options: Options) -> list[str]:
     """Return the matches for SYNs to held entries.
 
     They are dropped before conntrack has stored them, so a retransmission passes the DNAT rules.
+    Most wait in `syn_queue` and do not get this far.
     """
     matches = ["ip daddr @held_addresses", "ip daddr . tcp dport @held_targets"]
     if ":" not in options.published_address:
