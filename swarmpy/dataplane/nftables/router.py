@@ -210,12 +210,16 @@ class NftablesRouter:
         self._reachability.set_nodes(uniquely_marked_peers(self._table.nodes, self._node))
         peers = self._reachability.nodes, self._reachability.reachable
         rules, kernel = self._build_rules(self._table, *peers), self._kernel
+
+        def write() -> None:
+            with self._syns.holding(rules.held):
+                kernel.write(rules)
+
         try:
-            await self._in_thread(lambda: kernel.write(rules))
+            await self._in_thread(write)
         except (Unavailable, OSError) as error:
             # The mesh router serves published ports in the meantime.
             log.warning("rules_not_written", error=str(error), retry_s=REPAIR_INTERVAL_S)
-        await self._in_thread(partial(self._syns.hold, rules.held))
 
     async def _maintain(self, *, full_repair: bool) -> None:
         if self._table is None:

@@ -15,7 +15,7 @@ from __future__ import annotations
 import struct
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Final
 
 import structlog
@@ -69,10 +69,18 @@ class SynQueue:
         self._latest: dict[bytes, bytes] = {}
         """The addresses and ports of a connection -> the id of its latest SYN."""
 
-    def hold(self, held: Iterable[Listener | Vip | VirtualPort]) -> None:
-        """Queue the SYNs to these entries and release the others, whose rules must be in place."""
-        before = self._matches
-        self._matches = frozenset(held_matches(held, self._published_address))
+    @contextmanager
+    def holding(self, held: Iterable[Listener | Vip | VirtualPort]) -> Iterator[None]:
+        """Queue the SYNs to these entries. Release the others after the block has written rules."""
+        matches = frozenset(held_matches(held, self._published_address))
+        self._apply(self._matches | matches)
+        try:
+            yield
+        finally:
+            self._apply(matches)
+
+    def _apply(self, matches: frozenset[str]) -> None:
+        before, self._matches = self._matches, matches
         try:
             if self._matches != before:
                 self._write_rules()
