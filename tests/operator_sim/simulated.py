@@ -171,15 +171,17 @@ class SimulatedSwarm:
         return (app.seen.id, "") if app and app.answers(backend.port, self.now()) else ("", error)
 
     async def _port_backend(self, node: str, listener: Listener):
-        """The client repeats an unanswered SYN at growing intervals, and each is routed again."""
+        """A held SYN waits in the node's queue. The client repeats a lost one at growing intervals,
+        and each is routed again.
+        """
         data_plane, delay_s = self._hosts[node].data_plane, 1
         while True:
             is_held = data_plane.tables and listener in data_plane.tables[-1].held
             endpoint = self._next_of(data_plane.reachable(listener.port))
             if self._reaches(node, endpoint.host) if endpoint else not is_held:
                 return endpoint
-            await asyncio.sleep(delay_s)
-            delay_s *= 2
+            await asyncio.sleep(delay_s if endpoint else POLL_S)
+            delay_s *= 2 if endpoint else 1
 
     async def _route_backend(self, node: str, host: str):
         """Return an upstream, and the status with which the ingress answers if that fails."""
