@@ -26,7 +26,8 @@ def test_traffic_is_held_until_the_new_task_listens():
         assert not serving(swarm)
         await swarm.run_for(2)
         [new] = serving(swarm)
-        assert not (new.status.has_health_check or new.status.warnings)
+        assert not new.status.has_health_check
+        assert not new.status.warnings
         assert not any(refuses(table) for plane in planes for table in plane.tables)
 
     simulate(scenario)
