@@ -14,12 +14,6 @@ EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
     # 2. Deployments
-    "conversion-fails-requests": "failed-requests volume-converted refused|503",
-    "no-health-check": "failed-requests no-health-check refused|502",
-    "held-connection-times-out": "failed-requests slow-start timeout",
-    "wrong-port": (
-        "false-success|false-history|previous-version-down|rollback-to-bad-version wrong-port"
-    ),
     # 3. Protection
     "rollback-reverts-protection": "protection-shrinks rollback",
     "stop-loses-writes": "recovery-loses-more stop",

@@ -206,7 +206,8 @@ async def test_a_service_does_not_stop_for_a_successor_that_fits_nowhere(scene):
     new.task.reservations.nano_cpus = 10**12
     await scene.apply(new)
     assert [one.id for one in scene.tasks()] == [task.id]
-    assert "s_new cannot run even without s_db" in scene.problems()["RemovalWaiting"].cause
+    assert {"RemovalWaiting", "TasksPending"} <= set(scene.problems())
+    assert "s_new cannot run even without s_db" in scene.problems()["TasksPending"].cause
     await scene.apply(user("s_data"))
     assert (names(scene), [one.id for one in scene.tasks()]) == (["s_db"], [task.id])
 

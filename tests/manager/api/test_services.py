@@ -132,7 +132,7 @@ async def test_a_task_spec_change_is_a_new_version_and_resets_the_rollout() -> N
     assert updated.ports_allocated, "the published ports did not change"
 
 
-async def test_other_changes_keep_the_spec_version() -> None:
+async def test_only_a_port_that_replaces_the_tasks_starts_a_version() -> None:
     ctx = await leader_context()
     service = await created(ctx)
     async with ctx.store.update() as tx:
@@ -143,8 +143,10 @@ async def test_other_changes_keep_the_spec_version() -> None:
     spec.replicated.replicas = 5
     spec.endpoint.ports.append(PortConfig(target=80, published=8080))
     updated = await Services(ctx).update_service(UpdateServiceRequest(service="web", spec=spec))
-    assert updated.spec_version == 1
-    assert not updated.ports_allocated
+    assert (updated.spec_version, updated.ports_allocated) == (2, False)
+    spec.endpoint.ports[0].published = 8081
+    updated = await Services(ctx).update_service(UpdateServiceRequest(service="web", spec=spec))
+    assert (updated.spec_version, updated.ports_allocated) == (2, False)
 
 
 async def test_an_update_of_an_older_version_is_a_conflict() -> None:

@@ -106,20 +106,21 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
     command, flaw = period.command, flawed.flaw
     facts = _circumstances(history, period, flawed) | {flaw}
     is_late = _fails_late(flawed)
+    excuse = _not_listening(flawed)
     if command.exit_code == 0 and not is_late:
         message = f"a deployment of {flawed.name} with the flaw {flaw} exited with 0"
-        yield Violation(2, "false-success", command.ended_s, message, facts)
+        yield Violation(2, "false-success", period.ended_s, message, facts, excuse)
     else:
         yield from _agreement(period)
     if period.step.action == "rollback" and not period.step.number:
         message = "the rollback chose a revision that had failed"
-        yield Violation(2, "rollback-to-bad-version", period.started_s, message, facts)
+        yield Violation(2, "rollback-to-bad-version", period.started_s, message, facts, excuse)
     return_s = LATE_RETURN_S if is_late and not command.exit_code else RETURN_S
     if flaw == "rare-crash" or period.ended_s < command.ended_s + return_s:
         return
     if (outcome := _outcome(period.last.history)) != "failed":
         message = f"the history calls a deployment with the flaw {flaw} {outcome}"
-        yield Violation(2, "false-history", period.ended_s, message, facts | {outcome})
+        yield Violation(2, "false-history", period.ended_s, message, facts | {outcome}, excuse)
     removed = dict(_working_entries(history, period, period.before.file))
     for entry, service in (removed | dict(_working_entries(history, period, period.file))).items():
         successor = period.file.serving(entry)
@@ -136,6 +137,12 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
                 | circumstances(flaw, flawed.role, entry_removed=successor is None),
                 Excuse((f"{STACK}_{service.name}", service.name), "stays down|failure_action"),
             )
+
+
+def _not_listening(service: Service) -> Excuse | None:
+    """Without a predecessor that listened, a wrong port cannot be told from a slow start."""
+    is_wrong = service.flaw == "wrong-port"
+    return Excuse((f"{STACK}_{service.name}",), "does not listen on") if is_wrong else None
 
 
 def _fails_late(service: Service) -> bool:
