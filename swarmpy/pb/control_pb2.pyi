@@ -1761,6 +1761,9 @@ class UpdateSecretRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     SPEC_FIELD_NUMBER: _builtins.int
+    REFUSE_EMPTIED_SECRETS_FIELD_NUMBER: _builtins.int
+    refuse_emptied_secrets: _builtins.bool
+    """as in DeployStackRequest"""
     @_builtins.property
     def spec(self) -> _specs_pb2.SecretSpec:
         """new version of the secret with this name; identical content creates none"""
@@ -1769,10 +1772,11 @@ class UpdateSecretRequest(_message.Message):
         self,
         *,
         spec: _specs_pb2.SecretSpec | None = ...,
+        refuse_emptied_secrets: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["refuse_emptied_secrets", b"refuse_emptied_secrets", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2332,6 +2336,7 @@ class DeployStackRequest(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     KEEP_CONTENT_FIELD_NUMBER: _builtins.int
     BIND_SOURCES_FIELD_NUMBER: _builtins.int
+    REFUSE_EMPTIED_SECRETS_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2340,6 +2345,8 @@ class DeployStackRequest(_message.Message):
     """fail if the stack's index differs; 0 skips the check"""
     dry_run: _builtins.bool
     """only report the changes and the expected placement"""
+    refuse_emptied_secrets: _builtins.bool
+    """fail instead of warning if a secret would become empty"""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec: ...
     @_builtins.property
@@ -2367,10 +2374,11 @@ class DeployStackRequest(_message.Message):
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         keep_content: _abc.Iterable[Global___ObjectName] | None = ...,
         bind_sources: _abc.Iterable[_binds_pb2.BindSource] | None = ...,
+        refuse_emptied_secrets: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "revision", b"revision", "spec", b"spec"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "revision", b"revision", "spec", b"spec"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2509,6 +2517,26 @@ Global___TaskForecast: _TypeAlias = TaskForecast  # noqa: Y015
 class DeployStackResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ImageDigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     STACK_FIELD_NUMBER: _builtins.int
     CHANGES_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
@@ -2518,6 +2546,7 @@ class DeployStackResponse(_message.Message):
     VOLUME_NOTES_FIELD_NUMBER: _builtins.int
     BIND_NOTES_FIELD_NUMBER: _builtins.int
     PLANNED_BINDS_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     DEPLOYED_AT_MS_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """identifies the stack's state after the call; a dry run leaves it unchanged"""
@@ -2545,6 +2574,10 @@ class DeployStackResponse(_message.Message):
     def bind_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """what becomes of the sources of its bind mounts"""
 
+    @_builtins.property
+    def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """set by the SDK's deploy_loaded: the digests it sent"""
+
     def __init__(
         self,
         *,
@@ -2557,11 +2590,12 @@ class DeployStackResponse(_message.Message):
         volume_notes: _abc.Iterable[_builtins.str] | None = ...,
         bind_notes: _abc.Iterable[_builtins.str] | None = ...,
         planned_binds: _builtins.bool = ...,
+        image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         deployed_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "forecasts", b"forecasts", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "forecasts", b"forecasts", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1471,6 +1471,26 @@ Global___Revision: _TypeAlias = Revision  # noqa: Y015
 class CronJob(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ImageDigestsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -1485,6 +1505,7 @@ class CronJob(_message.Message):
     RESOURCE_DEFAULTS_FIELD_NUMBER: _builtins.int
     SUBJECT_TO_QUOTA_FIELD_NUMBER: _builtins.int
     QUOTA_ERROR_FIELD_NUMBER: _builtins.int
+    IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1510,6 +1531,10 @@ class CronJob(_message.Message):
     def resource_defaults(self) -> Global___ResourceDefaults:
         """as in Service; its runs inherit it"""
 
+    @_builtins.property
+    def image_digests(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """image -> digest that its runs are pinned to"""
+
     def __init__(
         self,
         *,
@@ -1527,10 +1552,11 @@ class CronJob(_message.Message):
         resource_defaults: Global___ResourceDefaults | None = ...,
         subject_to_quota: _builtins.bool = ...,
         quota_error: _builtins.str = ...,
+        image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["resource_defaults", b"resource_defaults", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "last_scheduled_at_ms", b"last_scheduled_at_ms", "pod_security", b"pod_security", "quota_error", b"quota_error", "removing", b"removing", "resource_defaults", b"resource_defaults", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "subject_to_quota", b"subject_to_quota", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["considered_until_ms", b"considered_until_ms", "created_at_ms", b"created_at_ms", "id", b"id", "image_digests", b"image_digests", "last_scheduled_at_ms", b"last_scheduled_at_ms", "pod_security", b"pod_security", "quota_error", b"quota_error", "removing", b"removing", "resource_defaults", b"resource_defaults", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "subject_to_quota", b"subject_to_quota", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2772,6 +2798,7 @@ class Stack(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     REMOVING_FIELD_NUMBER: _builtins.int
     LABELS_FIELD_NUMBER: _builtins.int
+    DROPPED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2782,6 +2809,10 @@ class Stack(_message.Message):
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """matched by the namespace selectors of network policies"""
+
+    @_builtins.property
+    def dropped(self) -> Global___DroppedObjects:
+        """unset if only releases up to 0.3 have deployed the stack"""
 
     def __init__(
         self,
@@ -2794,14 +2825,37 @@ class Stack(_message.Message):
         source: _builtins.str = ...,
         removing: _builtins.bool = ...,
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        dropped: Global___DroppedObjects | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["dropped", b"dropped"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "dropped", b"dropped", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Stack: _TypeAlias = Stack  # noqa: Y015
+
+@_typing.final
+class DroppedObjects(_message.Message):
+    """The objects that earlier deployments declared and the last one did not. They may still exist."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ids", b"ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DroppedObjects: _TypeAlias = DroppedObjects  # noqa: Y015
 
 @_typing.final
 class JoinToken(_message.Message):

@@ -1671,6 +1671,7 @@ class CronJobSpec(_message.Message):
     SUCCESSFUL_HISTORY_FIELD_NUMBER: _builtins.int
     FAILED_HISTORY_FIELD_NUMBER: _builtins.int
     JOB_FIELD_NUMBER: _builtins.int
+    RESUME_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique among cron jobs; in a stack "stack_name" """
     schedule: _builtins.str
@@ -1685,6 +1686,8 @@ class CronJobSpec(_message.Message):
     """completed runs kept; default 3"""
     failed_history: _builtins.int
     """failed runs kept; default 1"""
+    resume: _builtins.bool
+    """only in a StackSpec: the deployment also ends a suspension by a command"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -1704,10 +1707,11 @@ class CronJobSpec(_message.Message):
         successful_history: _builtins.int | None = ...,
         failed_history: _builtins.int | None = ...,
         job: Global___ServiceSpec | None = ...,
+        resume: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_failed_history", b"_failed_history", "_starting_deadline_s", b"_starting_deadline_s", "_successful_history", b"_successful_history", "failed_history", b"failed_history", "job", b"job", "starting_deadline_s", b"starting_deadline_s", "successful_history", b"successful_history"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_history", b"_failed_history", "_starting_deadline_s", b"_starting_deadline_s", "_successful_history", b"_successful_history", "concurrency_policy", b"concurrency_policy", "failed_history", b"failed_history", "job", b"job", "labels", b"labels", "name", b"name", "schedule", b"schedule", "starting_deadline_s", b"starting_deadline_s", "successful_history", b"successful_history", "suspend", b"suspend", "time_zone", b"time_zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_history", b"_failed_history", "_starting_deadline_s", b"_starting_deadline_s", "_successful_history", b"_successful_history", "concurrency_policy", b"concurrency_policy", "failed_history", b"failed_history", "job", b"job", "labels", b"labels", "name", b"name", "resume", b"resume", "schedule", b"schedule", "starting_deadline_s", b"starting_deadline_s", "successful_history", b"successful_history", "suspend", b"suspend", "time_zone", b"time_zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failed_history: _TypeAlias = _typing.Literal["failed_history"]  # noqa: Y015
     _WhichOneofArgType__failed_history: _TypeAlias = _typing.Literal["_failed_history", b"_failed_history"]  # noqa: Y015

@@ -16,6 +16,11 @@ from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, RELEASES, environment_for, release_tree
 
 SAFE_TO_IGNORE = {
+    "CronJob.image_digests": "its runs use the tag, as they always did",
+    "CronJobSpec.resume": "its deployments always end a suspension",
+    "DeployStackRequest.refuse_emptied_secrets": "it stores an empty secret, as it always did",
+    "UpdateSecretRequest.refuse_emptied_secrets": "as above",
+    "Stack.dropped": "its deployments remove whatever the file does not list",
     "ListVolumesRequest.host_paths": "such a manager has no records of host paths",
     "RolloutStatus.unplaceable": "it stops the old task first, as it always did",
     "RolloutStatus.unplaceable_since_ms": "as above",

@@ -219,10 +219,11 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         ),
         "CronJobSpec": (
             "schedule time_zone concurrency_policy starting_deadline_s suspend successful_history "
-            "failed_history job"
+            "failed_history job resume"
         ),
         "DeleteObjectsRequest": "dry_run",
-        "DeployStackRequest": "reason check_index dry_run image_digests",
+        "DeployStackRequest": "reason check_index dry_run image_digests refuse_emptied_secrets",
+        "UpdateSecretRequest": "refuse_emptied_secrets",
         "CreateServiceRequest": "dry_run",
         "UpdateCronJobRequest": "version",
         "UpdateLoadBalancerRequest": "version",
