@@ -81,6 +81,9 @@ def record(
     revision = new_stack_revision(spec, planned.config_ids, planned.secret_ids)
     services = _deployed(tx, stack.id, spec, planned)
     revision.spec_versions.update({row.spec.name: row.spec_version for row in services})
+    for cron_job in tx.view.cron_jobs.by("stack_id", stack.id) + list(planned.create_cron_jobs):
+        if (written := tx.cron_jobs.find(cron_job.id)) is not None and not written.removing:
+            revision.image_digests.update(written.image_digests)
     revision.image_digests.update(common_digests(services))
     before = history(tx.view, stack.id)
     if before:
@@ -135,6 +138,8 @@ def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -
     is_bad = last.outcome in {REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED}
     changes_services = bool(planned.update_services or planned.create_services)
     has_new_digests = revision.image_digests != last.image_digests
+    if planned.update_cron_jobs and has_new_digests:
+        return False
     return not (changes_services and (is_bad or has_new_digests))
 
 

@@ -75,9 +75,8 @@ class Preview:
             services = filter(is_workload, self._view.services.by("stack_id", stack_id))
             yield from (row for row in services if not row.standalone and not _is_pod(row))
             cron_jobs = self._view.cron_jobs.by("stack_id", stack_id)
-            yield from (
-                as_service(row) for row in cron_jobs if not (row.removing or row.standalone)
-            )
+            jobs = (as_service(row) for row in cron_jobs if not (row.removing or row.standalone))
+            yield from (row for row in jobs if not _is_pod(row))
 
     def _users(self, name: str) -> VolumeUsers:
         stored = volume_users(self._view, name)
