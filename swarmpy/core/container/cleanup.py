@@ -69,12 +69,12 @@ def task_specs(workloads: Workloads) -> Iterator[tuple[TaskSpec, Mapping[str, st
     for task in filter(is_live, workloads.tasks):
         yield task.spec, {**task.image_digests, **task.status.image_digests}
     for cron_job in workloads.cron_jobs:
-        yield cron_job.spec.job.task, {}
+        yield cron_job.spec.job.task, cron_job.image_digests
     for revision in workloads.revisions:
         yield revision.spec.task, revision.image_digests
     for deployed in workloads.stack_revisions:
         yield from ((spec.task, deployed.image_digests) for spec in deployed.spec.services)
-        yield from ((spec.job.task, {}) for spec in deployed.spec.cron_jobs)
+        yield from ((spec.job.task, deployed.image_digests) for spec in deployed.spec.cron_jobs)
 
 
 def image_key(name: str) -> str:

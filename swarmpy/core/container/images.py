@@ -17,8 +17,8 @@ from swarmpy.core.model.pod import PAUSE_IMAGE, all_containers
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.images_pb2 import ResolvedPushedImage
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_ROLLING_BACK, ImagePins, Service, Task
-from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_ROLLING_BACK, CronJob, ImagePins, Service, Task
+from swarmpy.pb.specs_pb2 import ContainerSpec, CronJobSpec, ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
 
 
@@ -177,6 +177,21 @@ def resolvable_images(spec: ServiceSpec) -> list[str]:
     )
 
 
+def resolvable_cron_images(spec: CronJobSpec) -> set[str]:
+    """Like `resolvable_images`. With the pull policy `always`, each run follows the tag instead."""
+    containers = all_containers(spec.job.task)
+    followed = {one.image for one in containers if one.pull_policy == PULL_POLICY_ALWAYS}
+    return set(resolvable_images(spec.job)) - followed
+
+
+def cron_digests(
+    cron_job: CronJob, spec: CronJobSpec, resolved: Mapping[str, str]
+) -> dict[str, str]:
+    """Return a cron job's digests with `spec`. An image that was not looked up keeps its digest."""
+    known = {**cron_job.image_digests, **resolved}
+    return {image: known[image] for image in sorted(resolvable_cron_images(spec) & known.keys())}
+
+
 def validate_digests(digests: Mapping[str, str]) -> None:
     """Raise InvalidInput unless every value is a content digest."""
     for image, digest in sorted(digests.items()):
@@ -285,7 +300,7 @@ def common_digests(services: Iterable[Service]) -> dict[str, str]:
 
 
 def unpinned_images(spec: StackSpec) -> set[str]:
-    """Return the images of a stack that get no pins: those of cron jobs or never pulled."""
+    """Return the images that `bind_pushed_images` pins: those of cron jobs or never pulled."""
     return {container.image for container in _unpinned_containers(spec)}
 
 

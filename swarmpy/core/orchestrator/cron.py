@@ -30,6 +30,7 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
+from swarmpy.core.container.images import cron_digests
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import (
     Action,
@@ -43,7 +44,7 @@ from swarmpy.core.model.actions import (
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.service import active_runs, is_job_finished
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, Service
+from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, ImagePins, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE, ServiceSpec
 
 MACROS = {
@@ -230,9 +231,12 @@ def new_run(cron_job: CronJob, *, name: str, scheduled_at_ms: int = 0) -> Servic
     spec = ServiceSpec()
     spec.CopyFrom(cron_job.spec.job)
     spec.name = f"{cron_job.spec.name}-{name}"
+    digests = cron_digests(cron_job, cron_job.spec, {})
+    pins = ImagePins(spec_version=1, digests=digests, resolved=sorted(digests))
     return Service(
         spec=spec,
         spec_version=1,
+        image_pins=pins if digests else None,
         stack_id=cron_job.stack_id,
         cron_job_id=cron_job.id,
         scheduled_at_ms=scheduled_at_ms,

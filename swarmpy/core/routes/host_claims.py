@@ -58,3 +58,14 @@ def _covering(pattern: str) -> list[str]:
     """Return the patterns that match every request of `pattern`, the most specific first."""
     parent = pattern.partition(".")[2]
     return list(dict.fromkeys([pattern, *([f"*.{parent}"] if parent else []), ANY_HOST]))
+
+
+def common_hosts(a: RouteSpec, b: RouteSpec, shared: Collection[str]) -> set[str]:
+    """Return the patterns of both routes. A `shared` one or ANY_HOST needs the same path too."""
+    return {
+        pattern
+        for pattern, match in patterns_of(a)
+        for other_pattern, other in patterns_of(b)
+        if pattern == other_pattern
+        and (match.path == other.path or (pattern != ANY_HOST and pattern not in shared))
+    }

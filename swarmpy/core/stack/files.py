@@ -7,13 +7,14 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from swarmpy.core.model.file_versions import (
+    contents,
     family_of,
     new_version,
     newest_of,
     next_number,
     same_content,
 )
-from swarmpy.errors import AlreadyExists
+from swarmpy.errors import AlreadyExists, InvalidInput
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 
@@ -87,3 +88,28 @@ def _name_conflict(kind: str, name: str) -> AlreadyExists:
         f"{kind} {name!r} already exists outside this stack",
         remedy=f"rename it in the stack, or remove it: swarmpy {kind} rm {name}",
     )
+
+
+def check_empty_secret(spec: SecretSpec, stored: Secret | None, *, refuse: bool) -> list[str]:
+    """Return a warning for each value of a secret that is empty, and was not in `stored`.
+
+    White space counts as empty, because `echo "$UNSET" > file` writes a newline.
+
+    Raises:
+        InvalidInput: `refuse` is set, and an empty value would replace one with content.
+    """
+    old = {} if stored is None else contents(stored.spec)
+    new, warnings = contents(spec), []
+    for key, data in new.items():
+        if data.strip() or (key in old and not old[key].strip()):
+            continue
+        what = f"key {key} of secret {spec.name}" if key else f"secret {spec.name}"
+        had_content = key in old or (not key and any(one.strip() for one in old.values()))
+        if had_content and refuse:
+            raise InvalidInput(
+                f"{what} would become empty",
+                remedy="check the file or variable that it comes from; "
+                "if this is intended, pass --allow-empty-secrets",
+            )
+        warnings.append(f"{what} is empty")
+    return warnings

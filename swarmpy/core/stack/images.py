@@ -39,5 +39,9 @@ def with_digests(
         ).items():
             updates[service.id] = spec
             change.action = "updated"
-            change.fields.append(FieldChange(field=f"digest[{image}]", before=old, after=new))
+            change.fields.append(digest_change(image, old, new))
     return replace(planned, update_services=tuple(updates.items()), changes=tuple(changes))
+
+
+def digest_change(image: str, old: str, new: str) -> FieldChange:
+    return FieldChange(field=f"digest[{image}]", before=old, after=new)

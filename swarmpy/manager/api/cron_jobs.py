@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from copy import deepcopy
+from dataclasses import replace
+
+from swarmpy.core.container.images import cron_digests
 from swarmpy.core.model.service import active_runs
 from swarmpy.core.orchestrator.cron import new_run, next_ms
+from swarmpy.core.stack.images import digest_change
+from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.services import resolve_cron_job
 from swarmpy.core.stack.volumes import reject_invalid_slot_mounts
 from swarmpy.core.validation.stack import validate_cron_job, validate_cron_job_update
@@ -138,6 +145,36 @@ def set_spec(cron_job: CronJob, spec: CronJobSpec, now_ms: int) -> None:
     if schedule(spec) != schedule(cron_job.spec):
         cron_job.considered_until_ms = now_ms
     cron_job.spec.CopyFrom(spec)
+    _set_digests(cron_job, cron_digests(cron_job, spec, {}))
+
+
+def _set_digests(cron_job: CronJob, digests: Mapping[str, str]) -> None:
+    cron_job.image_digests.clear()
+    cron_job.image_digests.update(digests)
+
+
+def pin_cron_jobs(tx: Transaction, planned: StackPlan, resolved: Mapping[str, str]) -> StackPlan:
+    """Pin the cron jobs of a plan that `tx` holds, and return the plan with those changes."""
+    ids = {row.spec.name: row.id for row in (*tx.view.cron_jobs, *planned.create_cron_jobs)}
+    updates, changes = dict(planned.update_cron_jobs), deepcopy(planned.changes)
+    for change in changes:
+        if change.kind != "cron job" or change.action == "removed":
+            continue
+        row = tx.cron_jobs.find(ids[change.name])
+        assert row is not None, "the plan lists it"
+        old, new = dict(row.image_digests), cron_digests(row, row.spec, resolved)
+        if old == new:
+            continue
+        with tx.cron_jobs.edit(row.id) as edited:
+            _set_digests(edited, new)
+        if change.action != "created":
+            updates[row.id], change.action = row.spec, "updated"
+            change.fields.extend(
+                digest_change(image, old.get(image, ""), digest)
+                for image, digest in new.items()
+                if digest != old.get(image)
+            )
+    return replace(planned, update_cron_jobs=tuple(updates.items()), changes=changes)
 
 
 def _resolve_active(view: View, reference: str) -> CronJob:

@@ -12,6 +12,7 @@ from hmac import compare_digest
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from swarmpy.core.model.file_versions import family_of, new_version, next_number, sizes
+from swarmpy.core.stack.files import check_empty_secret
 from swarmpy.core.validation.stack import validate_config, validate_configs
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.file_versions import (
@@ -51,6 +52,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.table import Table
 from swarmpy.store.transaction import TableWriter, Transaction
 from swarmpy.store.view import View
@@ -91,6 +93,7 @@ class VersionedFiles(Generic[R]):
             rows = [self._row_type(id=key, spec=spec) for key, spec in zip(ids, specs, strict=True)]
             assign_namespace(tx.view, rows, always=in_stack)
             for row in rows:
+                _check_if_secret(row.spec, None, refuse=False)
                 if row.stack_id:  # in a stack, the first version has a number too
                     row.number = next_number(row.spec.name, None, partial(_is_taken, table))
                     row.spec.name += f".{row.number}"
@@ -99,10 +102,10 @@ class VersionedFiles(Generic[R]):
         await self._ctx.write(decide)
         return ids
 
-    async def update(self, spec: Spec) -> R:
+    async def update(self, spec: Spec, *, refuse_emptied: bool = False) -> R:
         """Store a new version and update the workloads that follow the newest one.
 
-        Raises: as `next_version` and `update_followers`.
+        Raises: as `next_version`, `check_empty_secret` and `update_followers`.
         """
         row_id = self._ctx.ids.new_id()
 
@@ -110,6 +113,7 @@ class VersionedFiles(Generic[R]):
             before, number = next_version(self._table(tx.view), spec)
             if not number:
                 return before.id
+            _check_if_secret(spec, before, refuse=refuse_emptied)
             row = new_version(self._row_type, row_id, spec, number, before.stack_id)
             row.standalone = before.standalone
             update_followers(self._ctx, tx, [self._editor(tx).create(row)])
@@ -156,6 +160,12 @@ class VersionedFiles(Generic[R]):
                 prune_stack(tx, rows[0].stack_id)
 
         await self._ctx.write(decide)
+
+
+def _check_if_secret(spec: Spec, stored: Any, *, refuse: bool) -> None:
+    if isinstance(spec, SecretSpec):
+        for text in check_empty_secret(spec, stored, refuse=refuse):
+            warn(text)
 
 
 def _is_taken(table: Table[Any], name: str) -> bool:
@@ -215,7 +225,8 @@ class Secrets:
 
     async def update_secret(self, request: UpdateSecretRequest) -> Secret:
         validate_config(request.spec)
-        return without_data(await self._files.update(request.spec))
+        refuse = request.refuse_emptied_secrets
+        return without_data(await self._files.update(request.spec, refuse_emptied=refuse))
 
     async def get_secret(self, request: GetSecretRequest) -> Secret:
         return without_data(await self._files.newest(request.secret))

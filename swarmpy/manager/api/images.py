@@ -42,6 +42,7 @@ class Images:
                 )
         view = await self._ctx.read()
         pinned = {image for service in view.services for image in digests_for(service)}
+        pinned.update(image for cron_job in view.cron_jobs for image in cron_job.image_digests)
         response = _resolve_pushed(view, request)
 
         async def resolve(image: str) -> None:

@@ -6,21 +6,27 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.binds.plan import without_node_ids
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import NotFound, StateConflict
+from swarmpy.manager.api.cron_jobs import pin_cron_jobs
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.stack_changes import StackChanges
 from swarmpy.manager.api.stack_preview import forecast_tasks, plan_storage, preview_data, requested
+from swarmpy.manager.api.stack_warnings import (
+    check_secrets,
+    shared_hosts,
+    warn_of_removed_workloads,
+)
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.service_status import service_lookup
-from swarmpy.manager.queries.stack_state import (
-    deployment_pruning,
-)
+from swarmpy.manager.queries.stack_ownership import declared_objects, is_from_kubernetes, listed_in
+from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
 from swarmpy.manager.storage.anonymous import kept_notes
 from swarmpy.manager.storage.binds import (
     create_paths,
@@ -40,9 +46,10 @@ from swarmpy.pb.control_pb2 import (
     ObjectName,
     RemoveStackRequest,
     RemoveStackResponse,
+    StackChange,
     StackSummary,
 )
-from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.objects_pb2 import DroppedObjects, Stack
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -86,9 +93,10 @@ class Stacks:
     async def deploy_stack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Make the stack match a manifest or an earlier revision.
 
-        Other objects in it are removed, as far as `deployment_pruning` allows.
+        Objects that only earlier deployments declared are removed.
 
         Raises:
+            InvalidInput: the manifest is invalid, or would empty a secret.
             StateConflict: the stack has changed since the index of the request's plan.
         """
         survey = Survey()
@@ -108,25 +116,29 @@ class Stacks:
             stack = changes.ensure_stack(spec.name)
             index = stack_revisions.index(tx.view, stack.id)
             _check_index(spec.name, index, check_index)
-            with tx.stacks.edit(stack.id) as edited:
-                edited.source = spec.source
             is_rollback = bool(request.revision) and stack_revisions.has_succeeded(
                 tx.view, stack.id, request.revision
             )
             revisions = stack_revisions.revisions_of(tx.view, stack.id)
             previous = revisions[-1].spec if revisions else StackSpec()
-            pruning = deployment_pruning(tx.view, stack.id, spec, previous)
-            planned = changes.apply(spec, stack.id, pruning, digests, is_rollback=is_rollback)
+            warnings = [
+                *check_secrets(tx.view, request, stack.id),
+                *shared_hosts(tx.view, spec, stack.id),
+                *undone_scales(spec, previous, tx.view.services.by("stack_id", stack.id)),
+            ]
+            pruning = _take_ownership(tx, stack, spec, previous)
+            applied = with_suspensions(spec, previous, tx.view.cron_jobs.by("stack_id", stack.id))
+            planned = changes.apply(applied, stack.id, pruning, digests, is_rollback=is_rollback)
+            planned = pin_cron_jobs(tx, planned, digests)
             recorded = spec if binds is None else without_node_ids(spec)
             stack_revisions.record(self._ctx, tx, stack, recorded, planned, request.reason)
             record_directories(tx, spec.name, binds, planned.remove_services)
-            for text in () if binds is None else binds.warnings:
-                warn(text)
             preview = preview_data(tx, spec, survey)
             notes = list(dict.fromkeys(preview.notes()))
-            for note in notes:
-                if note.is_warning and not (request.dry_run and note.is_listed):
-                    warn(note.text)
+            listed = [note.text for note in notes if note.is_listed and request.dry_run]
+            about_data = [one.text for one in notes if one.is_warning and one.text not in listed]
+            for text in (*(() if binds is None else binds.warnings), *about_data, *warnings):
+                warn(text)
             forecasts = (
                 forecast_tasks(tx, planned, preview, self._ctx.now_ms) if request.dry_run else []
             )
@@ -135,7 +147,7 @@ class Stacks:
                 changes=planned.changes,
                 index=index,
                 forecasts=forecasts,
-                volume_notes=[note.text for note in notes if note.is_listed and request.dry_run],
+                volume_notes=listed,
                 kept_content=bool(request.keep_content),
                 bind_notes=() if binds is None else binds.notes,
                 planned_binds=True,
@@ -146,16 +158,20 @@ class Stacks:
         if binds is not None and binds.create and self._broker is not None:
             await self._ctx.dry_run(decide)  # a deployment that is refused creates nothing
             await create_paths(self._ctx.store.view, self._broker(), binds)
-        response = await self._ctx.write(decide)
+        return self._with_stored_state(await self._ctx.write(decide))
+
+    def _with_stored_state(self, response: DeployStackResponse) -> DeployStackResponse:
+        """Add the committed stack, and the services that its manifest lists."""
         view = self._ctx.store.view
-        stack = view.stacks.resolve(request.spec.name)
+        stack = view.stacks.resolve(response.stack.name)
         response.stack.CopyFrom(stack)
         response.deployed_at_ms = self._ctx.now_ms
         response.index = stack_revisions.index(view, stack.id)
+        names = {change.name for change in response.changes if _is_kept_service(change)}
         response.services.extend(
             row
             for row in view.services.by("stack_id", stack.id)
-            if not (row.removing or row.cron_job_id or row.standalone)
+            if row.spec.name in names and not (row.removing or row.standalone)
         )
         return response
 
@@ -195,6 +211,7 @@ class Stacks:
             has_users = not found.removing and any(row.HasField("user") for row in accounts)
             is_kept = has_users or not caller_may(tx.view, question)
             (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
+            warn_of_removed_workloads(tx, found)
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
             return RemoveStackResponse(
@@ -204,6 +221,25 @@ class Stacks:
             )
 
         return await self._ctx.write(decide)
+
+
+def _take_ownership(tx: Transaction, stack: Stack, spec: StackSpec, previous: StackSpec) -> Pruning:
+    """Record that `spec` now defines the stack, and return what its deployment removes."""
+    declared, listed = declared_objects(tx.view, stack), listed_in(spec)
+    for kind, name in sorted(listed - declared.keys()):
+        if is_from_kubernetes(tx.view, (kind, name)):
+            warn(f"{kind} {name} was created with Helm or kubectl, and this deployment replaces it")
+    may_remove = deployment_pruning(tx.view, stack.id, spec, previous).accepts
+    dropped = {key for key in declared.keys() - listed if may_remove(*key)}
+    ids = sorted(row_id for key in dropped for row_id in declared[key])
+    with tx.stacks.edit(stack.id) as edited:
+        edited.source = spec.source
+        edited.dropped.CopyFrom(DroppedObjects(ids=ids))
+    return Pruning(lambda kind, name: (kind, name) in dropped)
+
+
+def _is_kept_service(change: StackChange) -> bool:
+    return change.kind == "service" and change.action != "removed"
 
 
 def _check_index(name: str, index: int, expected: int) -> None:

@@ -48,7 +48,7 @@ STANDALONE_TABLES = {
 
 
 def deployment_pruning(view: View, stack_id: str, spec: StackSpec, previous: StackSpec) -> Pruning:
-    """Return what deploying `spec` after `previous` removes. Standalone objects stay."""
+    """Return the most that `spec` may remove after `previous`. Standalone objects stay."""
     is_pruned = pruned_by_deployment(spec, previous)
     standalone = {
         (kind, name_of(row))

@@ -113,6 +113,8 @@ def export_cron_job(spec: CronJobSpec, short: ShortName) -> tuple[dict[str, Any]
             "starting_deadline": duration(spec.starting_deadline_s),
         }
     )
+    if spec.resume:
+        cron["suspend"] = False
     for field in ("successful_history", "failed_history"):
         if spec.HasField(field):
             cron[field] = getattr(spec, field)

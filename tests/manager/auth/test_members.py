@@ -17,6 +17,7 @@ from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Event, RegistryCredential, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
+from swarmpy.rpc.call_warnings import handled_by
 from swarmpy.testing import builders
 from tests.manager.one_manager import put
 from tests.manager.tenants import manifest, namespace, stack, tenants
@@ -421,3 +422,15 @@ async def test_removing_the_role_binding_ends_a_stream(swarm, kind):
         await swarm.admin.delete_objects([ObjectName(kind="role binding", name="a_ed")])
         with pytest.raises(PermissionDenied, match=r"in namespace 'a'|no longer has a role"):
             await anext(stream)
+
+
+async def test_a_shared_host_warning_names_only_a_stack_that_the_member_may_see(swarm):
+    web = {"x-swarmpy": {"ingress": {"host": "both.example", "port": 80}}}
+    for name in "ab":
+        await swarm.admin.deploy(compose(name, web))
+    found = []
+    with handled_by(found.append):
+        await swarm.admin.plan_stack(compose("a", web))
+        await swarm.ed.plan_stack(compose("a", web))
+    owners = [text.partition(" also serves")[0] for text in found if "both.example" in text]
+    assert owners == ["stack b", "another stack"]

@@ -171,6 +171,7 @@ def read_cron_job(service: Reader, cron: Reader, spec: ServiceSpec) -> CronJobSp
         concurrency_policy=cron.choice("concurrency", POLICIES, CONCURRENCY_POLICY_ALLOW),
         suspend=cron.boolean("suspend"),
     )
+    cron_job.resume = cron.has("suspend") and not cron_job.suspend
     if cron.has("starting_deadline"):
         cron_job.starting_deadline_s = cron.duration_s("starting_deadline")
     if cron.has("successful_history"):

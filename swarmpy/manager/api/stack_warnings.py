@@ -1,0 +1,63 @@
+"""Finds the effects of a stack's deployment or removal that its caller may not intend."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.routes.host_claims import ANY_HOST, common_hosts, patterns_of
+from swarmpy.core.stack.files import check_empty_secret
+from swarmpy.manager.api.lookup import caller_may
+from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.manager.queries.stack_ownership import undeclared_workloads
+from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.control_pb2 import DeployStackRequest
+from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+NAMES_PER_WARNING = 7
+"""That many long names fit into `call_warnings.TEXT_MAX_BYTES`."""
+
+
+def check_secrets(view: View, request: DeployStackRequest, stack_id: str) -> Iterator[str]:
+    """Yield the warnings of `check_empty_secret`, and raise as it does. A rollback is exempt."""
+    kept = {item.name for item in request.keep_content if item.kind == "secret"}
+    for spec in () if request.revision else request.spec.secrets:
+        if spec.name not in kept:
+            versions = view.secrets.by("family", spec.name)
+            stored = newest_of(row for row in versions if row.stack_id == stack_id)
+            yield from check_empty_secret(spec, stored, refuse=request.refuse_emptied_secrets)
+
+
+def shared_hosts(view: View, spec: StackSpec, stack_id: str) -> Iterator[str]:
+    """Yield a warning for each other stack that has a route for one of the spec's hosts."""
+    own = {pattern for route in spec.routes for pattern, _ in patterns_of(route)}
+    hosts_by_stack: dict[str, set[str]] = {}
+    for other in view.routes if own else ():
+        if other.stack_id == stack_id or own.isdisjoint(one for one, _ in patterns_of(other.spec)):
+            continue
+        shared = view.cluster.spec.shared_hosts
+        if hosts := {one for new in spec.routes for one in common_hosts(new, other.spec, shared)}:
+            namespace = Namespaces(view).of_object(other)
+            question = AccessQuestion(verb="list", resource="ingresses", namespace=namespace)
+            owner = f"stack {namespace}" if other.stack_id else f"route {other.spec.name}"
+            owner = owner if caller_may(view, question) else "another stack"
+            hosts_by_stack.setdefault(owner, set()).update(hosts)
+    for owner, hosts in sorted(hosts_by_stack.items()):
+        names = ", ".join("any host" if host == ANY_HOST else host for host in sorted(hosts))
+        yield f"{owner} also serves {names}; a request that both match goes to only one of them"
+
+
+def warn_of_removed_workloads(tx: Transaction, stack: Stack) -> None:
+    """Name the workloads that `tx` removes although no deployment of the stack declared them."""
+    names = sorted(
+        row.spec.name
+        for table, row in undeclared_workloads(tx.view, stack)
+        if getattr(tx.table(table).find(row.id), "removing", True)
+    )
+    for start in range(0, len(names), NAMES_PER_WARNING):
+        part = ", ".join(names[start : start + NAMES_PER_WARNING])
+        warn(f"also removing workloads that are not from the stack's file: {part}")
