@@ -4,14 +4,22 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from inspect import Signature, signature
 from typing import Annotated, Generic, Protocol, TypeVar
 
 import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags import unsupported
-from swarmpy.cli.flags.base import Format, InspectFlags, ListFlags, with_flags
+from swarmpy.cli.flags.base import (
+    AllowEmptySecretsOption,
+    Format,
+    InspectFlags,
+    ListFlags,
+    with_flags,
+)
 from swarmpy.cli.flags.files import (
+    DecryptOption,
     DriverOption,
     FileArgument,
     FromEnvFileOption,
@@ -79,6 +87,8 @@ class FileResource(Generic[T]):
     """The second paragraph of the help of `inspect`."""
     unsupported_flags: tuple[unsupported.UnsupportedFlag, ...] = ()
     """Flags of Docker's `create` that have no equivalent."""
+    update_to_empty: WriteMethod | None = None
+    """Replaces `update` with --allow-empty-secrets."""
 
 
 def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
@@ -96,7 +106,7 @@ def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
     create_help = f"Create a {kind} from a file, stdin or keys."
     app.command(
         "create", help=create_help, cls=unsupported.command_with(*resource.unsupported_flags)
-    )(_write_command(resource.create, lambda _, created: created.id))
+    )(_write_command(kind, resource.create, lambda _, created: created.id))
     update_help = (
         f"Create a new version of a {kind}.\n\n"
         "Services that track the latest version get a rolling update, or their files change "
@@ -104,7 +114,10 @@ def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
     )
     app.command("update", help=update_help)(
         _write_command(
-            resource.update, lambda name, updated: f"{name} is at version {version_number(updated)}"
+            kind,
+            resource.update,
+            lambda name, updated: f"{name} is at version {version_number(updated)}",
+            update_to_empty=resource.update_to_empty,
         )
     )
 
@@ -138,7 +151,10 @@ def add_commands(app: typer.Typer, resource: FileResource[T]) -> None:
 
 
 def _write_command(
-    write: WriteMethod, format_result: Callable[[str, Config | Secret], str]
+    kind: str,
+    write: WriteMethod,
+    format_result: Callable[[str, Config | Secret], str],
+    update_to_empty: WriteMethod | None = None,
 ) -> Callable[..., None]:
     """Return a command that reads the content, calls `write` and prints the result."""
 
@@ -152,15 +168,20 @@ def _write_command(
         template_driver: DriverOption = "",
         label: LabelOption = None,
         stack: StackOption = "",
+        decrypt: DecryptOption = None,
+        allow_empty_secrets: AllowEmptySecretsOption = False,
     ) -> None:
         if template_driver not in {"", "golang"}:
             raise typer.BadParameter(
                 f"unknown driver {template_driver!r}: expected golang",
                 param_hint="--template-driver",
             )
-        content = read_content(file, from_file, from_literal, from_env_file)
+        if decrypt is None and kind == "secret":
+            decrypt = True
+        content = read_content(file, from_file, from_literal, from_env_file, decrypt=decrypt)
+        method = update_to_empty if update_to_empty and allow_empty_secrets else write
         with SyncClient.connect() as client:
-            result = write(
+            result = method(
                 client,
                 name,
                 content.data,
@@ -171,4 +192,7 @@ def _write_command(
             )
         render.echo(format_result(name, result))
 
+    if update_to_empty is None:  # only `secret update` has the last flag
+        parameters = list(signature(command).parameters.values())
+        command.__signature__ = Signature(parameters[:-1])  # type: ignore[attr-defined]
     return command

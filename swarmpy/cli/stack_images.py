@@ -1,4 +1,4 @@
-"""Builds, pushes and resolves the images of a stack, for a deployment and for its plan.
+"""Builds and pushes the images of a stack, for a deployment and for its plan.
 
 Both call `prepare_images`. A plan differs only in that it predicts the result of each push.
 """
@@ -11,22 +11,20 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING
 
 from swarmpy import Client, SyncClient
-from swarmpy.cli.flags.resolve_image import digests_of
 from swarmpy.cli.output import render
 from swarmpy.cli.output.push_progress import push_with_progress
 from swarmpy.core.container.images import (
     ImageBuild,
-    bind_pushed_images,
     has_registry,
     replace_image,
 )
-from swarmpy.core.container.pushed_images import resolved_image, validate_name
+from swarmpy.core.container.pushed_images import validate_name
 from swarmpy.core.stack.builds import (
     Builder,
+    BuiltImages,
     plan_builds,
     platform_warnings,
     registry_platforms,
-    restrict_placement,
 )
 from swarmpy.errors import EngineUnavailable, NotFound, WrongState
 from swarmpy.pb.images_pb2 import PushedImage
@@ -42,21 +40,20 @@ def prepare_images(
     client: SyncClient,
     loaded: LoadedStack,
     *,
-    mode: str,
     builder: Future[Builder] | None,
     dry_run: bool,
-) -> dict[str, str]:
-    """Make the stack's spec refer to its images, and return the digests to deploy it with.
+) -> BuiltImages:
+    """Build and push the stack's images, and make its spec refer to them.
 
-    `mode` is the value of --resolve-image. Without a `builder`, the images that the local engine
-    already has are used. With `dry_run`, nothing is sent to the swarm or to a registry.
+    Without a `builder`, the images that the local engine already has are used. With `dry_run`,
+    nothing is sent to the swarm or to a registry.
     """
     spec = loaded.spec
     nodes = client.visible_nodes() if loaded.builds else []
     tags, platforms = _build(loaded, nodes, builder.result()) if builder else ({}, {})
     built = _to_registries(loaded, tags, dry_run=dry_run)
     pushed: dict[str, PushedImage] = {}
-    private: set[str] = set()  # names that no registry knows
+    private: set[str] = set()
     for build, image in client.run(
         _all_to_swarm(client.client, loaded, tags, nodes, dry_run=dry_run)
     ):
@@ -66,22 +63,7 @@ def prepare_images(
             pushed[name] = image
         if image is not None or build.image in tags:
             private.add(name)
-    response = client.resolve_stack_images(spec, only_changed=mode == "changed", skip=private)
-    for name, digest in built.items():
-        # The push gives the digest. If a failed lookup counted, the old build would keep running.
-        if mode == "always":
-            response.digests[name] = digest
-        if mode == "always" or dry_run:  # in a plan, the tag may not exist yet
-            response.errors.pop(name, None)
-    for name, image in pushed.items():
-        response.pushed[name].CopyFrom(resolved_image(nodes, image))
-        response.digests[name] = image.content_id
-    if mode != "never":
-        bind_pushed_images(spec, response.pushed)
-        for name in response.with_platforms:
-            platforms.pop(name, None)
-        restrict_placement(platforms, spec, nodes)
-    return digests_of(response)
+    return BuiltImages(nodes, built, platforms, pushed, private)
 
 
 def _build(

@@ -14,12 +14,11 @@ from swarmpy.client.address import selected_context
 from swarmpy.client.backups import BackupCalls
 from swarmpy.client.cluster import ClusterCalls
 from swarmpy.client.connection import Connection
-from swarmpy.client.cron_jobs import CronJobCalls
 from swarmpy.client.dependencies import DependencyCalls
 from swarmpy.client.dialing import dial_local
 from swarmpy.client.docker_semantics import DockerSemanticsCalls
-from swarmpy.client.images import ImageCalls
 from swarmpy.client.load_balancers import LoadBalancerCalls
+from swarmpy.client.loaded_stacks import LoadedStackCalls
 from swarmpy.client.nodes import NodeCalls
 from swarmpy.client.notifications import NotificationCalls
 from swarmpy.client.objects import ObjectCalls
@@ -46,7 +45,6 @@ class Client(
     AccountCalls,
     ClusterCalls,
     NodeCalls,
-    CronJobCalls,
     TaskCalls,
     DependencyCalls,
     RegistryCalls,
@@ -61,7 +59,7 @@ class Client(
     StorageCalls,
     ObjectCalls,
     WaitCalls,
-    ImageCalls,
+    LoadedStackCalls,
     DockerSemanticsCalls,
 ):
     """Async client for a local or remote swarm. All errors are from `swarmpy.errors`.

@@ -135,7 +135,7 @@ class DependencyCalls(Calls):
         request = BatchCreateSecretsRequest(specs=specs)
         return (await self._connection.write(lambda c: c.BatchCreateSecrets, request)).ids[:]
 
-    async def update_secret(  # as `create_secret`
+    async def update_secret(  # noqa: PLR0913  as `create_secret`
         self,
         name: str,
         data: bytes = b"",
@@ -144,6 +144,7 @@ class DependencyCalls(Calls):
         template: bool = False,
         labels: Mapping[str, str] | None = None,
         stack: str = "",
+        allow_empty_secrets: bool = False,
     ) -> Secret:
         """Create the next version of a secret, replacing all of its content.
 
@@ -153,14 +154,16 @@ class DependencyCalls(Calls):
         Raises:
             NotFound: no secret has this name.
             InUse: a stack's manifest declares the secret.
-            InvalidInput: a service refers to a key that the new version lacks.
+            InvalidInput: a service refers to a key that the new version lacks, or a value would
+                become empty without `allow_empty_secrets`.
         """
         name = _in_stack(name, stack)
         spec = SecretSpec(
             name=name, data=data, entries=entries or {}, template=template, labels=labels or {}
         )
         return await self._connection.write(
-            lambda c: c.UpdateSecret, UpdateSecretRequest(spec=spec)
+            lambda c: c.UpdateSecret,
+            UpdateSecretRequest(spec=spec, refuse_emptied_secrets=not allow_empty_secrets),
         )
 
     async def secret(self, ref: str) -> Secret:

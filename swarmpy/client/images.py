@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cached_property
 
+from swarmpy.client.cron_jobs import CronJobCalls
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.streams import StreamCalls
 from swarmpy.core.model.service import NO_STACK
@@ -24,7 +25,7 @@ from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import StackSpec
 
 
-class ImageCalls(StreamCalls, ServiceCalls):
+class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
     """Pass the `digests` of a result as `image_digests` to `deploy`, `plan_stack` or
     `update_service`. An image in its `errors` then keeps its current digest.
     """
@@ -54,14 +55,20 @@ class ImageCalls(StreamCalls, ServiceCalls):
     async def resolve_stack_images(
         self, spec: StackSpec, *, only_changed: bool = False, skip: Collection[str] = ()
     ) -> ResolveImagesResponse:
-        """Call `resolve_images` for the services of a stack.
+        """Call `resolve_images` for the services and cron jobs of a stack.
 
         With `only_changed`, an image that the deployed stack already runs keeps its digest. The
         images in `skip` are not looked up.
         """
-        from swarmpy.core.container.images import common_digests, resolvable_images, unpinned_images  # noqa: PLC0415
+        from swarmpy.core.container.images import (  # noqa: PLC0415
+            common_digests,
+            resolvable_cron_images,
+            resolvable_images,
+            unpinned_images,
+        )
 
         images = {image for service in spec.services for image in resolvable_images(service)}
+        images.update(*map(resolvable_cron_images, spec.cron_jobs))
         request = ResolveImagesRequest(
             images=sorted(images.difference(skip)),
             namespace=spec.name,
@@ -71,13 +78,16 @@ class ImageCalls(StreamCalls, ServiceCalls):
             return await self._resolve(request)
         try:
             deployed = list((await self.services(stack=spec.name)).services)
+            cron_jobs = await self.cron_jobs(stack=spec.name) if spec.cron_jobs else []
         except NotFound:
-            deployed = []
+            deployed, cron_jobs = [], []
         known = {image for service in deployed for image in resolvable_images(service.spec)}
+        known.update(*(resolvable_cron_images(one.cron_job.spec) for one in cron_jobs))
         request.images[:] = sorted(images.difference(known, skip))
         request.pushed_only.extend(sorted(images & known))
         response = await self._resolve(request)
-        kept = common_digests(deployed)
+        kept = {name: pin for one in cron_jobs for name, pin in one.cron_job.image_digests.items()}
+        kept |= common_digests(deployed)
         response.digests.update({image: kept[image] for image in images & known & kept.keys()})
         return response
 

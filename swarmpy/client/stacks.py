@@ -26,7 +26,7 @@ from swarmpy.pb.specs_pb2 import StackSpec
 class StackCalls(Calls):
     """A stack is referenced by name."""
 
-    async def deploy(
+    async def deploy(  # noqa: PLR0913  one for each field of the request
         self,
         spec: StackSpec,
         *,
@@ -35,21 +35,29 @@ class StackCalls(Calls):
         image_digests: Mapping[str, str] | None = None,
         keep_content: Sequence[tuple[str, str]] = (),
         bind_sources: Sequence[BindSource] = (),
+        allow_empty_secrets: bool = False,
     ) -> DeployStackResponse:
         """Create or update a stack atomically so that it matches `spec`.
+
+        For a Compose file, use `deploy_loaded`, which supplies the digests and the bind sources.
 
         `reason` is recorded in the revision of each service that changes. If `check_index` is the
         index of a plan, the stack must not have changed since that plan. `image_digests` come from
         `resolve_stack_images`; a service whose digest has changed is updated. `keep_content` lists
         the ("config" or "secret", name) of files in `spec` that keep their deployed content.
         With the `bind_sources` of a loaded file, missing directories are created and project files
-        travel with the stack.
+        travel with the stack. A secret may become empty only with `allow_empty_secrets`.
 
         Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput or
         StateConflict.
         """
         if keep_content:  # fails if the leader would store them empty
-            await self.plan_stack(spec, image_digests=image_digests, keep_content=keep_content)
+            await self.plan_stack(
+                spec,
+                image_digests=image_digests,
+                keep_content=keep_content,
+                allow_empty_secrets=True,
+            )
         request = DeployStackRequest(
             spec=spec,
             reason=reason,
@@ -57,6 +65,7 @@ class StackCalls(Calls):
             image_digests=image_digests,
             keep_content=[ObjectName(kind=kind, name=name) for kind, name in keep_content],
             bind_sources=bind_sources,
+            refuse_emptied_secrets=not allow_empty_secrets,
         )
         return await self._connection.write(lambda c: c.DeployStack, request)
 
@@ -68,6 +77,7 @@ class StackCalls(Calls):
         keep_content: Sequence[tuple[str, str]] = (),
         check_index: int = 0,
         bind_sources: Sequence[BindSource] = (),
+        allow_empty_secrets: bool = False,
     ) -> DeployStackResponse:
         """Return what `deploy` would change and where new tasks would run, without deploying."""
         request = DeployStackRequest(
@@ -76,6 +86,7 @@ class StackCalls(Calls):
             image_digests=image_digests,
             check_index=check_index,
             bind_sources=bind_sources,
+            refuse_emptied_secrets=not allow_empty_secrets,
         )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
         response = await self._connection.read(lambda c: c.DeployStack, request)

@@ -269,6 +269,7 @@ class SyncClient:
     remove_volume = _blocking(Client.remove_volume)
 
     deploy = _blocking(Client.deploy)
+    deploy_loaded = _blocking(Client.deploy_loaded)
     plan_stack = _blocking(Client.plan_stack)
     stack_revisions = _blocking(Client.stack_revisions)
     last_good_revision = _blocking(Client.last_good_revision)

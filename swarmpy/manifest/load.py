@@ -25,6 +25,7 @@ from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.problems import Problems, printable
 from swarmpy.manifest.reader import Reader, is_null_node
+from swarmpy.manifest.sops import reject_encrypted
 from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.traefik.routers import DeployedLabels
 from swarmpy.manifest.tree import Scalar, Value, child
@@ -95,6 +96,7 @@ def load_stack(
     next to the first file. `name` overrides the file's `name`. A service with profiles is included
     only if one of them is in `profiles` or, by default, in COMPOSE_PROFILES. `elsewhere` returns
     the labels of services that are already deployed, whose Traefik middlewares a file may use.
+    Env files and secrets that are encrypted with sops are decrypted with the `sops` program.
 
     Raises:
         InvalidManifest: with every error and its position.
@@ -127,6 +129,7 @@ def load_stack_text(
     sources = Sources(problems, text)
     fixed: dict[str, str] = {NAME_VARIABLE: name}
     values: dict[str, str] = {}
+    reject_encrypted(variables.encode(errors="replace"), VARIABLES_NAME)
     with _naming_characters(sources):
         load_dotenv(
             variables, VARIABLES_NAME, values, fixed, problems=problems, budget=sources.budget

@@ -90,12 +90,21 @@ def read_text(path: Path, name: str = "", *, strict: bool = True) -> str:
     Raises:
         InvalidManifest: the file cannot be read, is too large or is not text.
     """
-    data = read_bytes(path, name=name)
-    encoding = next((codec for mark, codec in _BYTE_ORDER_MARKS if data.startswith(mark)), "UTF-8")
+    return decode_text(read_bytes(path, name=name), name or name_of(path), strict=strict)
+
+
+def encoding_of(data: bytes) -> str:
+    """Return the encoding that a byte order mark names, or else UTF-8."""
+    return next((codec for mark, codec in _BYTE_ORDER_MARKS if data.startswith(mark)), "UTF-8")
+
+
+def decode_text(data: bytes, name: str, *, strict: bool) -> str:
+    """Decode the content of the file `name` as `read_text` does."""
+    encoding = encoding_of(data)
     try:
         return data.decode(encoding, "strict" if strict else "surrogateescape")
     except UnicodeDecodeError as error:
         raise InvalidManifest(
-            f"{printable(name) or name_of(path)}: byte {error.start} is not {encoding}",
+            f"{printable(name)}: byte {error.start} is not {encoding}",
             remedy="save the file as UTF-8",
         ) from None

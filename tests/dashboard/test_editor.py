@@ -178,3 +178,11 @@ async def test_a_leader_that_would_store_empty_secrets_gets_no_write() -> None:
 
     with pytest.raises(WrongState, match="older version"):
         await editor.Client(OldLeader()).deploy(StackSpec(), keep_content=[("secret", "a")])
+
+
+async def test_a_plan_hides_environment_values_until_they_are_requested() -> None:
+    text = "services: {web: {image: web, environment: {A: %s}}}"
+    async with tenants() as swarm:
+        await deploy(swarm.admin, text % "one", await plan(swarm.admin, text % "one"))
+        [change] = (await plan(swarm.admin, text % "two"))["changes"]
+        assert change["fields"][0][1:] == ["(old value)", "(new value)", "one", "two"]

@@ -1,11 +1,13 @@
 // The revisions of a service or stack, and the differences between two specs.
+import { useState } from "preact/hooks";
 import { capitalize, userName } from "../format";
 import { useView } from "../live";
 import { Actions, type Offer } from "./Actions";
 import { Badge, Card, Empty, Loaded, Time } from "./basics";
 import { type Status, StatusBadge } from "./status";
 
-export type Change = [field: string, before: string, after: string];
+/** If `before` and `after` hide environment values, the texts with the values follow. */
+export type Change = [field: string, before: string, after: string, ...values: string[]];
 
 interface Revision {
   number: number;
@@ -20,19 +22,31 @@ interface Revision {
 }
 
 export function Diff({ changes }: { changes: Change[] }) {
+  const [isRevealed, setRevealed] = useState(false);
   if (!changes.length) return null;
+  const rows = changes.map(([field, before, after, ...values]) =>
+    isRevealed && values.length ? [field, ...values] : [field, before, after],
+  );
   return (
-    <div class="diff">
-      {changes.map(([field, before, after]) => (
-        <div key={field}>
-          <span>{field}</span>
-          <span>
-            {before && <del class="bad">− {before}</del>}
-            {after && <ins class="ok">+ {after}</ins>}
-          </span>
-        </div>
-      ))}
-    </div>
+    <>
+      <div class="diff">
+        {rows.map(([field, before, after]) => (
+          <div key={field}>
+            <span>{field}</span>
+            <span>
+              {before && <del class="bad">− {before}</del>}
+              {after && <ins class="ok">+ {after}</ins>}
+            </span>
+          </div>
+        ))}
+      </div>
+      {changes.some((change) => change.length > 3) && (
+        <label class="check">
+          <input type="checkbox" checked={isRevealed} onChange={() => setRevealed(!isRevealed)} />
+          Show values
+        </label>
+      )}
+    </>
   );
 }
 

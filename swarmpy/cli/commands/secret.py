@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from swarmpy import SyncClient
 from swarmpy.cli.config_secret import FileResource, add_commands
 from swarmpy.cli.flags import unsupported
@@ -19,6 +21,7 @@ add_commands(
         name="secret",
         create=SyncClient.create_secret,
         update=SyncClient.update_secret,
+        update_to_empty=partial(SyncClient.update_secret, allow_empty_secrets=True),
         get=SyncClient.secret,
         list_all=SyncClient.secrets,
         remove=SyncClient.remove_secret,

@@ -13,6 +13,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.base import (
     InspectFlags,
     ListFlags,
+    ShowValuesOption,
     WaitFlags,
     with_flags,
 )
@@ -32,6 +33,7 @@ from swarmpy.cli.output.terminal import (
 )
 from swarmpy.cli.output.volumes import listed_volumes, report_removed
 from swarmpy.cli.task_lookup import pick_task
+from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.pb.objects_pb2 import Revision
 
 app = group_app(
@@ -92,10 +94,14 @@ _REVISION_COLUMNS: Columns[Revision] = {
 
 @app.command("history")
 @with_flags
-def history(service: ServiceArgument, flags: ListFlags) -> None:
+def history(
+    service: ServiceArgument, flags: ListFlags, show_values: ShowValuesOption = False
+) -> None:
     """List the revisions of a service. The last one is current."""
     with SyncClient.connect() as client:
         revisions = client.revisions(service)
+    if not show_values:
+        mask_revisions(revisions)
     render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
 
 

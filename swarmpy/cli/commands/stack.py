@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -16,8 +16,14 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags import unsupported
-from swarmpy.cli.flags.base import ListFlags, WaitFlags, with_flags
-from swarmpy.cli.flags.resolve_image import ResolveImageOption, apply_mode
+from swarmpy.cli.flags.base import (
+    AllowEmptySecretsOption,
+    ListFlags,
+    ShowValuesOption,
+    WaitFlags,
+    with_flags,
+)
+from swarmpy.cli.flags.resolve_image import ResolveImageOption, check_mode
 from swarmpy.cli.flags.stack import (
     FilesOption,
     NameArgument,
@@ -37,6 +43,7 @@ from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.volumes import listed_volumes, report_removed, warn_if_renamed
+from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
@@ -83,6 +90,22 @@ class DeployFlags(WaitFlags):
     """Accepted for Docker compatibility: nodes use the logins from `swarmpy registry login`."""
     no_build: NoBuildOption = False
     verbose: VerboseOption = False
+    allow_empty_secrets: AllowEmptySecretsOption = False
+    show_values: ShowValuesOption = False
+
+
+@dataclass(frozen=True, slots=True)
+class PlanFlags:
+    """Flags of `stack plan` and `stack diff`."""
+
+    resolve_image: ResolveImageOption = "always"
+    no_build: NoBuildOption = False
+    verbose: VerboseOption = False
+    allow_empty_secrets: AllowEmptySecretsOption = False
+    show_values: ShowValuesOption = False
+
+    def as_dry_run(self) -> DeployFlags:
+        return DeployFlags(dry_run=True, **asdict(self))
 
 
 def _refuse_to_prune(planned: DeployStackResponse) -> None:
@@ -124,30 +147,26 @@ def _submit(
     """Deploy a stack, or with `flags.dry_run` return what that would change."""
     from swarmpy.cli.stack_images import prepare_images  # noqa: PLC0415  slow to import
 
-    spec, index, binds = loaded.spec, flags.check_index, loaded.bind_sources
-    apply_mode(spec, flags.resolve_image)
+    check_mode(flags.resolve_image)
     if loaded.builds or not flags.prune:  # find the errors that need no image before building
         with call_warnings.handled_by(lambda _text: None):  # the second call repeats them
-            planned = client.plan_stack(spec, check_index=index, bind_sources=binds)
+            planned = client.plan_stack(
+                loaded.spec,
+                check_index=flags.check_index,
+                bind_sources=loaded.bind_sources,
+                allow_empty_secrets=flags.allow_empty_secrets,
+            )
         if not flags.prune:
             _refuse_to_prune(planned)
-    digests = prepare_images(
-        client, loaded, mode=flags.resolve_image, builder=builder, dry_run=flags.dry_run
+    return client.deploy_loaded(
+        loaded,
+        dry_run=flags.dry_run,
+        reason=flags.reason,
+        check_index=flags.check_index,
+        resolve_image=flags.resolve_image,
+        allow_empty_secrets=flags.allow_empty_secrets,
+        built=prepare_images(client, loaded, builder=builder, dry_run=flags.dry_run),
     )
-    if flags.dry_run:
-        response = client.plan_stack(
-            spec, check_index=index, image_digests=digests, bind_sources=binds
-        )
-    else:
-        response = client.deploy(
-            spec, reason=flags.reason, check_index=index, image_digests=digests, bind_sources=binds
-        )
-    if not response.planned_binds and (names := [one.name for one in binds if one.name]):
-        render.warn(
-            f"the leader's version neither creates nor sends {', '.join(names)}, so the nodes must "
-            "have the same absolute paths as this machine; upgrade the managers"
-        )
-    return response
 
 
 @app.command("deploy")
@@ -249,13 +268,13 @@ def rm(
 
 
 @app.command("plan")
+@with_flags
 def plan(
     name: NameArgument = None,
     files: FilesOption = None,
     profiles: ProfilesOption = None,
-    resolve_image: ResolveImageOption = "always",
-    no_build: NoBuildOption = False,
-    verbose: VerboseOption = False,
+    *,
+    flags: PlanFlags,
 ) -> None:
     """Show what a deployment would change.
 
@@ -264,10 +283,7 @@ def plan(
 
     Exit codes: 0 no changes, 2 changes, 1 error.
     """
-    flags = DeployFlags(
-        dry_run=True, resolve_image=resolve_image, no_build=no_build, verbose=verbose
-    )
-    _show_plan(name, files, profiles, flags)
+    _show_plan(name, files, profiles, flags.as_dry_run())
 
 
 def _show_plan(
@@ -279,7 +295,7 @@ def _show_plan(
             response = _submit(client, loaded, flags, builder)
             if name is None:
                 warn_if_renamed(client, response.stack.name, response.changes)
-    differs = show_changes(response.changes)
+    differs = show_changes(response.changes, show_values=flags.show_values)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
         for note in forecast.loopback_notes:
@@ -295,13 +311,13 @@ def _show_plan(
 
 
 @app.command("diff")
+@with_flags
 def diff(
     name: NameArgument = None,
     files: FilesOption = None,
     profiles: ProfilesOption = None,
-    resolve_image: ResolveImageOption = "always",
-    no_build: NoBuildOption = False,
-    verbose: VerboseOption = False,
+    *,
+    flags: PlanFlags,
 ) -> None:
     """Show how a stack differs from a manifest.
 
@@ -311,16 +327,13 @@ def diff(
     """
     with _exit_1_on_error(), SyncClient.connect() as client:
         if files or not name:
-            flags = DeployFlags(
-                dry_run=True, resolve_image=resolve_image, no_build=no_build, verbose=verbose
-            )
-            loaded, builder = _load(name, files, profiles, flags)
-            response = _submit(client, loaded, flags, builder)
+            loaded, builder = _load(name, files, profiles, flags.as_dry_run())
+            response = _submit(client, loaded, flags.as_dry_run(), builder)
         else:
             response = client.return_stack(
                 name, _latest_revision(client, name).number, dry_run=True
             )
-    _finish_plan(differs=show_changes(response.changes))
+    _finish_plan(differs=show_changes(response.changes, show_values=flags.show_values))
 
 
 _REVISION_COLUMNS: Columns[StackRevision] = {
@@ -336,10 +349,12 @@ _REVISION_COLUMNS: Columns[StackRevision] = {
 
 @app.command("history")
 @with_flags
-def history(stack: StackArgument, flags: ListFlags) -> None:
+def history(stack: StackArgument, flags: ListFlags, show_values: ShowValuesOption = False) -> None:
     """List the revisions of a stack and their outcomes, oldest first."""
     with SyncClient.connect() as client:
         revisions = client.stack_revisions(stack)
+    if not show_values:
+        mask_revisions(revisions)
     render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
 
 
@@ -404,6 +419,7 @@ def rollback(
         ),
     ] = 0,
     reason: ReasonOption = "",
+    show_values: ShowValuesOption = False,
     *,
     flags: WaitFlags,
 ) -> None:
@@ -415,7 +431,7 @@ def rollback(
         number = to or _last_good(client, stack)
         response = client.return_stack(stack, number, reason=reason or f"back to {number}")
         render.echo(f"rolling back {stack} to revision {number}")
-        show_changes(response.changes)
+        show_changes(response.changes, show_values=show_values)
         wait(client, response, flags)
 
 

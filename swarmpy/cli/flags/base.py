@@ -189,3 +189,11 @@ class WaitFlags:
             help="Maximum time to wait. The operation continues after a timeout.",
         ),
     ] = DEFAULT_TIMEOUT  # type: ignore[assignment]  # typer parses defaults as well
+
+
+ShowValuesOption = Annotated[
+    bool, typer.Option("--show-values", help="Show the values of environment variables.")
+]
+AllowEmptySecretsOption = Annotated[
+    bool, typer.Option("--allow-empty-secrets", help="Allow a secret with content to become empty.")
+]

@@ -57,6 +57,15 @@ DriverOption = Annotated[
         help="Template driver; golang is equivalent to --template.",
     ),
 ]
+DecryptOption = Annotated[
+    bool | None,
+    typer.Option(
+        "--decrypt/--no-decrypt",
+        show_default=False,
+        help="Decrypt files that are encrypted with sops, or store them as they are. "
+        "Default: a secret is decrypted, and a config is refused.",
+    ),
+]
 LabelOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -82,8 +91,12 @@ def read_content(
     from_file: Sequence[str] | None,
     from_literal: Sequence[str] | None,
     from_env_file: Sequence[str] | None,
+    *,
+    decrypt: bool | None = False,
 ) -> Content:
     """Read the content from the FILE argument or the --from-* flags.
+
+    `decrypt` says whether a file that sops encrypted is decrypted or kept. None refuses it.
 
     Raises:
         typer.BadParameter: neither or both were given.
@@ -93,7 +106,7 @@ def read_content(
     for text in from_file or ():
         key, equals, path = text.rpartition("=")
         for entry in _files(Path(path)) if not equals else [Path(path)]:
-            entries[key or entry.name] = read_input_file(str(entry))
+            entries[key or entry.name] = _read(str(entry), decrypt=decrypt)
     for key, value in pairs(list(from_literal or [])).items():
         entries[key] = value.encode()
     for path in from_env_file or ():
@@ -107,7 +120,17 @@ def read_content(
         raise typer.BadParameter(
             "specify either FILE or keys (--from-file, --from-literal, --from-env-file)"
         )
-    return Content(read_input_file(file) if file else b"", entries)
+    return Content(_read(file, decrypt=decrypt) if file else b"", entries)
+
+
+def _read(path: str, *, decrypt: bool | None) -> bytes:
+    from swarmpy.manifest.sops import plaintext, reject_encrypted  # noqa: PLC0415  slow to import
+
+    data = read_input_file(path)
+    if decrypt is None:
+        remedy = "pass --decrypt to store it decrypted, or --no-decrypt to store it as it is"
+        reject_encrypted(data, path, remedy)
+    return plaintext(data, path) if decrypt else data
 
 
 def _files(path: Path) -> list[Path]:

@@ -149,12 +149,16 @@ def env_file(path: str) -> Iterator[tuple[str, str | None]]:
     """Yield the names and values of an env file; None for a name without a value.
 
     As in the docker CLI and kubectl, and unlike in Compose, a value is the rest of its line,
-    including quotes, `$` and `#`. Errors do not quote the line, which may hold a secret.
+    including quotes, `$` and `#`. Errors do not quote the line, which may hold a secret. A file
+    that is encrypted with sops is decrypted.
 
     Raises:
         InvalidInput: the file cannot be read, or a line is invalid.
     """
-    for number, data in enumerate(read_input_file(path).removeprefix(BOM_UTF8).split(b"\n"), 1):
+    from swarmpy.manifest.sops import plaintext  # noqa: PLC0415  slow to import
+
+    content = plaintext(read_input_file(path), path, as_env_file=True)
+    for number, data in enumerate(content.removeprefix(BOM_UTF8).split(b"\n"), 1):
         try:
             line = data.decode().removesuffix("\r").lstrip()
         except UnicodeDecodeError:

@@ -9,7 +9,6 @@ import typer
 from swarmpy.cli.flags.base import parse_choice
 from swarmpy.cli.output import render
 from swarmpy.pb.control_pb2 import ResolveImagesResponse
-from swarmpy.pb.specs_pb2 import StackSpec
 
 ResolveImageOption = Annotated[
     str,
@@ -20,14 +19,11 @@ ResolveImageOption = Annotated[
         "tag itself.",
     ),
 ]
-_DISABLES_PINNING = {"always": False, "changed": False, "never": True}
 
 
-def apply_mode(spec: StackSpec, mode: str) -> None:
-    """Turn off digest pinning in `spec` if `mode` is "never". Raises typer.BadParameter."""
-    if parse_choice(_DISABLES_PINNING, mode, "--resolve-image"):
-        for service in spec.services:
-            service.no_resolve_image = True
+def check_mode(mode: str) -> None:
+    """Raise typer.BadParameter unless `mode` is a value of --resolve-image."""
+    parse_choice(dict.fromkeys(("always", "changed", "never"), True), mode, "--resolve-image")
 
 
 def digests_of(response: ResolveImagesResponse) -> dict[str, str]:

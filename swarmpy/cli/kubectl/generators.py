@@ -350,7 +350,9 @@ def _secret(args: list[str], flags: CreateFlags) -> Object:
     """Build the Secret for `secret generic NAME` or `secret tls NAME`."""
     kind, name = args if len(args) == 2 else ("", "")
     if kind == "generic":
-        content = read_content("", flags.from_file, flags.from_literal, flags.from_env_file)
+        content = read_content(
+            "", flags.from_file, flags.from_literal, flags.from_env_file, decrypt=True
+        )
         data, type_ = content.entries, flags.type_
     elif kind == "tls":
         _require(flags.cert and flags.key, "each of --cert and --key")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from swarmpy.core.container.images import (
     ImageBuild,
+    bind_pushed_images,
     has_registry,
     images_of,
     repository_of,
@@ -22,9 +23,12 @@ from swarmpy.core.container.platforms import (
     platform_name,
     unable_warnings,
 )
+from swarmpy.core.container.pushed_images import resolved_image
 from swarmpy.core.model.node import is_down, is_drained
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.errors import CannotBePlaced, ImageMissing
+from swarmpy.pb.control_pb2 import ResolveImagesResponse
+from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import Platform
@@ -239,3 +243,44 @@ def _by_preference(nodes: Sequence[Node], native: str) -> list[str]:
     """Return the nodes' platforms: the builder's, which needs no emulation, then by frequency."""
     counts = Counter(platform_name(node.description.platform) for node in nodes)
     return sorted(counts, key=lambda name: (name != native, -counts[name], name))
+
+
+@dataclass(frozen=True, slots=True)
+class BuiltImages:
+    """The result of building and pushing a stack's images, by the names that its spec uses."""
+
+    nodes: Sequence[Node] = ()
+    registry_digests: Mapping[str, str] = field(default_factory=dict)
+    platforms: Mapping[str, list[Platform]] = field(default_factory=dict)
+    """As from `registry_platforms`."""
+    pushed: Mapping[str, PushedImage] = field(default_factory=dict)
+    """Those that were pushed to the swarm."""
+    private: Collection[str] = ()
+    """The names that no registry knows."""
+
+
+def disable_pinning(spec: StackSpec) -> None:
+    """Let each node resolve the tags of the stack's services and cron jobs."""
+    for service in (*spec.services, *(cron_job.job for cron_job in spec.cron_jobs)):
+        service.no_resolve_image = True
+
+
+def apply_lookups(
+    spec: StackSpec, found: ResolveImagesResponse, built: BuiltImages, *, mode: str, dry_run: bool
+) -> None:
+    """Add the built images to `found`, and bind `spec` to them. `mode` is --resolve-image."""
+    for name, digest in built.registry_digests.items():
+        # The push gives the digest. If a failed lookup counted, the old build would keep running.
+        if mode == "always":
+            found.digests[name] = digest
+        if mode == "always" or dry_run:  # in a plan, the tag may not exist yet
+            found.errors.pop(name, None)
+    for name, image in built.pushed.items():
+        found.pushed[name].CopyFrom(resolved_image(built.nodes, image))
+        found.digests[name] = image.content_id
+    if mode != "never":
+        bind_pushed_images(spec, found.pushed)
+        unknown = {
+            name: one for name, one in built.platforms.items() if name not in found.with_platforms
+        }
+        restrict_placement(unknown, spec, built.nodes)

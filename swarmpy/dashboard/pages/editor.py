@@ -154,19 +154,12 @@ async def plan(client: Client, params: Params) -> Json:
         loaded = await _load(client, name, params.text("text"), params.text("variables", ""))
     except InvalidManifest as error:
         return {"errors": _located(error.message.splitlines())}
-    images = await client.resolve_stack_images(loaded.spec, only_changed=True)
-    planned = await client.plan_stack(
-        loaded.spec,
-        image_digests=images.digests,
-        keep_content=loaded.kept,
-        bind_sources=loaded.bind_sources,
-    )
-    unresolved = [f"cannot look up {image}: {error}" for image, error in images.errors.items()]
+    planned = await client.deploy_loaded(loaded, dry_run=True)
     return {
         "errors": [],
-        "warnings": _located([*loaded.important_warnings, *unresolved]),
+        "warnings": _located(loaded.important_warnings),
         "index": str(planned.index),  # too large for a JavaScript number
-        "digests": dict(images.digests),
+        "digests": dict(planned.image_digests),
         "changes": [
             {
                 "kind": item.kind,
@@ -198,13 +191,11 @@ async def deploy(client: Client, params: Params) -> Json:
         raise InvalidInput("invalid parameter 'index': expected the index of a plan")
     digests, reason = params.mapping("digests"), params.text("reason", "")
     loaded = await _load(client, name, params.text("text"), params.text("variables", ""))
-    await client.deploy(
-        loaded.spec,
+    await client.deploy_loaded(
+        loaded,
         reason=reason or "deployed from the dashboard",
         check_index=int(index),
         image_digests=digests,
-        keep_content=loaded.kept,
-        bind_sources=loaded.bind_sources,
     )
     return {"message": f"Deploying {name}"}
 

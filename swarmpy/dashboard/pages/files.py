@@ -37,6 +37,7 @@ from swarmpy.dashboard.views import (
     permitted,
 )
 from swarmpy.errors import InvalidInput
+from swarmpy.manifest.sops import reject_encrypted
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     APPLY_MODE_REPLACE,
@@ -220,6 +221,7 @@ def _content(params: Params) -> Json:
                 name.encode()
             except ValueError:
                 raise InvalidInput(f"invalid parameter {name!r}: expected Base64") from None
+            reject_encrypted(data, "the content")
             entries[name.removeprefix(CONTENT)] = data
     if not entries or ("" in entries and len(entries) > 1):
         raise InvalidInput("invalid content: expected one file, or one for each key")

@@ -24,6 +24,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key
 from swarmpy.core.model.task import has_failed, is_live, is_serving, occupies_slot, since_ms
+from swarmpy.core.stack.masking import masked
 from swarmpy.core.stack.spec_diff import differences
 from swarmpy.core.status.replicas import failing_task_id
 from swarmpy.core.update.canary_verdict import has_enough_requests
@@ -292,8 +293,15 @@ def _offers(state: SwarmState, service: Service) -> Iterator[Offer]:
 
 
 def change_models(changes: Iterable[FieldChange]) -> list[list[str]]:
-    """Return [field, before, after] for each change, up to a limit."""
-    models = [[item.field, item.before, item.after] for item in islice(changes, CHANGES_MAX + 1)]
+    """Return [field, before, after] for each change, up to a limit.
+
+    If that hides environment values, the two texts with the values follow.
+    """
+    models = []
+    for item in islice(changes, CHANGES_MAX + 1):
+        shown = masked(item)
+        values = [] if shown == item else [item.before, item.after]
+        models.append([item.field, shown.before, shown.after, *values])
     if len(models) > CHANGES_MAX:
         models[-1] = ["further changes are not shown", "", ""]
     return models

@@ -56,6 +56,8 @@ class Context:
     "configs" and "secrets" -> the names that the deployed stack has."""
     kept: list[tuple[str, str]] = field(default_factory=list)
     """("config" or "secret", name) of each file that keeps its deployed content."""
+    env_texts: dict[Path, str] = field(default_factory=dict)
+    """The env files that were read, so that one that many services use is decrypted once."""
 
     @property
     def is_text_only(self) -> bool:

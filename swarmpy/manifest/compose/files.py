@@ -14,6 +14,7 @@ from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.limits import CONTENT_MAX_BYTES
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.scalars import as_integer
+from swarmpy.manifest.sops import plaintext, reject_encrypted
 from swarmpy.manifest.text_file import read_bytes
 from swarmpy.manifest.tree import MappingNode, Scalar, Value, canonical_text, scalars_in
 from swarmpy.pb.specs_pb2 import EnvironmentSource
@@ -23,6 +24,10 @@ SOURCES = ("file", "content", "environment")
 ID_MAX = (1 << 32) - 2
 MODE_MAX = 0o7777
 CHANGES = {"roll": FILE_CHANGE_ROLL, "live": FILE_CHANGE_LIVE}
+DECRYPT_REMEDY = (
+    "make it a secret, or set x-swarmpy.decrypt: to true to store it decrypted, "
+    "or to false if the application decrypts it"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +44,7 @@ class DeclaredFile:
     source_mode: int = 0
     """The permissions of the file that it was read from, if any."""
     source_path: Path | None = None
+    """A file that holds exactly `data`, if any."""
 
 
 def mentioned_names(services: Iterable[Reader]) -> set[str]:
@@ -63,23 +69,55 @@ def read_declared(
     for name, section in file.sections(kind):
         external, explicit_name = read_external(section)
         extension = section.section(EXTENSION)
-        entries = _entries(extension, context) if extension else {}
+        decrypt = _read_decrypt(extension, kind)
+        entries = _entries(extension, context, decrypt=decrypt) if extension else {}
         stored = explicit_name or (name if external else context.stored_name(name))
-        data = None
+        data = raw = None
         if external:
             _refuse_content(section)
         elif not entries and _keeps_content(section, kind, stored, context):
             data = b""
         else:
-            data = b"" if entries else _data(section, context, is_used=name in mentioned)
+            raw = b"" if entries else _data(section, context, is_used=name in mentioned)
+            with section.problems.tolerate("" if name in mentioned else "no service uses it"):
+                data = _decrypted(raw, section, context, decrypt=decrypt)
         if kind == "secrets":
             _warn_if_inline(name, section, context)
         template = section.choice("template_driver", {"golang": True}, default=False)
         labels = section.string_map("labels")
         section.done(dict.fromkeys(("driver", "driver_opts"), "use file, content or environment"))
         path = _source_path(section, context) if data else None
-        found[name] = DeclaredFile(stored, labels, data, entries, template, _mode(path), path)
+        plain_path = path if data == raw else None
+        found[name] = DeclaredFile(stored, labels, data, entries, template, _mode(path), plain_path)
     return found
+
+
+def _read_decrypt(extension: Reader | None, kind: str) -> bool | None:
+    """A config has no default: its application may decrypt it, and the API returns its content."""
+    if extension and extension.has("decrypt"):
+        return extension.boolean("decrypt")
+    return True if kind == "secrets" else None
+
+
+def _decrypted(
+    data: bytes | None, section: Reader, context: Context, *, decrypt: bool | None
+) -> bytes | None:
+    """Return the content to deploy if sops encrypted it, or None after recording why not."""
+    if not data or decrypt is False:
+        return data
+    key = next(key for key in SOURCES if section.has(key))
+    name = "the content" if key == "content" else section.text(key)
+    try:
+        if decrypt is None:
+            reject_encrypted(data, name, DECRYPT_REMEDY)
+        elif context.is_text_only:
+            reject_encrypted(data, name)
+        else:
+            return plaintext(data, name)
+    except InvalidManifest as error:
+        section.error(key, error.message, remedy=error.remedy or "")
+        return None
+    return data
 
 
 def _source_path(section: Reader, context: Context) -> Path | None:
@@ -173,7 +211,7 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
     return data
 
 
-def _entries(extension: Reader, context: Context) -> dict[str, bytes]:
+def _entries(extension: Reader, context: Context, *, decrypt: bool | None) -> dict[str, bytes]:
     """Return key -> data for `x-swarmpy.keys`. A value is a string, or a mapping with a source."""
     entries: dict[str, bytes] = {}
     keys = extension.section("keys")
@@ -181,7 +219,8 @@ def _entries(extension: Reader, context: Context) -> dict[str, bytes]:
         value = keys.value(key) if keys else None
         if keys and isinstance(value, MappingNode):
             section = Reader(value, keys.path_of(key), keys.problems)
-            entries[key] = _data(section, context) or b""
+            data = _data(section, context)
+            entries[key] = _decrypted(data, section, context, decrypt=decrypt) or b""
             section.done()
         elif keys:
             entries[key] = keys.text(key).encode()

@@ -14,6 +14,7 @@ from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.limits import INPUT_MAX_BYTES, ExpansionBudget
 from swarmpy.manifest.problems import Problems, printable
 from swarmpy.manifest.reader import is_null_node
+from swarmpy.manifest.sops import hides_names, read_env_text
 from swarmpy.manifest.text_file import name_of, read_text
 from swarmpy.manifest.tree import MappingNode, SourcePosition, TreeSizes, Value
 from swarmpy.manifest.yaml_tree import read_documents
@@ -98,7 +99,7 @@ class Sources:
         """Return `outer`, with the variables of env files as a fallback. Later files win."""
         values: dict[str, str] = {}
         for path in paths:
-            text = read_text(path, strict=False)
+            text = read_env_text(path)
             load_dotenv(
                 text, name_of(path), values, outer, problems=self.problems, budget=self.budget
             )
@@ -134,6 +135,8 @@ class _InvalidEnvFile(Mapping[str, str]):
         try:
             self._text: str | None = read_text(path, strict=False)
         except InvalidManifest:
+            self._text = None
+        if self._text and hides_names(self._text):
             self._text = None
 
     def __getitem__(self, name: str) -> str:

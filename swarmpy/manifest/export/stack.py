@@ -19,6 +19,7 @@ from swarmpy.manifest.export.container import ShortName
 from swarmpy.manifest.export.formatting import duration, keyword_for, non_empty, size
 from swarmpy.manifest.export.routes import export_routes
 from swarmpy.manifest.export.service import export_cron_job, export_service
+from swarmpy.manifest.sops import is_encrypted
 from swarmpy.pb.backups_pb2 import BackupPolicy
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, StackSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import StandbyPolicy
@@ -197,6 +198,8 @@ def _config(config: ConfigSpec) -> dict[str, Any]:
     if config.entries:
         keys = {key: data.decode(errors="replace") for key, data in sorted(config.entries.items())}
         return {**found, "x-swarmpy": {"keys": keys}}
+    if is_encrypted(config.data):
+        found["x-swarmpy"] = {"decrypt": False}
     return {**found, "content": config.data.decode(errors="replace")}
 
 

@@ -102,3 +102,33 @@ def test_files_that_only_compose_would_read_are_reported(
     monkeypatch.setenv("COMPOSE_FILE", "other.yaml")
     assert "COMPOSE_FILE is not read" in run("stack", "plan", "shop").stderr
     assert run("stack", "plan", "-c", "compose.yaml", "shop").stderr == ""
+
+
+def test_environment_values_are_shown_only_on_request(run: Run) -> None:
+    text = "services: {web: {image: web, environment: {SAME: canary0, WORD: canary%d}}}"
+    for number in (1, 2):
+        run("stack", "deploy", "-d", "-c", "-", "shop", stdin=text % number)
+    for command, expected in (
+        ("stack plan -c - shop", "environment[WORD]: (old value) -> (new value)"),
+        ("stack diff -c - shop", "environment[WORD]: (old value) -> (new value)"),
+        ("stack history --format json shop", '"WORD": "(hidden value 2)"'),
+        ("service history --format json shop_web", '"WORD": "(hidden value 2)"'),
+    ):
+        output = run(*command.split(), stdin=text % 3).output
+        assert expected in output
+        assert "canary" not in output
+        assert "canary2" in run(*command.split(), "--show-values", stdin=text % 3).output
+    assert "canary" not in run("stack", "rollback", "-d", "--to", "1", "shop").output
+
+
+def test_a_secret_becomes_empty_only_with_a_flag(run: Run) -> None:
+    text = "services: {web: {image: web, secrets: [key]}}\nsecrets: {key: {content: '%s'}}"
+    deploy = ("stack", "deploy", "-d", "-c", "-", "shop")
+    run(*deploy, stdin=text % "hush")
+    run("secret", "create", "word", "-", stdin="hush")
+    for command, stdin in ((deploy, text % ""), (("secret", "update", "word", "-"), "")):
+        refused = run(*command, stdin=stdin)
+        assert refused.exit_code == 2
+        assert "--allow-empty-secrets" in refused.stderr
+        assert run(*command, "--allow-empty-secrets", stdin=stdin).exit_code == 0
+    assert "warning: secret new is empty" in run("secret", "create", "new", "-", stdin="").stderr

@@ -5,7 +5,7 @@ from __future__ import annotations
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.flags.base import ShowValuesOption, with_flags
 from swarmpy.cli.kubectl.manifests import ManifestFlags, load_manifests, submit
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output.changes import show_changes
@@ -16,7 +16,7 @@ app = verb()
 
 @app.command(cls=Verb)
 @with_flags
-def diff(*, flags: ManifestFlags) -> None:
+def diff(show_values: ShowValuesOption = False, *, flags: ManifestFlags) -> None:
     """Show the differences between the swarm and the manifests, without changing anything.
 
     Exit codes: 0 no differences, 1 differences found, 2 error.
@@ -24,5 +24,5 @@ def diff(*, flags: ManifestFlags) -> None:
     loaded = load_manifests(flags)
     with SyncClient.connect() as client:
         changes = submit(client, loaded, APPLY_MODE_ANY, dry_run=True).changes
-    if show_changes(changes):
+    if show_changes(changes, show_values=show_values):
         raise typer.Exit(1)

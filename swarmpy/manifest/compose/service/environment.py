@@ -12,7 +12,8 @@ from swarmpy.manifest.characters import describe_characters
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.dotenv import layered, load_dotenv, read_raw
 from swarmpy.manifest.reader import Reader, as_text
-from swarmpy.manifest.text_file import is_unicode, read_text
+from swarmpy.manifest.sops import read_env_text
+from swarmpy.manifest.text_file import is_unicode
 from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, Value, child_text
 
 
@@ -102,7 +103,9 @@ def _read_file(
     file = context.path(name, item.place)
     if not name or not (is_required or os.path.exists(file)):  # noqa: PTH110  # it never raises
         return
-    text = read_text(file, name, strict=False)
+    if file not in context.env_texts:
+        context.env_texts[file] = read_env_text(file, name)
+    text = context.env_texts[file]
     context.budget.charge(item.place, characters=len(text))
     if not is_raw:
         load_dotenv(text, name, values, outer, problems=context.problems, budget=context.budget)

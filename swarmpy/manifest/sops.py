@@ -1,0 +1,118 @@
+"""Recognizes files that are encrypted with sops, and decrypts them with the `sops` program.
+
+The format is taken from the content, because names such as `.env.production` do not show it.
+Only code that runs on the user's machine may decrypt: a server would use its own keys.
+
+Source: https://getsops.io/docs/
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import tempfile
+from pathlib import Path
+
+from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.problems import printable
+from swarmpy.manifest.text_file import decode_text, encoding_of, name_of, read_bytes
+
+TIMEOUT_S = 120
+"""Long enough to enter a passphrase or touch a hardware key."""
+ERROR_MAX_CHARACTERS = 600
+SERVER_REMEDY = "the dashboard does not decrypt; use the CLI on a machine that has the key"
+
+_VALUE = re.compile(r"ENC\[AES256_GCM,data:[\w+/=]*,iv:[\w+/=]+,tag:[\w+/=]+,type:\w+\]")
+_METADATA = {
+    "dotenv": re.compile(r"^sops_mac=", re.MULTILINE),
+    "ini": re.compile(r"^\[sops\]", re.MULTILINE),
+    "yaml": re.compile(r"^sops:", re.MULTILINE),
+    "json": re.compile(r'"sops"\s*:\s*\{'),
+}
+
+
+def is_encrypted(data: bytes) -> bool:
+    """Return whether the data has a value that sops encrypted, even if its metadata is missing."""
+    return _VALUE.search(_text(data)) is not None
+
+
+def reject_encrypted(data: bytes, name: str, remedy: str = SERVER_REMEDY) -> None:
+    """Raise InvalidManifest if the data is encrypted."""
+    if is_encrypted(data):
+        raise InvalidManifest(f"{printable(name)}: is encrypted with sops", remedy=remedy)
+
+
+def plaintext(data: bytes, name: str, *, as_env_file: bool = False) -> bytes:
+    """Return the decrypted content of the file `name`, or `data` if it is not encrypted.
+
+    With `as_env_file`, a YAML or JSON file is converted to NAME=value lines.
+
+    Raises:
+        InvalidManifest: sops is not installed or fails, or the file's metadata is missing.
+    """
+    if not is_encrypted(data):
+        return data
+    text, name = _text(data), printable(name)
+    given = _format_of(text, name)
+    wanted = "dotenv" if as_env_file and given != "binary" else given
+    with tempfile.TemporaryDirectory() as directory:
+        path = Path(directory, "encrypted")
+        path.write_text(text, encoding="utf-8")
+        return _run(["--decrypt", "--input-type", given, "--output-type", wanted, str(path)], name)
+
+
+def read_env_text(path: Path, name: str = "") -> str:
+    """Return the text of an env file, decrypted if needed. Raises as `plaintext`, `read_text`."""
+    name = name or name_of(path)
+    data = plaintext(read_bytes(path, name=name), name, as_env_file=True)
+    return decode_text(data, name, strict=False)
+
+
+def hides_names(text: str) -> bool:
+    """Return whether an env file is encrypted in a format that may not show its variables."""
+    return _VALUE.search(text) is not None and not _METADATA["dotenv"].search(text)
+
+
+def _text(data: bytes) -> str:
+    """Undo what an editor or a checkout on Windows adds, which sops cannot parse."""
+    text = data.decode(encoding_of(data), errors="replace").removeprefix("\ufeff")
+    return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
+def _format_of(text: str, name: str) -> str:
+    found = next((key for key, pattern in _METADATA.items() if pattern.search(text)), None)
+    if found is None:
+        raise InvalidManifest(
+            f"{name}: has values that are encrypted with sops, but lacks the sops metadata",
+            remedy="use the whole file as sops wrote it, and change it only with sops edit",
+        )
+    if found != "json" or name.lower().endswith(".json"):
+        return found
+    try:  # sops stores a file of any other format as one JSON string
+        return "binary" if set(json.loads(text)) == {"data", "sops"} else found
+    except (ValueError, TypeError, RecursionError):
+        return found
+
+
+def _run(arguments: list[str], name: str) -> bytes:
+    remedy = "check that sops --decrypt works for it on this machine"
+    try:
+        done = subprocess.run(
+            ["sops", *arguments],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
+    except OSError as error:
+        reason, remedy = f"cannot run sops: {error.strerror}", "install sops on this machine"
+    except subprocess.TimeoutExpired:
+        reason = f"sops did not finish within {TIMEOUT_S} s"
+    else:
+        if done.returncode == 0:
+            return done.stdout
+        words = done.stderr.decode(errors="replace").replace("| ", "").split()
+        reason = printable(" ".join(words)[:ERROR_MAX_CHARACTERS]) or "sops failed"
+    what = f"{name}: is encrypted with sops and cannot be decrypted: {reason}"
+    raise InvalidManifest(what, remedy=remedy)
