@@ -19,7 +19,7 @@ from swarmpy.pb.control_pb2 import ApplyObjectsRequest, DeployStackRequest, Remo
 from swarmpy.pb.objects_pb2 import DerivedObject, KubernetesObject
 from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec
 from swarmpy.rpc.call_warnings import handled_by
-from tests.manager.one_manager import leader_context, put
+from tests.manager.one_manager import leader_context
 
 WEB = {"image": "web:1"}
 CRON = {"image": "mail:1", "x-cron": "@daily"}
@@ -114,7 +114,8 @@ async def test_a_name_that_kubectl_has_reused_is_not_removed():
     await ctx.clock.advance(1)
     await apply(ctx, compose(services={"cache": WEB}))
     derived = [DerivedObject(kind="service", name="shop_cache")]
-    await put(ctx, KubernetesObject(id="k", kind="Deployment", name="cache", derived=derived))
+    row = KubernetesObject(id="k", kind="Deployment", name="cache", derived=derived)
+    await ctx.write(lambda tx: tx.kubernetes_objects.create(row))
     assert not changed(await deploy(ctx, compose()), "removed")
     with warnings() as found:
         await deploy(ctx, compose(services={"cache": WEB}), dry_run=True)
