@@ -1,4 +1,4 @@
-"""Deploying a stack keeps the objects of its namespace that a Compose file cannot declare."""
+"""Deploying a stack keeps the objects of its namespace that no deployment declared."""
 
 import pytest
 
@@ -56,10 +56,10 @@ async def test_deployments_plans_and_rollbacks_keep_the_access_of_a_team():
             await swarm.admin.deploy(StackSpec(name="a")),
         ):
             removed = {change.kind for change in response.changes if change.action == "removed"}
-            assert removed <= {"config", "service", "network"}
+            assert removed <= {"service", "network"}
         assert names(swarm) == before
         assert all(row(swarm, one["kind"], one["metadata"]["name"]) for one in TEAM)
-        assert not swarm.store.view.configs.by("family", "a_settings")
+        assert swarm.store.view.configs.by("family", "a_settings")
 
 
 async def test_a_program_removes_only_what_its_previous_deployment_declared():
