@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 
 from swarmpy.client.calls import Calls
-from swarmpy.errors import NotFound, WrongState
+from swarmpy.errors import InUse, NotFound, TimedOut, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -21,12 +22,17 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import warn
+
+MIGRATION_TIMEOUT_S = 600.0
+"""How long a deployment waits for a running migration. With 0, it raises InUse at once."""
+_MIGRATION_POLL_S = 1.0
 
 
 class StackCalls(Calls):
     """A stack is referenced by name."""
 
-    async def deploy(  # noqa: PLR0913  # keyword options
+    async def deploy(  # noqa: PLR0913  one for each field of the request
         self,
         spec: StackSpec,
         *,
@@ -36,8 +42,13 @@ class StackCalls(Calls):
         keep_content: Sequence[tuple[str, str]] = (),
         bind_sources: Sequence[BindSource] = (),
         remove_now: bool = False,
+        allow_empty_secrets: bool = False,
+        take_over: bool = False,
+        migration_timeout_s: float = MIGRATION_TIMEOUT_S,
     ) -> DeployStackResponse:
         """Create or update a stack atomically so that it matches `spec`.
+
+        For a Compose file, use `deploy_loaded`, which supplies the digests and the bind sources.
 
         `reason` is recorded in the revision of each service that changes. If `check_index` is the
         index of a plan, the stack must not have changed since that plan. `image_digests` come from
@@ -45,13 +56,20 @@ class StackCalls(Calls):
         the ("config" or "secret", name) of files in `spec` that keep their deployed content.
         With the `bind_sources` of a loaded file, missing directories are created and project files
         travel with the stack. The services, ports and routes that `spec` lacks are removed when the
-        deployment has succeeded, or at once with `remove_now`.
+        deployment has succeeded, or at once with `remove_now`. A secret may become empty only with
+        `allow_empty_secrets`. If a migration of the stack is running, the call first waits for it,
+        unless `take_over` is set.
 
-        Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput or
-        StateConflict.
+        Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput,
+        StateConflict, or TimedOut if the migration outlasts `migration_timeout_s`.
         """
         if keep_content:  # fails if the leader would store them empty
-            await self.plan_stack(spec, image_digests=image_digests, keep_content=keep_content)
+            await self.plan_stack(
+                spec,
+                image_digests=image_digests,
+                keep_content=keep_content,
+                allow_empty_secrets=True,
+            )
         request = DeployStackRequest(
             spec=spec,
             reason=reason,
@@ -60,8 +78,28 @@ class StackCalls(Calls):
             keep_content=[ObjectName(kind=kind, name=name) for kind, name in keep_content],
             bind_sources=bind_sources,
             remove_now=remove_now,
+            refuse_emptied_secrets=not allow_empty_secrets,
+            take_over=take_over,
         )
-        return await self._connection.write(lambda c: c.DeployStack, request)
+        return await self._deploy(request, migration_timeout_s)
+
+    async def _deploy(self, request: DeployStackRequest, timeout_s: float) -> DeployStackResponse:
+        """Send a deployment, again and again while the leader refuses it for a migration."""
+        loop, awaited = asyncio.get_running_loop(), ""
+        until = loop.time() + timeout_s
+        while True:
+            try:
+                return await self._connection.write(lambda c: c.DeployStack, request)
+            except InUse as error:
+                if not (timeout_s and (name := error.fields.get("migration"))):
+                    raise
+                if loop.time() >= until:
+                    message = f"nothing was deployed, because after {timeout_s:g} s {error.message}"
+                    raise TimedOut(message, remedy=error.remedy) from None
+                if name != awaited:
+                    warn(f"waiting, because {error.message}; {error.remedy}")
+                awaited = name
+            await asyncio.sleep(_MIGRATION_POLL_S)
 
     async def plan_stack(
         self,
@@ -72,6 +110,7 @@ class StackCalls(Calls):
         check_index: int = 0,
         bind_sources: Sequence[BindSource] = (),
         remove_now: bool = False,
+        allow_empty_secrets: bool = False,
     ) -> DeployStackResponse:
         """Return what `deploy` would change and where new tasks would run, without deploying."""
         request = DeployStackRequest(
@@ -81,6 +120,7 @@ class StackCalls(Calls):
             check_index=check_index,
             bind_sources=bind_sources,
             remove_now=remove_now,
+            refuse_emptied_secrets=not allow_empty_secrets,
         )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
         response = await self._connection.read(lambda c: c.DeployStack, request)
@@ -114,17 +154,29 @@ class StackCalls(Calls):
         return target
 
     async def return_stack(
-        self, name: str, revision: int = 0, *, reason: str = "", dry_run: bool = False
+        self,
+        name: str,
+        revision: int = 0,
+        *,
+        reason: str = "",
+        dry_run: bool = False,
+        take_over: bool = False,
+        migration_timeout_s: float = MIGRATION_TIMEOUT_S,
     ) -> DeployStackResponse:
         """Roll back a stack to a revision, including its configs, secrets and image digests.
 
         `revision` defaults to `last_good_revision`. Raises NotFound if it is no longer retained.
+        It waits for a running migration as `deploy` does.
         """
         revision = revision or (await self.last_good_revision(name)).number
         request = DeployStackRequest(
-            spec=StackSpec(name=name), revision=revision, reason=reason, dry_run=dry_run
+            spec=StackSpec(name=name),
+            revision=revision,
+            reason=reason,
+            dry_run=dry_run,
+            take_over=take_over,
         )
-        return await self._connection.write(lambda c: c.DeployStack, request)
+        return await self._deploy(request, migration_timeout_s)
 
     async def stacks(self) -> list[StackSummary]:
         """List all stacks with their service and task counts."""

@@ -30,13 +30,6 @@ KNOWN_FAILURES: dict[str, str] = {
     "unready-task-is-silent": "silent-failure slow-start",
     "rollback-stays-reported": "false-alarm RolledBack",
     # 5. Plans
-    "deployment-removes-workloads": "bystander-stopped kubernetes same-namespace deploy|rollback",
-    "removal-hides-workloads": "bystander-stopped kubernetes same-namespace remove|remove-volumes",
-    "sdk-changes-mounts": "repeated-deployment-changes sdk",
-    "sdk-stops-service": "false-failure|failed-requests sdk project-mount",
-    "shared-host": "shared-host",
-    "deployment-undoes-scale": "undone scale",
-    "deployment-undoes-suspend": "undone suspend",
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.

@@ -13,7 +13,7 @@ def main(file, stack, reason, *profiles):
     try:
         loaded = load_stack([Path(file)], name=stack, environment=os.environ, profiles=profiles)
         with SyncClient.connect() as client:
-            response = client.deploy(loaded.spec, reason=reason)
+            response = client.deploy_loaded(loaded, reason=reason, resolve_image="never")
             for change in response.changes:
                 print(change.action, change.kind, change.name)
             client.wait_done(response, timeout_s=240)

@@ -17,6 +17,11 @@ from tests.release.checkout import LATEST, RELEASES, environment_for, release_tr
 
 SAFE_TO_IGNORE = {
     "DeployStackRequest.remove_now": "it always removes at once",
+    "CronJob.image_digests": "its runs use the tag, as they always did",
+    "CronJobSpec.resume": "its deployments always end a suspension",
+    "DeployStackRequest.refuse_emptied_secrets": "it stores an empty secret, as it always did",
+    "UpdateSecretRequest.refuse_emptied_secrets": "as above",
+    "Stack.dropped": "its deployments remove whatever the file does not list",
     "ListVolumesRequest.host_paths": "such a manager has no records of host paths",
     "DeployStackRequest.take_over": "it never waits for a migration",
     "Revision.verdict": "clients stop waiting for a verdict that nobody updates",

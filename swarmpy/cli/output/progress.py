@@ -73,7 +73,10 @@ def _warn_of_task(name: str, warnings: Iterable[str]) -> None:
 
 def _wait(client: SyncClient, target: Asked, flags: WaitFlags) -> None:
     if flags.quiet:
-        _report_canaries(client.wait_done(target, timeout_s=flags.timeout), is_quiet=True)
+        last = client.wait_done(target, timeout_s=flags.timeout)
+        _report_canaries(last, is_quiet=True)
+        for service in last.services:
+            _warn_of_task(service.name, service.warnings)
         return
     snapshots = client.wait(target, timeout_s=flags.timeout)
     last = _redraw(client, snapshots) if render.is_live() else _print_lines(snapshots)

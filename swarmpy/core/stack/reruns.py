@@ -14,7 +14,6 @@ from swarmpy.core.model.task import should_run
 from swarmpy.core.orchestrator.depends_on import has_run_to_completion, run_failure
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.status.replicas import Replicas, ReplicaState
-from swarmpy.errors import InUse
 from swarmpy.pb.control_pb2 import FieldChange, StackChange
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
@@ -105,27 +104,14 @@ def _state_to_retry(service: Service, tasks: Sequence[Task], reruns: Reruns) -> 
 
 def is_running_migration(service: Service, tasks: Iterable[Task]) -> bool:
     """Return whether a service is a migration that stopping would leave half done."""
-    return runs_to_completion(service) and any(
-        should_run(task) and TASK_STATE_STARTING <= task.status.state <= TASK_STATE_RUNNING
-        for task in tasks
+    return (
+        runs_to_completion(service)
+        and not service.removing
+        and any(
+            should_run(task) and TASK_STATE_STARTING <= task.status.state <= TASK_STATE_RUNNING
+            for task in tasks
+        )
     )
-
-
-def reject_during_migration(
-    planned: StackPlan, services: Iterable[Service], tasks_of: Callable[[str], Iterable[Task]]
-) -> None:
-    """Raise InUse if a plan changes a stack whose migration is running."""
-    if all(change.action == "unchanged" for change in planned.changes):
-        return
-    for service in services:
-        if not service.removing and is_running_migration(service, tasks_of(service.id)):
-            name = service.spec.name
-            raise InUse(
-                f"the migration {name} of an earlier deployment is still running",
-                remedy=f"follow it with swarmpy service logs -f {name}, or stop it by deploying "
-                "with --take-over",
-                fields={"migration": name},
-            )
 
 
 def _differs_only_in_restart_condition(service: Service, spec: ServiceSpec) -> bool:

@@ -5,7 +5,7 @@ core/orchestrator/replacement.py starts it.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 
 from swarmpy.core.model.service import GLOBAL, REPLICATED, STATEFUL
 from swarmpy.core.model.slots import oldest_first
@@ -47,14 +47,6 @@ def stays_down(spec: ServiceSpec) -> bool:
         and spec.update.failure_action != FAILURE_ACTION_ROLLBACK
         and not spec.task.HasField("pod")
         and bool(_first_written(spec.task))
-    )
-
-
-def stays_down_warning(names: Sequence[str]) -> str:
-    return (
-        f"{', '.join(names)}: if a new version starts and then fails, the service stays down, "
-        "because that version may have changed its data; where the previous one can safely return, "
-        "set deploy.update_config.failure_action: rollback"
     )
 
 

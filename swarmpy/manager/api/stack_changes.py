@@ -84,7 +84,7 @@ class StackChanges:
             )
         return stack
 
-    def apply(
+    def apply(  # noqa: PLR0913  keyword options
         self,
         spec: StackSpec,
         stack_id: str,

@@ -33,6 +33,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, UPDATE_ORDER_START_FIRST
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -83,12 +84,22 @@ async def plan_storage(
     return binds, request.check_index or (index if binds.create else 0)
 
 
+def may_change_order(planned: StackPlan) -> bool:
+    """Return whether `forecast_tasks` may warn that a start-first update has to stop first."""
+    return any(
+        spec.update.order == UPDATE_ORDER_START_FIRST
+        and (
+            spec.task.reservations.ByteSize()
+            or any(port.mode == PUBLISH_MODE_HOST for port in spec.endpoint.ports)
+        )
+        for _, spec in planned.update_services
+    )
+
+
 def forecast_tasks(
     tx: Transaction, planned: StackPlan, preview: Preview, now_ms: int
 ) -> list[TaskForecast]:
-    """Predict the effect on tasks of a plan that is written to `tx` but will not be
-    committed.
-    """
+    """Predict the effect on tasks of a plan that is written to `tx`."""
     ids = [row.id for row in planned.create_services]
     ids += [row_id for row_id, _ in planned.update_services]
     rows = [tx.services.find(row_id) for row_id in (*ids, *planned.remove_services)]

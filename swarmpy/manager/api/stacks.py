@@ -2,30 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
 from swarmpy.core.stack.plan import StackPlan
-from swarmpy.core.stack.reruns import Reruns, reject_during_migration
-from swarmpy.core.status.fallback import stays_down, stays_down_warning
+from swarmpy.core.stack.reruns import Reruns
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.storage.binds.plan import without_node_ids
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.errors import InUse, NotFound, StateConflict
+from swarmpy.errors import NotFound, StateConflict
+from swarmpy.manager.api.cron_jobs import pin_cron_jobs
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.stack_changes import StackChanges
-from swarmpy.manager.api.stack_preview import forecast_tasks, plan_storage, preview_data, requested
+from swarmpy.manager.api.stack_preview import (
+    forecast_tasks,
+    may_change_order,
+    plan_storage,
+    preview_data,
+    requested,
+)
+from swarmpy.manager.api.stack_warnings import (
+    check_migrations,
+    check_secrets,
+    missing_fallbacks,
+    shared_hosts,
+    warn_of_removed_workloads,
+)
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
-from swarmpy.manager.queries.stack_state import (
-    deployment_pruning,
-)
+from swarmpy.manager.queries.stack_ownership import declared_objects, is_from_kubernetes, listed_in
+from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
 from swarmpy.manager.storage.anonymous import kept_notes
 from swarmpy.manager.storage.binds import (
     create_paths,
@@ -45,10 +58,11 @@ from swarmpy.pb.control_pb2 import (
     ObjectName,
     RemoveStackRequest,
     RemoveStackResponse,
+    StackChange,
     StackSummary,
 )
-from swarmpy.pb.objects_pb2 import Stack
-from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
+from swarmpy.pb.objects_pb2 import DroppedObjects, Stack
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -91,10 +105,12 @@ class Stacks:
     async def deploy_stack(self, request: DeployStackRequest) -> DeployStackResponse:
         """Make the stack match a manifest or an earlier revision.
 
-        Other objects in it are removed, as far as `deployment_pruning` allows.
+        Objects that only earlier deployments declared are removed.
 
         Raises:
-            StateConflict: the stack has changed since the index of the request's plan.
+            InvalidInput: the manifest is invalid, or would empty a secret.
+            StateConflict: the stack has changed since the index of the request's plan, or one of
+                its migrations is running.
         """
         survey = Survey()
         binds, check_index = (
@@ -113,44 +129,24 @@ class Stacks:
             stack = changes.ensure_stack(spec.name)
             index = stack_revisions.index(tx.view, stack.id)
             _check_index(spec.name, index, check_index)
-            with tx.stacks.edit(stack.id) as edited:
-                edited.source = spec.source
-            is_rollback = bool(request.revision) and stack_revisions.has_succeeded(
-                tx.view, stack.id, request.revision
-            )
-            revisions = stack_revisions.revisions_of(tx.view, stack.id)
-            previous = revisions[-1].spec if revisions else StackSpec()
-            pruning = deployment_pruning(tx.view, stack.id, spec, previous)
-            planned = changes.apply(
-                spec,
-                stack.id,
-                pruning,
-                digests,
-                is_rollback=is_rollback,
-                reruns=Reruns(partial(verdict_of, tx.view), request.take_over),
-                defer_removal=not request.remove_now,
-            )
-            _check_migrations(tx.view, stack.id, planned, request)
-            _warn_of_no_fallback(tx.view, planned, spec)
+            planned, warnings = _apply(changes, stack, spec, digests, request)
             recorded = spec if binds is None else without_node_ids(spec)
             number = stack_revisions.record(self._ctx, tx, stack, recorded, planned, request.reason)
             record_directories(tx, spec.name, binds, planned.remove_services)
-            for text in () if binds is None else binds.warnings:
-                warn(text)
             preview = preview_data(tx, spec, survey)
             notes = list(dict.fromkeys(preview.notes()))
-            for note in notes:
-                if note.is_warning and not (request.dry_run and note.is_listed):
-                    warn(note.text)
-            forecasts = (
-                forecast_tasks(tx, planned, preview, self._ctx.now_ms) if request.dry_run else []
-            )
+            listed = [note.text for note in notes if note.is_listed and request.dry_run]
+            about_data = [one.text for one in notes if one.is_warning and one.text not in listed]
+            for text in (*(() if binds is None else binds.warnings), *about_data, *warnings):
+                warn(text)
+            is_needed = request.dry_run or may_change_order(planned)
+            forecasts = forecast_tasks(tx, planned, preview, self._ctx.now_ms) if is_needed else []
             return DeployStackResponse(
                 stack=stack,
                 changes=planned.changes,
                 index=index,
-                forecasts=forecasts,
-                volume_notes=[note.text for note in notes if note.is_listed and request.dry_run],
+                forecasts=forecasts if request.dry_run else (),
+                volume_notes=listed,
                 kept_content=bool(request.keep_content),
                 bind_notes=() if binds is None else binds.notes,
                 planned_binds=True,
@@ -162,16 +158,20 @@ class Stacks:
         if binds is not None and binds.create and self._broker is not None:
             await self._ctx.dry_run(decide)  # a deployment that is refused creates nothing
             await create_paths(self._ctx.store.view, self._broker(), binds)
-        response = await self._ctx.write(decide)
+        return self._with_stored_state(await self._ctx.write(decide))
+
+    def _with_stored_state(self, response: DeployStackResponse) -> DeployStackResponse:
+        """Add the committed stack, and the services that its manifest lists."""
         view = self._ctx.store.view
-        stack = view.stacks.resolve(request.spec.name)
+        stack = view.stacks.resolve(response.stack.name)
         response.stack.CopyFrom(stack)
         response.deployed_at_ms = self._ctx.now_ms
         response.index = stack_revisions.index(view, stack.id)
+        names = {change.name for change in response.changes if _is_kept_service(change)}
         response.services.extend(
             row
             for row in view.services.by("stack_id", stack.id)
-            if not (row.removing or row.HasField("retirement") or row.cron_job_id or row.standalone)
+            if row.spec.name in names and not (row.removing or row.standalone)
         )
         return response
 
@@ -211,6 +211,7 @@ class Stacks:
             has_users = not found.removing and any(row.HasField("user") for row in accounts)
             is_kept = has_users or not caller_may(tx.view, question)
             (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
+            warn_of_removed_workloads(tx, found)
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
             return RemoveStackResponse(
@@ -222,35 +223,54 @@ class Stacks:
         return await self._ctx.write(decide)
 
 
-def _check_migrations(
-    view: View, stack_id: str, planned: StackPlan, request: DeployStackRequest
-) -> None:
-    """Raise InUse if a deployment has to wait for a migration. A plan only says so."""
-    if request.take_over:
-        return
-    try:
-        services = view.services.by("stack_id", stack_id)
-        reject_during_migration(planned, services, partial(view.tasks.by, "service_id"))
-    except InUse as error:
-        if not request.dry_run:
-            raise
-        warn(f"{error.message}; a deployment waits for it")
-
-
-def _warn_of_no_fallback(view: View, planned: StackPlan, spec: StackSpec) -> None:
-    """Name the services that a failed update would leave down, the first time that this is so."""
-    awaited = {
-        one.service
-        for service in spec.services
-        for one in service.depends_on
-        if one.condition == DEPENDENCY_CONDITION_COMPLETED
-    }
-    specs = [row.spec for row in planned.create_services]
-    specs += (
-        new for key, new in planned.update_services if not stays_down(view.services.get(key).spec)
+def _apply(
+    changes: StackChanges,
+    stack: Stack,
+    spec: StackSpec,
+    digests: Mapping[str, str],
+    request: DeployStackRequest,
+) -> tuple[StackPlan, list[str]]:
+    """Write a deployment's changes. Return them, and the warnings that are not about data."""
+    tx, view = changes.tx, changes.tx.view
+    revisions = stack_revisions.revisions_of(view, stack.id)
+    previous = revisions[-1].spec if revisions else StackSpec()
+    warnings = [
+        *check_secrets(view, request, stack.id),
+        *shared_hosts(view, spec, stack.id),
+        *undone_scales(spec, previous, view.services.by("stack_id", stack.id)),
+    ]
+    planned = changes.apply(
+        with_suspensions(spec, previous, view.cron_jobs.by("stack_id", stack.id)),
+        stack.id,
+        _take_ownership(tx, stack, spec, previous),
+        digests,
+        is_rollback=bool(request.revision)
+        and stack_revisions.has_succeeded(view, stack.id, request.revision),
+        reruns=Reruns(partial(verdict_of, view), request.take_over),
+        defer_removal=not request.remove_now,
     )
-    if names := [one.name for one in specs if stays_down(one) and one.name not in awaited]:
-        warn(stays_down_warning(names))
+    planned = pin_cron_jobs(tx, planned, digests)
+    warnings += check_migrations(view, request, stack.id, planned)
+    return planned, [*warnings, *missing_fallbacks(view, spec, planned)]
+
+
+def _take_ownership(tx: Transaction, stack: Stack, spec: StackSpec, previous: StackSpec) -> Pruning:
+    """Record that `spec` now defines the stack, and return what its deployment removes."""
+    declared, listed = declared_objects(tx.view, stack), listed_in(spec)
+    for kind, name in sorted(listed - declared.keys()):
+        if is_from_kubernetes(tx.view, (kind, name)):
+            warn(f"{kind} {name} was created with Helm or kubectl, and this deployment replaces it")
+    may_remove = deployment_pruning(tx.view, stack.id, spec, previous).accepts
+    dropped = {key for key in declared.keys() - listed if may_remove(*key)}
+    ids = sorted(row_id for key in dropped for row_id in declared[key])
+    with tx.stacks.edit(stack.id) as edited:
+        edited.source = spec.source
+        edited.dropped.CopyFrom(DroppedObjects(ids=ids))
+    return Pruning(lambda kind, name: (kind, name) in dropped)
+
+
+def _is_kept_service(change: StackChange) -> bool:
+    return change.kind == "service" and change.action != "removed"
 
 
 def _check_index(name: str, index: int, expected: int) -> None:

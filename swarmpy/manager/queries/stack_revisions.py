@@ -90,6 +90,9 @@ def record(
     revision = new_stack_revision(spec, planned.config_ids, planned.secret_ids)
     services = _deployed(tx, stack.id, spec, planned)
     revision.spec_versions.update({row.spec.name: row.spec_version for row in services})
+    for cron_job in tx.view.cron_jobs.by("stack_id", stack.id) + list(planned.create_cron_jobs):
+        if (written := tx.cron_jobs.find(cron_job.id)) is not None and not written.removing:
+            revision.image_digests.update(written.image_digests)
     revision.image_digests.update(common_digests(services))
     before = history(tx.view, stack.id)
     if before:
@@ -141,6 +144,8 @@ def _close(view: View, revision: StackRevision, now_ms: int) -> None:
 def _repeats(revision: StackRevision, last: StackRevision, planned: StackPlan) -> bool:
     """Return whether a deployment has the manifest of the last revision, and starts no version."""
     if not has_same_manifest(revision, last):
+        return False
+    if planned.update_cron_jobs and revision.image_digests != last.image_digests:
         return False
     is_same = (revision.spec_versions, revision.image_digests) == (
         last.spec_versions,
