@@ -86,9 +86,9 @@ def missing_fallbacks(view: View, spec: StackSpec, planned: StackPlan) -> Iterat
     names = [one.name for one in specs if stays_down(one) and one.name not in migrations]
     for start in range(0, len(names), NAMES_PER_WARNING):
         yield (
-            f"if an update of {', '.join(names[start : start + NAMES_PER_WARNING])} starts and "
-            "then fails, it stays down, because it may have changed the data; if the previous "
-            "version can safely return, set deploy.update_config.failure_action: rollback"
+            f"{', '.join(names[start : start + NAMES_PER_WARNING])}: if a new version starts and "
+            "then fails, the service stays down, because its data may have changed; where the "
+            "previous version can safely return, set deploy.update_config.failure_action: rollback"
         )
 
 
