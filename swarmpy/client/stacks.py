@@ -101,7 +101,7 @@ class StackCalls(Calls):
                 awaited = name
             await asyncio.sleep(_MIGRATION_POLL_S)
 
-    async def plan_stack(
+    async def plan_stack(  # noqa: PLR0913  one for each field of the request
         self,
         spec: StackSpec,
         *,

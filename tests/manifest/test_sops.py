@@ -12,6 +12,7 @@ import yaml
 
 from swarmpy.cli.flags.files import read_content
 from swarmpy.cli.flags.parse import variables
+from swarmpy.cli.kubectl.manifests import ManifestFlags, load_manifests
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.export.stack import export_stack_file
 from swarmpy.manifest.load import load_stack, load_stack_text
@@ -140,3 +141,10 @@ def test_the_real_program_decrypts_every_format(name, content, monkeypatch):
     assert load(USES["secret"]).secrets[0].data == content
     if not name.endswith((".ini", ".key")):
         assert load(USES["env_file"]).services[0].task.containers[0].environment == {"A": "b"}
+
+
+def test_an_encrypted_kubernetes_secret_is_refused():
+    text = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData:\n  " + ENCRYPTED["yaml"]
+    Path("secret.yaml").write_text(text)
+    with pytest.raises(InvalidManifest, match="encrypted with sops"):
+        load_manifests(ManifestFlags(files=["secret.yaml"]))

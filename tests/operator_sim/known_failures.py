@@ -13,7 +13,6 @@ from tests.operator_sim.oracle import Violation
 EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
-    # 2. Deployments
     # 3. Protection
     "rollback-reverts-protection": "protection-shrinks rollback",
     "stop-loses-writes": "recovery-loses-more stop",
@@ -29,7 +28,6 @@ KNOWN_FAILURES: dict[str, str] = {
     "rare-crash-is-silent": "silent-crashes rare-crash",
     "unready-task-is-silent": "silent-failure slow-start",
     "rollback-stays-reported": "false-alarm RolledBack",
-    # 5. Plans
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.

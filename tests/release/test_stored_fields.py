@@ -24,6 +24,7 @@ SAFE_TO_IGNORE = {
     "Stack.dropped": "its deployments remove whatever the file does not list",
     "ListVolumesRequest.host_paths": "such a manager has no records of host paths",
     "DeployStackRequest.take_over": "it never waits for a migration",
+    "Task.learns_ports": "its tasks get traffic once they run, as they always did",
     "Revision.verdict": "clients stop waiting for a verdict that nobody updates",
     "RolloutStatus.has_crash_loop": "it treats the update as any other paused one",
     "ImagePull.missing_paths": "it stops the old task without that check, as it always did",

@@ -364,3 +364,18 @@ async def test_a_second_deployment_waits_for_a_migration_and_supersedes_the_firs
     assert (swarm.newest_view().tasks.get(running).status.exit_code != 0) == take_over
     assert len([text for text in warnings if "--take-over" in text]) == (not take_over)
     assert await history(client) == ["succeeded", "superseded", "succeeded"]
+
+
+@simulated
+async def test_a_dependency_without_a_port_waits_for_the_one_that_its_predecessor_had(
+    client, swarm
+):
+    proxy = app(1, name="proxy")
+    proxy.depends_on.add(service="shop_web")
+    await deploy(client, app(1, ports=8000, listens_after_s=3), proxy)
+    await swarm.run_for(5)
+    await client.deploy(shop(app(2, ports=8000, listens_after_s=8), proxy))
+    await swarm.run_for(7)
+    assert serving(swarm) == []
+    await swarm.run_for(3)
+    assert serving(swarm) == ["web:2"]

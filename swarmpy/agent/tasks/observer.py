@@ -106,7 +106,7 @@ class TaskObserver:
             self._stale = False
             await (self._inspect_pod() if is_pod(task.spec) else self._inspect_container())
             self.update(engine_unreachable=self.observed.retry_at_ms > now_ms)
-        if task.awaited_ports:
+        if task.awaited_ports or task.learns_ports:
             self.update(port_check=await self._check_ports(task))
 
     async def _check_ports(self, task: Task) -> PortCheck:

@@ -150,7 +150,8 @@ def _while_running(task: Task, observed: ObservedState, container: Container, no
     if state < TASK_STATE_RUNNING and _is_starting(observed, container):
         report = _report(observed, TASK_STATE_STARTING, now_ms)
         if check.is_waiting:
-            report.status.message = f"not listening on {describe_ports(task.awaited_ports)} yet"
+            ports = task.awaited_ports or task.previous_listening.other_ports
+            report.status.message = f"not listening on {describe_ports(ports)} yet"
         is_new = state < TASK_STATE_STARTING or (check.is_waiting and not status.message)
         return report if is_new else AwaitExit()
     targets = loopback_targets(task, container)

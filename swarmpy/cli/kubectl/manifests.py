@@ -24,6 +24,7 @@ from swarmpy.kubernetes.encode.pod_spec import random_name_suffix
 from swarmpy.kubernetes.update.batch import Applied, apply_documents, delete_documents
 from swarmpy.kubernetes.update.manifest import Manifests, read_manifests
 from swarmpy.kubernetes.update.prepare import WriteOptions
+from swarmpy.manifest.sops import reject_encrypted
 from swarmpy.pb.control_pb2 import APPLY_MODE_CREATE, ApplyMode
 from swarmpy.pb.objects_pb2 import KubernetesObject
 
@@ -69,12 +70,20 @@ class ApplyFlags(ManifestFlags):
     waits: Annotated[bool, typer.Option("--wait", help="Wait until all pods are running.")] = False
 
 
+def _reject_ciphertext(source: tuple[str, str]) -> tuple[str, str]:
+    """Other kinds may be meant for an operator that decrypts them."""
+    name, text = source
+    if re.search(r"""\bkind["']?: *["']?Secret\b""", text):
+        reject_encrypted(text.encode(), name, "pipe the output of sops --decrypt to -f -")
+    return source
+
+
 def load_manifests(flags: ManifestFlags, *, generate_names: bool = False) -> Manifests:
     """Load the manifests and print any warnings."""
     if not flags.files:
         raise InvalidInput("no manifest was given", remedy="use -f FILE")
     loaded = read_manifests(
-        read_sources(flags.files, recursive=flags.recursive),
+        map(_reject_ciphertext, read_sources(flags.files, recursive=flags.recursive)),
         namespace=flags.namespace,
         values=pairs(flags.values or []),
         generate_suffix=random_name_suffix if generate_names else None,

@@ -5,6 +5,9 @@
 The wait for a port has a limit. A task that reaches it gets traffic and a warning. It fails instead
 if it is a new version, its predecessor did listen, and it is healthy or listens elsewhere. A task
 does not wait if its predecessor did not listen either, or if its sockets cannot be read.
+
+A service that only other services call names no port. If one of them depends on it, its tasks wait
+for a port that their predecessor had. That is a guess, so it never fails a task or warns.
 """
 
 from __future__ import annotations
@@ -22,8 +25,8 @@ LIMIT_MS: Final = 60_000
 """The shortest wait of a task that may still be starting."""
 STARTED_LIMIT_MS: Final = 15_000
 """The same for one that appears to have finished starting."""
-SLOWDOWN: Final = 2
-"""A task may take this many times as long as its predecessor."""
+SLOWDOWN, MAX_LIMIT_MS = 2, 300_000
+"""A task may take this many times as long as its predecessor, up to a limit."""
 POLL_MIN_S, POLL_MAX_S, POLL_SHARE = 0.05, 0.5, 0.05
 """The delay between two checks is this share of the time waited, within these bounds."""
 LATE_POLL_S: Final = 5.0
@@ -71,7 +74,8 @@ class PortCheck:
 
 def needs_check(task: Task, status: TaskStatus, container: Container) -> bool:
     """Return whether the container's sockets should be read now."""
-    if not task.awaited_ports or not container.running or container.healthy is False:
+    is_checked = task.awaited_ports or (task.learns_ports and container.healthy is None)
+    if not is_checked or not container.running or container.healthy is False:
         return False
     return _gets_no_traffic(status) or (status.HasField("listening") and not status.listening.found)
 
@@ -83,7 +87,9 @@ def check_ports(
     awaited, previous = frozenset(task.awaited_ports), task.previous_listening
     others = sorted(port for port in found.reachable - awaited if port < FIRST_EPHEMERAL_PORT)
     result = Listening(awaited_ports=task.awaited_ports, spec_version=task.spec_version)
-    if awaited & found.reachable:
+    if task.learns_ports and (check := _check_learned(task, status, others, waited_ms)):
+        return check
+    if task.learns_ports or awaited & found.reachable:
         result.found, result.after_ms = True, waited_ms
         result.other_ports.extend(others[:MAX_OTHER_PORTS])
         return PortCheck(listening=result)
@@ -97,13 +103,12 @@ def check_ports(
     has_started = (is_healthy and bool(elsewhere or not previous.found)) or (
         not elsewhere.isdisjoint(set(previous.awaited_ports) - awaited)
     )
-    limit_ms = max(STARTED_LIMIT_MS if has_started else LIMIT_MS, SLOWDOWN * previous.after_ms)
+    limit_ms = _limit_ms(previous, has_started=has_started)
     if may_fail:  # a start that is merely slow succeeds on a later attempt
         limit_ms *= 1 + task.previous.failures
     is_skipped = not previous.found and previous.awaited_ports == task.awaited_ports
     if waited_ms < limit_ms and not is_skipped:
-        delay_s = min(max(POLL_MIN_S, POLL_SHARE * waited_ms / 1000), POLL_MAX_S)
-        return PortCheck(is_waiting=True, next_s=delay_s)
+        return _wait(waited_ms)
 
     when = "yet, and neither did its predecessor" if is_skipped else f"after {waited_ms // 1000} s"
     problem = f"{NOT_LISTENING}{describe_ports(awaited)} {when}"
@@ -116,6 +121,28 @@ def check_ports(
         return PortCheck(is_waiting=True, error=f"{problem}; {remedy}")
     warning = f"{problem}; requests to its published ports and routes fail until it does"
     return PortCheck(listening=result, warning=warning, next_s=LATE_POLL_S)
+
+
+def _check_learned(
+    task: Task, status: TaskStatus, ports: Collection[int], waited_ms: int
+) -> PortCheck | None:
+    """Return None once a task that names no port has `ports` to pass on to its successor."""
+    previous, is_starting = task.previous_listening, _gets_no_traffic(status)
+    is_missing = previous.other_ports and set(ports).isdisjoint(previous.other_ports)
+    if is_starting and is_missing and waited_ms < _limit_ms(previous, has_started=False):
+        return _wait(waited_ms)
+    nothing = Listening(spec_version=task.spec_version) if is_starting else None
+    return None if ports else PortCheck(listening=nothing, next_s=LATE_POLL_S)
+
+
+def _limit_ms(previous: Listening, *, has_started: bool) -> int:
+    usual_ms = min(SLOWDOWN * previous.after_ms, MAX_LIMIT_MS)
+    return max(STARTED_LIMIT_MS if has_started else LIMIT_MS, usual_ms)
+
+
+def _wait(waited_ms: int) -> PortCheck:
+    delay_s = min(max(POLL_MIN_S, POLL_SHARE * waited_ms / 1000), POLL_MAX_S)
+    return PortCheck(is_waiting=True, next_s=delay_s)
 
 
 def record_check(status: TaskStatus, check: PortCheck) -> None:

@@ -241,6 +241,8 @@ async def update(kind: str, client: Client, params: Params) -> Json:
     name, stack = params.reference("name"), params.text("declared_in", "")
     spec: Json = {"labels": params.mapping("labels"), "template": params.flag("template")}
     spec |= _content(params)
+    if kind == "secret" and "data" in spec and not spec["data"].strip():
+        raise InvalidInput(f"secret {name} would become empty", remedy="enter its new value")
     if not stack:
         await (client.update_secret if kind == "secret" else client.update_config)(name, **spec)
     elif owner := await _kubernetes_owner(client, kind, stack, name):

@@ -67,7 +67,7 @@ from swarmpy.core.model.pod_identity import (
     service_variables,
     template_hash,
 )
-from swarmpy.core.model.service import NO_STACK, is_job, is_one_off, resize
+from swarmpy.core.model.service import NO_STACK, is_job, is_one_off, resize, runs_to_completion
 from swarmpy.core.model.standby import wanted_storage
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import (
@@ -376,10 +376,11 @@ def _name_data(tx: Transaction, task: Task) -> None:
 def _set_awaited_ports(tx: Transaction, task: Task, known: dict[str, Listening | None]) -> None:
     """`known` caches `last_listening` by service id."""
     ports = awaited_ports(task)
-    service = tx.view.services.find(task.service_id) if ports else None
-    if service is None or is_job(service) or is_one_off(service):
+    is_called = not ports and bool(tx.view.services.among("depends_on", [task.service_name]))
+    service = tx.view.services.find(task.service_id) if ports or is_called else None
+    if service is None or is_job(service) or is_one_off(service) or task.spec.HasField("pod"):
         return
-    task.awaited_ports[:] = ports
+    task.awaited_ports[:], task.learns_ports = ports, is_called and not runs_to_completion(service)
     if service.id not in known:
         known[service.id] = last_listening(tx.view.tasks.by("service_id", service.id))
     if (previous := known[service.id]) is not None:

@@ -118,3 +118,19 @@ def test_the_last_result_outlives_tasks_that_never_ran():
     assert last_listening([*reported, crashed]) == listened(2)
     assert last_listening([crashed]) == listened(3)
     assert last_listening([Task()]) is None
+
+
+@pytest.mark.parametrize(
+    ("previous", "found", "waited_s"),
+    [
+        (None, NOTHING, 0),
+        (Listening(), NOTHING, 0),
+        (Listening(found=True, other_ports=[8000, 9090]), on(8000), 0),
+        (Listening(found=True, other_ports=[8000]), NOTHING, 60),
+        (Listening(found=True, other_ports=[8000]), on(8001), 60),
+        (Listening(found=True, other_ports=[8000], after_ms=10**7), NOTHING, 300),
+    ],
+)
+def test_a_learned_port_only_delays_a_task(previous, found, waited_s):
+    task = Task(learns_ports=True, spec_version=2, previous_listening=previous)
+    assert outcome(task, found, False) == ("ready", waited_s)

@@ -174,7 +174,10 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         if earlier.task.version != reader.task.version and "start-first" in facts:
             topics.append("starts empty in this update")
         if earlier.task.node != reader.task.node:
-            if any(one.node in {"", earlier.task.node} for one in faults):
+            # To the only manager, all other nodes are down while it is cut off.
+            managers = {"m1"} if history.run.scenario.managers == 1 else set()
+            cut_off = (one.kind == "unplug" and one.node in managers for one in faults)
+            if any(one.node in {"", earlier.task.node} for one in faults) or any(cut_off):
                 topics.append("node is down")
             if "several-replicas" in facts:
                 topics.append("down, drained or unable")
