@@ -99,6 +99,7 @@ class StackCalls(Calls):
                 if name != awaited:
                     warn(f"waiting, because {error.message}; {error.remedy}")
                 awaited = name
+                request.waiting_since_ms = int(error.fields["waiting_since_ms"])
             await asyncio.sleep(_MIGRATION_POLL_S)
 
     async def plan_stack(  # noqa: PLR0913  one for each field of the request

@@ -2339,6 +2339,7 @@ class DeployStackRequest(_message.Message):
     REFUSE_EMPTIED_SECRETS_FIELD_NUMBER: _builtins.int
     REMOVE_NOW_FIELD_NUMBER: _builtins.int
     TAKE_OVER_FIELD_NUMBER: _builtins.int
+    WAITING_SINCE_MS_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2353,6 +2354,8 @@ class DeployStackRequest(_message.Message):
     """Remove the services, ports and routes that spec lacks at once, and not when the rest has succeeded."""
     take_over: _builtins.bool
     """do not wait for a running migration, but stop it or run it again"""
+    waiting_since_ms: _builtins.int
+    """When it was first refused for a migration, from that error. A later request supersedes it."""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec: ...
     @_builtins.property
@@ -2383,10 +2386,11 @@ class DeployStackRequest(_message.Message):
         refuse_emptied_secrets: _builtins.bool = ...,
         remove_now: _builtins.bool = ...,
         take_over: _builtins.bool = ...,
+        waiting_since_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "spec", b"spec", "take_over", b"take_over"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

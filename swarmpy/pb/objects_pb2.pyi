@@ -2953,6 +2953,7 @@ class StackRevision(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     SPEC_VERSIONS_FIELD_NUMBER: _builtins.int
     DEPLOYED_BY_FIELD_NUMBER: _builtins.int
+    REQUESTED_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2967,6 +2968,8 @@ class StackRevision(_message.Message):
     """which service failed, and how"""
     deployed_by: _builtins.str
     """the user; empty for older revisions"""
+    requested_at_ms: _builtins.int
+    """set if the deployment had to wait for a migration"""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec:
         """configs and secrets are stored without their content"""
@@ -3003,10 +3006,11 @@ class StackRevision(_message.Message):
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         spec_versions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         deployed_by: _builtins.str = ...,
+        requested_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "requested_at_ms", b"requested_at_ms", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

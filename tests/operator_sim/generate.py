@@ -225,6 +225,19 @@ class _Operator:
         else:
             self._change(service, port=service.port + 1)
 
+    def _switch_entries(self) -> None:
+        """Give a service's port and route to another one, as in a blue/green release."""
+        servers = [one for one in self._file.active if one.role == "server"]
+        if not (old := next((one for one in servers if one.entries), None)) or old.is_host_port:
+            return
+        self._serial += 1
+        spare = (one for one in servers if not (one.published or one.host) and one.replicas)
+        if (new := next(spare, None)) is None:
+            new = replace(old, name=f"green{self._serial}", renamed_from="", mounts=(), profile="")
+            self._file = replace(self._file, services=(*self._file.services, new))
+        self._change(new, published=old.published, host=old.host)
+        self._change(old, published=0, host="")
+
     def _drop_service(self) -> None:
         if len(self._file.active) > 1 and sum(not one.profile for one in self._file.services) > 1:
             dropped = self._some_service()
@@ -290,6 +303,7 @@ class _Operator:
             self._rename_service: 4,
             self._rename_volume: 2,
             self._change_port: 3,
+            self._switch_entries: 2,
             self._drop_service: 2,
             self._toggle_profile: 4 if any(one.profile for one in self._file.services) else 0,
             self._change_replicas: 2,
@@ -306,8 +320,10 @@ class _Operator:
         yield self._deploy(client="sdk", has_plan=False) if is_sdk else self._deploy()
 
     def _deploy_twice(self):
-        self._new_code()
-        yield self._deploy(in_background=True, has_plan=False, wait_s=self._rng.choice((1, 2, 6)))
+        for _ in range(self._rng.choice((1, 1, 2))):
+            self._new_code()
+            wait_s = self._rng.choice((1, 2, 6))
+            yield self._deploy(in_background=True, has_plan=False, wait_s=wait_s)
         self._new_code()
         yield self._deploy(has_plan=False)
 

@@ -279,3 +279,12 @@ async def test_a_swarm_with_an_older_manager_removes_at_once(scene):
     async with scene.swarm.stores()["m1"].update() as tx:
         tx.nodes.delete("m2")
     await scene.swarm.run_for(5)
+
+
+@pytest.mark.parametrize(("flaw", "served_by"), [("", {"green v1"}), ("crash", set())])
+def test_a_port_and_a_route_move_to_another_service_once_that_works(flaw, served_by):
+    green = replace(WEB, name="green", flaw=flaw, start_s=6)
+    run = operate(deploy(WEB), deploy(replace(WEB, published=0, host=""), green, wait_s=20))
+    assert run.results[1].command.exit_code == (4 if flaw else 0)
+    for entry in WEB.entries:
+        assert answers(run, entry, run.results[1].started_s) == {"web v1", *served_by}

@@ -17,7 +17,9 @@ from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_ROLLBACK,
     MOUNT_TYPE_VOLUME,
     RESTART_CONDITION_NONE,
+    RESTART_CONDITION_ON_FAILURE,
     UPDATE_ORDER_START_FIRST,
+    UPDATE_ORDER_STOP_FIRST,
 )
 from swarmpy.rpc import call_warnings
 from swarmpy.testing.clock import EPOCH_S
@@ -379,3 +381,99 @@ async def test_a_dependency_without_a_port_waits_for_the_one_that_its_predecesso
     assert serving(swarm) == []
     await swarm.run_for(3)
     assert serving(swarm) == ["web:2"]
+
+
+@simulated
+async def test_of_the_waiting_deployments_the_newest_wins(client, swarm):
+    await deploy(client, *with_migration(1, 1))
+    commands = []
+    for version, run_s in ((2, 20), (3, 3), (4, 3), (5, 3)):
+        commands.append(asyncio.create_task(deploy(client, *with_migration(version, run_s))))
+        await swarm.run_for(2.3)
+    results = await asyncio.gather(*commands, return_exceptions=True)
+    assert [type(one) for one in results] == [*[StateConflict] * 3, type(None)]
+    assert serving(swarm) == ["web:5"]
+
+
+@pytest.mark.parametrize("order", [UPDATE_ORDER_STOP_FIRST, UPDATE_ORDER_START_FIRST])
+@simulated
+async def test_a_server_that_exits_with_0_fails_its_update(client, swarm, order):
+    def server(version, **options):
+        spec = app(version, **options)
+        spec.task.restart.condition, spec.update.order = RESTART_CONDITION_ON_FAILURE, order
+        spec.endpoint.ports.add(published=8080, target=80)
+        return spec
+
+    await deploy(client, server(1))
+    with pytest.raises(Unhealthy, match="exit code 0"):
+        await deploy(client, server(2, exit_after_s=0.1))
+    await swarm.run_for(5)
+    assert (serving(swarm), await history(client)) == (["web:1"], ["succeeded", "failed"])
+
+
+@simulated
+async def test_a_late_crash_without_a_restart_fails_the_revision(client, swarm):
+    for spec in (app(1, replicas=2), app(2, replicas=2, life_s=12)):
+        spec.task.restart.condition = RESTART_CONDITION_NONE
+        await deploy(client, spec)
+    await swarm.run_for(45)
+    assert (serving(swarm), await history(client)) == (["web:1"] * 2, ["succeeded", "failed"])
+
+
+@simulated
+async def test_a_dependency_that_restarts_during_the_monitor_period_fails_nothing(client, swarm):
+    def services(version):
+        spec = on("m1", app(version, action=FAILURE_ACTION_ROLLBACK))
+        spec.update.monitor_s = 15
+        spec.depends_on.add(service="shop_db")
+        return spec, on("w1", app(1, name="db", start_s=6))
+
+    await deploy(client, *services(1))
+    command = asyncio.create_task(deploy(client, *services(2)))
+    await swarm.run_for(5)
+    swarm.kill_task("w1")
+    await swarm.run_for(0.2)
+    [task_id] = swarm.hosts["m1"].running()
+    swarm.hosts["m1"].runtime.kill(task_id, code=1)
+    await command
+    assert (serving(swarm), await history(client)) == (["web:2"], ["succeeded"] * 2)
+
+
+@simulated
+async def test_a_proxy_is_not_switched_to_a_new_backend_that_has_merely_started(client, swarm):
+    def proxy(version, backend):
+        spec = app(version, name="proxy")
+        spec.depends_on.add(service=f"shop_{backend}")
+        return spec
+
+    await deploy(client, app(1), proxy(1, "web"))
+    with pytest.raises(Unhealthy):
+        await deploy(client, app(2, name="api", life_s=2), proxy(2, "api"))
+    await swarm.run_for(20)
+    assert (serving(swarm), serving(swarm, "proxy")) == (["web:1"], ["proxy:1"])
+    await deploy(client, app(3, name="api"), proxy(2, "api"))
+    assert serving(swarm, "proxy") == ["proxy:2"]
+
+
+@pytest.mark.parametrize("change", ["database", "network", "ciphertext"])
+@simulated
+async def test_what_fails_requests_between_services_is_announced(client, swarm, change):
+    def stack(database, network):
+        user, db = app(1), app(1, name=database, data=True)
+        user.depends_on.add(service=db.name)
+        for spec in (user, db):
+            spec.task.networks.add(network=network)
+        return StackSpec(name="shop", services=[user, db], networks=[{"name": network}])
+
+    await client.wait_done(await client.deploy(stack("db", "shop_a")))
+    new = stack(
+        "pg" if change == "database" else "db", "shop_b" if change == "network" else "shop_a"
+    )
+    if change == "ciphertext":
+        new.services[0].task.containers[0].environment["A"] = "ENC[AES256_GCM,data:6Q==]"
+    warnings = []
+    with call_warnings.handled_by(warnings.append):
+        await client.plan_stack(new, allow_empty_secrets=True)
+    expected = {"database": "alias db", "network": "another network", "ciphertext": "sops"}
+    assert [key for key, text in expected.items() if text in " ".join(warnings)] == [change]
+    assert serving(swarm) == ["web:1"]

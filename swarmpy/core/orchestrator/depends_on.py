@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import graphlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from math import inf
 from typing import NamedTuple, TypeAlias
 
 from swarmpy.core.model import events
@@ -38,11 +39,14 @@ from swarmpy.core.validation.errors import ErrorList
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
     ROLLOUT_STATE_PAUSED,
     DependencyStatus,
     Node,
     Service,
     Task,
+    Verdict,
 )
 from swarmpy.pb.specs_pb2 import (
     DEPENDENCY_CONDITION_COMPLETED,
@@ -138,13 +142,14 @@ class _Failure(NamedTuple):
     task_id: str = ""
 
 
-def record_dependencies(
+def record_dependencies(  # noqa: PLR0913  the lookups of one view
     service: Service,
     find: ServiceByName,
     tasks_of: TasksOf,
     node_of: NodeById,
     *,
     deployed: Mapping[str, int],
+    verdict_of: Callable[[Service], Verdict],
     now_ms: int,
 ) -> list[Action]:
     """Return the actions that record the wait of a version that has not been allowed to start yet.
@@ -156,6 +161,7 @@ def record_dependencies(
     if is_restored(service) or any(is_current_version(service, task) for task in tasks):
         return [SetDependencyStatus(service.id, met)]
     failures = dict(_rolled_back(service, find, deployed))
+    failures.update(_unproven(service, tasks, find, verdict_of))
     unmet = (one.service for one in unmet_dependencies(service, find, tasks_of, node_of))
     # One that takes over this service's data waits for it, so this one cannot wait too.
     for name in (name for name in unmet if not takes_over_data(find(name), service, tasks)):
@@ -180,6 +186,27 @@ def record_dependencies(
         message = f"the new version is not started: {status.failure}"
         actions.append(events.service_event(service, "DependencyFailed", message, warning=True))
     return actions
+
+
+def _unproven(
+    service: Service,
+    tasks: Sequence[Task],
+    find: ServiceByName,
+    verdict_of: Callable[[Service], Verdict],
+) -> Iterator[tuple[str, _Failure]]:
+    """Yield the dependencies that are newer than the serving version, and have not worked yet.
+
+    That version does without them, so it is not replaced for one that has merely started.
+    """
+    serving_ms = min((task.created_at_ms for task in tasks if is_serving(task)), default=inf)
+    for other in (find(one.service) for one in service.spec.depends_on):
+        if other is None or other.stack_id != service.stack_id or other.proven_version:
+            continue
+        verdict = verdict_of(other)
+        is_open = verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
+        is_new = serving_ms < other.created_at_ms and not runs_to_completion(other)
+        if is_open and is_new and not (is_job(other) or takes_over_data(other, service, tasks)):
+            yield other.spec.name, _Failure(verdict.message)
 
 
 def _rolled_back(

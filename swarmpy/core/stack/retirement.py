@@ -58,6 +58,7 @@ from swarmpy.pb.types_pb2 import (
     PortConfig,
 )
 
+_NO_NODE = "cannot run even without"
 RETURN_WITHIN_MS = 300_000
 """How long after a failed deployment a successor's crash is attributed to its version."""
 
@@ -191,7 +192,8 @@ def handover_steps(
     if revision.outcome == REVISION_OUTCOME_FAILED:
         if state.stopped and not state.replaced and _should_return(handover, revision, now_ms):
             state.stopped = False
-        state.obstacle = _describe_failure(service.spec.name, state)
+        known = service.retirement.obstacle
+        state.obstacle = known if _NO_NODE in known else _describe_failure(service.spec.name, state)
     elif revision.outcome == REVISION_OUTCOME_IN_PROGRESS:
         _make_way(handover, state, place)
     if state != service.retirement:
@@ -234,7 +236,7 @@ def _make_way(handover: Handover, state: Retirement, place: TryPlacement) -> Non
             placed = None if state.stopped else place(task, retiring)
             if isinstance(placed, SetPendingReason):
                 name = handover.service.spec.name
-                state.obstacle = f"{task.service_name} cannot run even without {name}: "
+                state.obstacle = f"{task.service_name} {_NO_NODE} {name}: "
                 state.obstacle += placed.reason
                 return
         elif state.stopped or not _is_in_the_way(handover.service.id, task, retiring, place):

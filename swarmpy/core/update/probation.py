@@ -3,12 +3,12 @@
 A false rollback is worse than a late one. A crash therefore does not count if
 
 - the task was killed from outside, or exited with code 0;
-- any node went down or came up while the task ran, or its own is short of memory or disk space;
+- any node went down or came up while it ran, or its own is short of memory or disk space;
 - a service that it may need was unavailable at any time while the task ran; or
 - the previous version crashed too, and did not stay up at least twice as long.
 
-The rest fail the version only if one replica has crashed twice, most replicas and every node have
-crashed, and enough time has passed for the managers to notice another cause.
+The rest fail the version only if one replica has crashed twice or is not restarted, most replicas
+and every node have crashed, and the managers have had time to notice another cause.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from swarmpy.core.model.task import (
     since_ms,
 )
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
-from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Node, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
@@ -61,6 +61,23 @@ class Neighbor(NamedTuple):
 def recovery_ms(crashed_after_ms: int) -> int:
     """Return how long a task must stay up to rule out the crashes before it."""
     return max(CONFIRM_MS, 2 * crashed_after_ms)
+
+
+def available_since_ms(other: Replicas, needed_since_ms: int) -> float:
+    """Return since when a service has been up without a restart; infinity if it is down.
+
+    One that has been down since before `needed_since_ms` is evidently not needed, and gives 0.
+    """
+    if is_job(other.service) or runs_to_completion(other.service):
+        return 0
+    started = [task for task in other.all_tasks if task.status.started_at_ms]
+    changes_ms = [since_ms(x) if is_terminated(x) else readiness_since_ms(x) for x in started]
+    if any(is_serving(x) and _is_healthy(other.nodes.get(x.node_id)) for x in other.tasks):
+        return max(changes_ms, default=0)
+    nodes = (other.nodes.get(task.node_id) for task in started)
+    changes_ms += (node.status.since_ms for node in nodes if node is not None)
+    is_done = other.completed and not other.desired
+    return 0 if is_done or max(changes_ms, default=0) < needed_since_ms else inf
 
 
 class Probation:
@@ -116,9 +133,9 @@ class Probation:
                     return f"{task_name(task)}: {message}"
         if self._due_ms > self._now_ms:
             return ""
-        last = self.crashes[-1]
+        last, verb = self.crashes[-1], "keeps crashing, last" if self.crashes[1:] else "crashed"
         return (
-            f"{task_name(last)} keeps crashing, last after {round(ran_ms(last) / 1000)} s: "
+            f"{task_name(last)} {verb} after {round(ran_ms(last) / 1000)} s: "
             f"{termination_reason(last)}"
         )
 
@@ -135,18 +152,20 @@ class Probation:
         is_proven = verdict.outcome == REVISION_OUTCOME_SUCCEEDED
         if lives and verdict.monitor_ms and not is_proven:
             return 0  # the same spec has crashed before
+        is_abandoned = any(one.state is ReplicaState.ABANDONED for one in self._replicas.slots)
+        needed = 1 if is_abandoned else 2
         counts = Counter(map(slot_key, crashes))
         slots = [one for one in self._replicas.slots if one.is_updated and one.is_awaited]
         nodes = {one.task.node_id for one in slots if one.task.node_id and len(slots) > 1}
         if (
-            max(counts.values(), default=0) < 2
+            max(counts.values(), default=0) < needed
             or 2 * len(counts) <= len(slots)
             or not nodes <= {task.node_id for task in crashes}
             or self._ready_since_ms(crashes) + 2 * max(map(ran_ms, crashes)) + REPORT_SKEW_MS
             < self._now_ms
         ):
             return inf
-        return since_ms(crashes[0]) + (CONFIRM_MS if len(lives) > 1 else CONFIRM_AT_START_MS)
+        return since_ms(crashes[0]) + (CONFIRM_MS if len(lives) >= needed else CONFIRM_AT_START_MS)
 
     def _recovered_at_ms(self, crashes: Sequence[Task]) -> float:
         return self._ready_since_ms(crashes) + recovery_ms(max(map(ran_ms, crashes)))
@@ -178,30 +197,17 @@ class Probation:
     def _calm_since_ms(self, neighbor: Neighbor, first_crash_ms: int) -> float:
         """Return since when a neighbor cannot have caused a crash."""
         other = neighbor.replicas
-        if is_job(other.service) or runs_to_completion(other.service):
-            return 0
-        ended = [task for task in other.all_tasks if is_terminated(task)]
-        recent = [task for task in ended if since_ms(task) >= self._started_ms]
+        if neighbor.is_declared:
+            return available_since_ms(other, self._started_ms if not other.desired else 0)
+        recent = [
+            x for x in other.all_tasks if is_terminated(x) and since_ms(x) >= self._started_ms
+        ]
         is_victim = any(map(_has_crashed, recent)) and (
             neighbor.is_deployed_together
             or min(map(since_ms, recent)) > first_crash_ms + REPORT_SKEW_MS
         )
-        if (is_victim or self._was_failing(other)) and not neighbor.is_declared:
-            return 0
-        troubles_ms = [
-            *(since_ms(task) for task in ended if task.status.started_at_ms),
-            *(readiness_since_ms(task) for task in other.tasks if task.status.started_at_ms),
-        ]
-        is_up = any(
-            is_serving(task) and _is_healthy(other.nodes.get(task.node_id)) for task in other.tasks
-        )
-        last_ms = max(troubles_ms, default=0)
-        if is_up:
-            return last_ms
-        nodes = (other.nodes.get(task.node_id) for task in other.all_tasks)
-        last_ms = max([last_ms, *(node.status.since_ms for node in nodes if node is not None)])
-        is_unneeded = last_ms < self._started_ms and not (neighbor.is_declared and other.desired)
-        return 0 if is_unneeded or (other.completed and not other.desired) else inf
+        is_no_cause = is_victim or self._was_failing(other)
+        return 0 if is_no_cause else available_since_ms(other, self._started_ms)
 
     def _was_failing(self, other: Replicas) -> bool:
         """Return whether a neighbor was in a crash loop before this version was deployed."""

@@ -9,6 +9,9 @@ FAILED       a new task terminated before that, missed the progress deadline, or
 With the default monitor period, only the first tasks wait it out. Once one has, or with a health
 check, a task is DONE after a second, but still fails the update if it terminates within the period.
 
+A task that is restarted does not fail the update if its node failed or a dependency was away.
+Exit code 0 fails it if the predecessor listened on a published port or a route.
+
 Failures from before the update was resumed are ignored, and their slots are OUTDATED again.
 """
 
@@ -31,11 +34,13 @@ from swarmpy.core.model.task import (
     is_terminated,
     ran_ms,
     readiness_since_ms,
+    should_run,
     since_ms,
 )
 from swarmpy.core.orchestrator.stop_first import is_held_indefinitely
 from swarmpy.core.orchestrator.task_factory import is_current
 from swarmpy.pb.objects_pb2 import Node, Service, Task
+from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 
 DEFAULT_MONITOR_MS = 5_000
 """How long a new task without a health check must stay up, as in Docker Swarm."""
@@ -103,6 +108,8 @@ class ProgressCriteria:
     now_ms: int
     nodes: Mapping[str, Node]
     """Must include the nodes of the tasks."""
+    calm_since_ms: float = 0
+    """Since when its dependencies have been available. Tasks from before then may exit."""
 
 
 def progress_of(tasks: Iterable[Task], criteria: ProgressCriteria) -> UpdateProgress:
@@ -165,8 +172,12 @@ def _progress_of_newest(
             return replace(progress, stable_at_ms=stable_at_ms, next_ms=stable_at_ms)
         return replace(progress, stage=UpdateStage.DONE, is_stable=True, stable_at_ms=stable_at_ms)
     if is_terminated(task):
-        return replace(
-            progress, stage=UpdateStage.DONE, is_stable=not _failed_early(criteria, task)
+        is_stable = not _failed_early(criteria, task)
+        is_excused = is_stable and has_failed(task) and should_run(task)  # its replacement counts
+        return (
+            progress
+            if is_excused
+            else replace(progress, stage=UpdateStage.DONE, is_stable=is_stable)
         )
     if is_held_indefinitely(task):
         return progress
@@ -210,9 +221,16 @@ def _did_not_stay_up(criteria: ProgressCriteria, task: Task) -> bool:
     if task.spec_version != criteria.service.spec_version or not is_current(criteria.service, task):
         return False
     node_up_ms = _node_up_since_ms(criteria.nodes.get(task.node_id))
-    if task.status.error in INTERRUPTIONS or task.created_at_ms < node_up_ms <= since_ms(task):
-        return False  # its node or its engine failed
-    ended = has_failed(task) or (has_completed(task) and not may_complete(criteria.service, task))
+    is_excused = (
+        task.status.error in INTERRUPTIONS
+        or task.created_at_ms < node_up_ms <= since_ms(task)
+        or (task.status.exited and task.created_at_ms < criteria.calm_since_ms)
+    )
+    if is_excused and task.desired_state != TASK_STATE_COMPLETE:
+        return False
+    was_server = task.previous_listening.found and task.awaited_ports
+    may_end = may_complete(criteria.service, task) and not was_server
+    ended = has_failed(task) or (has_completed(task) and not may_end)
     return ended and (
         not task.status.started_at_ms or ran_ms(task) < (criteria.monitor_ms or DEFAULT_MONITOR_MS)
     )

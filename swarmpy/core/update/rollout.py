@@ -43,7 +43,7 @@ from swarmpy.core.model.actions import (
 from swarmpy.core.model.canary import has_active_canary
 from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, awaits_dependencies
 from swarmpy.core.model.slots import slot_key
-from swarmpy.core.model.task import is_live, occupies_slot
+from swarmpy.core.model.task import has_failed, is_live, occupies_slot
 from swarmpy.core.orchestrator.stop_first import start_steps
 from swarmpy.core.orchestrator.task_factory import can_create_tasks, is_current
 from swarmpy.core.update.canary import canary_steps, is_canary_due, start_canary
@@ -80,10 +80,12 @@ class ClusterLookup(NamedTuple):
     pull_nodes: NodeSelector
     canary_obstacle: Callable[[Service], str]
     check_fit: Callable[[Update, Sequence[Replacement]], Fit]
+    calm_since_ms: Callable[[Service], float]
+    """Since when the services in its `depends_on` have been available."""
 
 
 NO_LOOKUP = ClusterLookup(
-    lambda _service, _slots: [], lambda _service: "", lambda _update, due: Fit(due)
+    lambda _service, _slots: [], lambda _service: "", lambda _update, due: Fit(due), lambda _: 0
 )
 
 
@@ -106,7 +108,8 @@ def roll_out(
         return NO_ACTION
     if not can_create_tasks(service):
         return batch_steps(start_steps(all_tasks, nodes, now_ms))
-    update = current_update(service, all_tasks, nodes, now_ms)
+    calm_ms = lookup.calm_since_ms(service) if any(map(has_failed, all_tasks)) else 0
+    update = current_update(service, all_tasks, nodes, now_ms, calm_ms)
     cleanup = (*start_steps(all_tasks, nodes, now_ms), *_adopt(service, all_tasks))
     if has_active_canary(service):
         return batch_steps((*cleanup, *canary_steps(update)), update.progress.next_ms)

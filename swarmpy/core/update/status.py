@@ -140,7 +140,9 @@ def _with_state(update: Update, state: RolloutState.ValueType, message: str) -> 
 
 def _failure_message(progress: UpdateProgress) -> str:
     failed = progress.at(UpdateStage.FAILED)
-    ended = [task for slot in failed for task in slot.tasks if has_failed(task)]
+    ended = [
+        task for slot in failed for task in slot.tasks if has_failed(task) or has_completed(task)
+    ]
     last = (
         f"; {events.task_name(ended[-1])}: {events.termination_reason(ended[-1])}" if ended else ""
     )

@@ -77,7 +77,11 @@ class Update:
 
 
 def current_update(
-    service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node], now_ms: int
+    service: Service,
+    tasks: Iterable[Task],
+    nodes: Mapping[str, Node],
+    now_ms: int,
+    calm_since_ms: float = 0,
 ) -> Update:
     """Return the current state of the service's update. `tasks` are all its tasks."""
     status = _status(service, now_ms)
@@ -86,7 +90,14 @@ def current_update(
     resumed_ms = status.resumed_at_ms
     started_ms = max(status.started_at_ms, resumed_ms)
     criteria = ProgressCriteria(
-        service, monitor_ms, deadline_ms(config), started_ms, resumed_ms, now_ms, nodes
+        service,
+        monitor_ms,
+        deadline_ms(config),
+        started_ms,
+        resumed_ms,
+        now_ms,
+        nodes,
+        calm_since_ms,
     )
     progress = progress_of((task for task in tasks if not _is_on_down_node(task, nodes)), criteria)
     outdated = tuple(

@@ -251,8 +251,8 @@ class Convergence:
         return self._waiting(reason)
 
     def _steady_ms(self, crashes: Sequence[Task]) -> int:
-        """A task must clearly outlive the crashed ones before it."""
-        longest_ms = max(map(ran_ms, crashes), default=0)
+        """A task of a new version must clearly outlive the crashed ones before it."""
+        longest_ms = max(map(ran_ms, crashes), default=0) if self.verdict is not None else 0
         if self.verdict is not None and self.verdict.has_crash_loop:
             return recovery_ms(longest_ms)
         return max(STEADY_MS, min(2 * longest_ms, CONFIRM_MS))

@@ -170,6 +170,7 @@ class Deferral:
                 state.successors[new.id] = new.spec_version
                 if not state.stopped:
                     warn(self._handover_warning(old, new, claim))
+                    self._warn_of_callers(old, new)
         with self._tx.services.edit(old.id) as service:
             service.retirement.SetInParent()
             service.retirement.CopyFrom(state)
@@ -191,6 +192,19 @@ class Deferral:
             uses = ((row.spec.task, row.ports), *versions.values())
             if any(needed_claim(state, spec, ports, self._find) for spec, ports in uses):
                 yield row.id
+
+    def _warn_of_callers(self, old: Service, new: Service) -> None:
+        short = old.spec.name.removeprefix(f"{self._spec.name}_")
+        has_alias = any(short in one.aliases for one in new.spec.task.networks)
+        callers = sorted(
+            row.spec.name for row in self._view.services.by("depends_on", old.spec.name)
+        )
+        if callers and not has_alias:
+            warn(
+                f"requests from {', '.join(callers)} to {short} fail until they are updated, also "
+                f"if the deployment fails; to avoid that, give {new.spec.name} the network alias "
+                f"{short}"
+            )
 
     def _handover_warning(self, old: Service, new: Service, claim: str) -> str:
         before, after = old.spec.name, new.spec.name

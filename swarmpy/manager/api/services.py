@@ -14,6 +14,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.orchestrator.depends_on import reject_dependency_cycle
 from swarmpy.core.stack.plan import NameIndex, resolve_references
+from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.core.stack.services import reject_if_removing
 from swarmpy.core.stack.volumes import reject_invalid_slot_mounts
 from swarmpy.core.status.replicas import Replicas
@@ -50,6 +51,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -118,6 +120,8 @@ class Services:
             check_update(tx.view, service, Service(spec=spec))
             tasks, digests = tx.view.tasks.by("service_id", service.id), request.image_digests
             is_changed = spec != service.spec or changed_digests(service, spec, digests, tasks)
+            if spec.task != service.spec.task and is_running_migration(service, tasks):
+                warn(f"this update stops the migration {spec.name}, which is still running")
             if request.always_keep_previous:
                 replace_spec(service, spec, tx.view, digests)
             elif is_changed:

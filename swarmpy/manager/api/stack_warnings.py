@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.model.references import networks_of
 from swarmpy.core.routes.host_claims import ANY_HOST, common_hosts, patterns_of
 from swarmpy.core.stack.files import check_empty_secret
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.core.status.fallback import stays_down
-from swarmpy.errors import InUse
+from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.queries.stack_ownership import undeclared_workloads
+from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import Stack
@@ -56,9 +58,21 @@ def shared_hosts(view: View, spec: StackSpec, stack_id: str) -> Iterator[str]:
 
 
 def check_migrations(
-    view: View, request: DeployStackRequest, stack_id: str, planned: StackPlan
+    view: View, request: DeployStackRequest, stack_id: str, planned: StackPlan, now_ms: int
 ) -> Iterator[str]:
-    """Raise InUse if a deployment changes a stack whose migration is running. A plan only warns."""
+    """Check a deployment against the stack's running migrations. A plan only warns.
+
+    Raises:
+        InUse: it has to wait for one.
+        StateConflict: a deployment that was requested later has been applied while it waited.
+    """
+    for newer in revisions_of(view, stack_id) if request.waiting_since_ms else ():
+        if request.waiting_since_ms < (newer.requested_at_ms or newer.created_at_ms):
+            raise StateConflict(
+                f"nothing was deployed: the newer revision {newer.number} superseded this "
+                "deployment while it waited for a migration",
+                remedy=f"swarmpy stack history {request.spec.name}",
+            )
     if request.take_over or all(change.action == "unchanged" for change in planned.changes):
         return
     for row in view.services.by("stack_id", stack_id):
@@ -66,8 +80,13 @@ def check_migrations(
             name = row.spec.name
             cause = f"the migration {name} of an earlier deployment is still running"
             if not request.dry_run:
-                remedy = f"see swarmpy service logs -f {name}; if it hangs, use --take-over"
-                raise InUse(cause, remedy=remedy, fields={"migration": name})
+                remedy = (
+                    f"see swarmpy service logs -f {name}; if it hangs, use --take-over (since 0.4)"
+                )
+                since = str(request.waiting_since_ms or now_ms)
+                raise InUse(
+                    cause, remedy=remedy, fields={"migration": name, "waiting_since_ms": since}
+                )
             yield f"{cause}; a deployment waits for it"
 
 
@@ -90,6 +109,37 @@ def missing_fallbacks(view: View, spec: StackSpec, planned: StackPlan) -> Iterat
             "then fails, the service stays down, because its data may have changed; where the "
             "previous version can safely return, set deploy.update_config.failure_action: rollback"
         )
+
+
+def broken_calls(view: View, planned: StackPlan) -> Iterator[str]:
+    """Name the changes that old tasks of other services cannot follow."""
+    moved = [
+        spec.name
+        for key, spec in planned.update_services
+        if (old := networks_of([view.services.get(key).spec]))
+        and old.isdisjoint(networks_of([spec]))
+    ]
+    if len(moved) > 1:
+        yield (
+            f"{', '.join(moved[:NAMES_PER_WARNING])} move to another network, so requests between "
+            "them fail until all are updated; to avoid that, first add the new network, and remove "
+            "the old one with a later deployment"
+        )
+
+
+def encrypted_values(request: DeployStackRequest) -> Iterator[str]:
+    """Warn of ciphertext from a client that is too old to decrypt it."""
+    if request.refuse_emptied_secrets:
+        return
+    values = [(one.name, one.data) for one in request.spec.secrets]
+    values += (
+        (service.name, value.encode())
+        for service in request.spec.services
+        for container in service.task.containers
+        for value in container.environment.values()
+    )
+    for name in sorted({name for name, data in values if b"ENC[AES256_GCM," in data}):
+        yield f"{name} gets a value that is still encrypted with sops; upgrade the client"
 
 
 def warn_of_removed_workloads(tx: Transaction, stack: Stack) -> None:

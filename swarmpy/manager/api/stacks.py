@@ -26,8 +26,10 @@ from swarmpy.manager.api.stack_preview import (
     requested,
 )
 from swarmpy.manager.api.stack_warnings import (
+    broken_calls,
     check_migrations,
     check_secrets,
+    encrypted_values,
     missing_fallbacks,
     shared_hosts,
     warn_of_removed_workloads,
@@ -131,7 +133,7 @@ class Stacks:
             _check_index(spec.name, index, check_index)
             planned, warnings = _apply(changes, stack, spec, digests, request)
             recorded = spec if binds is None else without_node_ids(spec)
-            number = stack_revisions.record(self._ctx, tx, stack, recorded, planned, request.reason)
+            number = stack_revisions.record(self._ctx, tx, stack, recorded, planned, request)
             record_directories(tx, spec.name, binds, planned.remove_services)
             preview = preview_data(tx, spec, survey)
             notes = list(dict.fromkeys(preview.notes()))
@@ -236,6 +238,7 @@ def _apply(
     previous = revisions[-1].spec if revisions else StackSpec()
     warnings = [
         *check_secrets(view, request, stack.id),
+        *encrypted_values(request),
         *shared_hosts(view, spec, stack.id),
         *undone_scales(spec, previous, view.services.by("stack_id", stack.id)),
     ]
@@ -250,8 +253,12 @@ def _apply(
         defer_removal=not request.remove_now,
     )
     planned = pin_cron_jobs(tx, planned, digests)
-    warnings += check_migrations(view, request, stack.id, planned)
-    return planned, [*warnings, *missing_fallbacks(view, spec, planned)]
+    warnings += check_migrations(view, request, stack.id, planned, changes.ctx.now_ms)
+    return planned, [
+        *warnings,
+        *broken_calls(view, planned),
+        *missing_fallbacks(view, spec, planned),
+    ]
 
 
 def _take_ownership(tx: Transaction, stack: Stack, spec: StackSpec, previous: StackSpec) -> Pruning:

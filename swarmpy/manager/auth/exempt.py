@@ -223,7 +223,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         ),
         "DeleteObjectsRequest": "dry_run",
         "DeployStackRequest": "reason check_index dry_run image_digests refuse_emptied_secrets "
-        "remove_now take_over",
+        "remove_now take_over waiting_since_ms",
         "UpdateSecretRequest": "refuse_emptied_secrets",
         "CreateServiceRequest": "dry_run",
         "UpdateCronJobRequest": "version",

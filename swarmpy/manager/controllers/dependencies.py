@@ -6,6 +6,7 @@ The decision is in core/orchestrator/depends_on.py. The orchestrators read only 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetAwaitedToCompletion
@@ -19,6 +20,7 @@ from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.service_base import tasks_of
+from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.store import Store
@@ -29,7 +31,13 @@ from swarmpy.store.watch import RowChange
 class DependencyController(Controller):
     """One key per service that has dependencies or is one."""
 
-    tables: ClassVar[tuple[str, ...]] = ("services", "tasks", "nodes", "stack_revisions")
+    tables: ClassVar[tuple[str, ...]] = (
+        "services",
+        "tasks",
+        "nodes",
+        "revisions",
+        "stack_revisions",
+    )
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         super().__init__(store, clock, ids)
@@ -85,6 +93,7 @@ class DependencyController(Controller):
                 lambda row: tasks_of(view, row),
                 view.nodes.find,
                 deployed=newest[0].spec_versions if newest else {},
+                verdict_of=partial(verdict_of, view),
                 now_ms=now_ms,
             )
         return Decision(tuple(actions))

@@ -30,6 +30,7 @@ from swarmpy.core.model.task import (
     is_terminated,
 )
 from swarmpy.core.orchestrator.cron import reconcile as reconcile_cron
+from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.orchestrator.eviction import orphan_tasks
 from swarmpy.core.orchestrator.global_mode import reconcile as reconcile_global_mode
 from swarmpy.core.orchestrator.jobs import reconcile as reconcile_jobs
@@ -44,6 +45,7 @@ from swarmpy.core.storage.volumes.relocation import delays_update
 from swarmpy.core.update.canary import canary_obstacle
 from swarmpy.core.update.fit import Capacity, Fit, check_fit
 from swarmpy.core.update.image_pull import nodes_to_pull
+from swarmpy.core.update.probation import available_since_ms
 from swarmpy.core.update.rollout import ClusterLookup, is_rollout_idle, roll_out
 from swarmpy.core.update.strategies import Replacement
 from swarmpy.core.update.update import Update
@@ -52,6 +54,7 @@ from swarmpy.interfaces import Clock
 from swarmpy.manager.auth.quotas import ScheduledRuns
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.controllers.retirement import awaits_successor
 from swarmpy.manager.controllers.service_base import (
     ServiceController,
     SlotController,
@@ -59,6 +62,7 @@ from swarmpy.manager.controllers.service_base import (
     tasks_of,
 )
 from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.storage.users import volumes_of
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.store import Store
@@ -237,6 +241,7 @@ class StatefulController(SlotController):
 class RolloutController(ServiceController):
     """Performs rolling updates and rollbacks. One key per long-running service."""
 
+    tables: ClassVar[tuple[str, ...]] = (*ServiceController.tables, "revisions")
     modes = LONG_RUNNING_MODES
 
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
@@ -249,6 +254,10 @@ class RolloutController(ServiceController):
         return super().keys(view)
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
+        if change.table == "revisions":  # see `awaits_successor`
+            services = self.store.view.services
+            row = services.find((change.new or change.old).service_id)
+            return [one.id for one in services.by("retiring_in", row.stack_id)] if row else []
         if change.table == "services" and change.new is None:
             self._converged.discard(change.id)
         return super().affected_keys(change)
@@ -272,6 +281,7 @@ class RolloutController(ServiceController):
         is_delayed = awaits_dependencies(service) or any(
             delays_update(service, volume, view.nodes.find(owner_id(volume))) for volume in volumes
         )
+        is_delayed = is_delayed or awaits_successor(view, service)
         nodes = nodes_of(view, tasks)
         if runs_to_completion(service):
             self._converged.discard(service.id)
@@ -280,6 +290,7 @@ class RolloutController(ServiceController):
             partial(_nodes_to_pull, view),
             partial(_canary_obstacle, view),
             partial(_check_fit, view),
+            partial(_calm_since_ms, view),
         )
         decision = roll_out(service, tasks, nodes, now_ms, is_delayed=is_delayed, lookup=lookup)
         if not decision.actions and (fallback := fall_back(service, tasks, nodes, now_ms)).actions:
@@ -289,6 +300,13 @@ class RolloutController(ServiceController):
         else:
             self._converged.discard(service.id)
         return decision
+
+
+def _calm_since_ms(view: View, service: Service) -> float:
+    lookup = service_lookup(view)
+    others = (lookup.find(one.service) for one in dependencies_of(service, lookup.find))
+    found = (lookup.replicas_of(row) for row in others if row is not None)
+    return max((available_since_ms(one, 0) for one in found if one.desired), default=0)
 
 
 def _nodes_to_pull(view: View, service: Service, slots: Sequence[Slot]) -> list[str]:

@@ -19,16 +19,29 @@ from swarmpy.core.model.actions import (
     SetPreviousBackends,
 )
 from swarmpy.core.model.references import networks_of
+from swarmpy.core.model.service import is_restored
 from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
 from swarmpy.core.stack.retirement import Handover, handover_steps
 from swarmpy.core.stack.route_succession import after_success
+from swarmpy.core.storage.writers import takes_over_data
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.service_revisions import verdict_of
+from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_revisions import revisions_of
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Route, StackRevision, Task
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED,
+    Route,
+    Service,
+    StackRevision,
+    Task,
+)
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
@@ -42,6 +55,31 @@ def handovers(view: View, stack_id: str = "") -> Iterator[Handover]:
         for row in rows:
             tasks_of = partial(view.tasks.by, "service_id")
             yield Handover(row, stack, tasks_of, volume_finder(view), view.nodes.find)
+
+
+def awaits_successor(view: View, service: Service) -> bool:
+    """Return whether a service keeps its old tasks for a port or route that another one takes over.
+
+    It waits until that one has succeeded, unless that could be waiting too.
+    """
+    if not service.retiring_ports or is_restored(service):
+        return False
+    name, find = service.spec.name, service_lookup(view).find
+    numbers = {port.published for port in service.retiring_ports} - {0}
+    routed = {
+        backend.service
+        for route in view.routes.by("stack_id", service.stack_id)
+        if any(one.service == name for one in route.previous_backends)
+        for backend in route.spec.backends
+    }
+    return any(
+        (row.spec.name in routed or any(x.published in numbers for x in row.spec.endpoint.ports))
+        and verdict_of(view, row).outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
+        and not (row.retiring_ports or row.removing or row.HasField("retirement"))
+        and all(one.service != name for one in dependencies_of(row, find))
+        and not takes_over_data(row, service, view.tasks.by("service_id", service.id))
+        for row in view.services.by("stack_id", service.stack_id)
+    )
 
 
 class RetirementController(Controller):

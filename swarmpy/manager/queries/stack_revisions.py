@@ -18,6 +18,7 @@ from swarmpy.core.stack.plan import StackPlan
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.context import ManagerContext
+from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
@@ -81,7 +82,7 @@ def record(
     stack: Stack,
     spec: StackSpec,
     planned: StackPlan,
-    reason: str,
+    request: DeployStackRequest,
 ) -> int:
     """Add a revision for the deployment that `tx` holds, unless it repeats the previous one.
 
@@ -101,7 +102,8 @@ def record(
         if not is_bad and _repeats(revision, before[-1], planned):
             return before[-1].number
     revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
-    revision.number, revision.reason = before[-1].number + 1 if before else 1, reason
+    revision.number, revision.reason = before[-1].number + 1 if before else 1, request.reason
+    revision.requested_at_ms = request.waiting_since_ms
     revision.outcome, revision.deployed_by = REVISION_OUTCOME_IN_PROGRESS, ACTOR.get()
     tx.stack_revisions.create(revision)
     deleted = {row.id for row in expired([*before, revision])}
