@@ -1,4 +1,4 @@
-"""Sends GET and POST requests from outside the hosts to the ingress of each. Nothing is retried."""
+"""Sends GET and POST requests from outside the hosts to each of them. Nothing is retried."""
 
 from __future__ import annotations
 
@@ -38,7 +38,11 @@ class Request:
 
 
 class Load:
-    """One client for each host, site name and kind of request."""
+    """One client for each host, site name and kind of request.
+
+    A name of the form NAME:PORT stands for a published port. Its clients connect for each request,
+    because a kept connection that bypasses the ingress ends with its task.
+    """
 
     def __init__(self, hosts: Sequence[Host], names: Sequence[str]) -> None:
         self.requests: list[Request] = []
@@ -94,7 +98,8 @@ class Load:
             libc("setns", namespace.fileno(), 0)  # affects only this thread
         client = threading.current_thread().name
         pause_s, keeps_connection = CLIENTS[kind]
-        connection = http.client.HTTPConnection(host.address, timeout=TIMEOUT_S)
+        _, _, port = name.partition(":")
+        connection = http.client.HTTPConnection(host.address, int(port or 80), timeout=TIMEOUT_S)
         while not self._stop.wait(pause_s):
             order = payload = None
             if kind != "GET":
@@ -109,6 +114,6 @@ class Load:
                 status, body = 0, repr(error)
             duration_s = time.time() - began_s
             self.requests.append(Request(client, began_s, duration_s, status, body, order))
-            if not status or not keeps_connection:
+            if port or not status or not keeps_connection:
                 connection.close()
         connection.close()

@@ -41,20 +41,20 @@ def import_images(hosts: Sequence[Host], directory: Path) -> None:
     if nginx is None:
         pytest.skip("nginx is not installed: run scripts/test as root")
     archive = directory / "image.tar"
-    _write_root_filesystem(archive, [nginx])
+    write_root_filesystem(archive, [nginx])
     for host in hosts:
         host.docker("import", "-c", f'ENTRYPOINT ["{nginx}"]', str(archive), "test/nginx:1")
 
     python = str(Path(sys.executable).resolve())
     modules = run(python, "-IS", "-c", LIST_MODULES, str(PROJECT / "app.py")).split()
-    _write_root_filesystem(archive, [python, *filter(os.path.exists, modules)])
+    write_root_filesystem(archive, [python, *filter(os.path.exists, modules)])
     entrypoint = f"ENTRYPOINT {json.dumps([python, '-ISu', '/app.py'])}"
     run("docker", "-H", _client_engine(), "import", "-c", entrypoint, str(archive),
         "test/shop-base:1")  # fmt: skip
     archive.unlink()
 
 
-def _write_root_filesystem(archive: Path, files: Sequence[str]) -> None:
+def write_root_filesystem(archive: Path, files: Sequence[str]) -> None:
     """Write a tar file with busybox, root's account, and these files with their libraries."""
     binaries = [path for path in files if not path.endswith((".py", ".pyc"))]
     linked = subprocess.run(["ldd", *binaries], capture_output=True, text=True, check=False).stdout
