@@ -8,7 +8,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -53,7 +53,7 @@ def until(condition: Callable[[], bool], pause_s: float = 0.02) -> None:
 
 
 @contextlib.contextmanager
-def swarmpy_node(*command: str) -> Iterator[System]:
+def swarmpy_node(*command: str, environment: Mapping[str, str] | None = None) -> Iterator[System]:
     """Run `swarmpy init`, or `command`, and yield the node as soon as the command has returned."""
     with tempfile.TemporaryDirectory(prefix="bench-") as root:
         state_dir = Path(root) / "node"
@@ -64,7 +64,8 @@ def swarmpy_node(*command: str) -> Iterator[System]:
             assert pid is not None, "run this through scripts/bench, which hides systemd"
             return descendants(pid)
 
-        node = System("SwarmPy", SWARMPY, os.environ | {"SWARMPY_HOST": f"unix://{socket}"}, pids)
+        variables = {**os.environ, **(environment or {}), "SWARMPY_HOST": f"unix://{socket}"}
+        node = System("SwarmPy", SWARMPY, variables, pids)
         node.run(
             *(command or ["init"]),
             *("--state-dir", state_dir, "--socket", socket, "--key-source", f"file:{root}/key"),
