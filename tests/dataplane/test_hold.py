@@ -10,6 +10,7 @@ import pytest
 
 from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.routing import Listener, RoutingTable, VirtualPort
+from swarmpy.dataplane.overlay.isolation import Isolation
 from swarmpy.testing.conformance.data_plane import NOBODY, published, virtual
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import CLIENT, NODE, KernelStage, kernel_stage, loopback, virtual_mesh
@@ -89,8 +90,11 @@ async def test_the_end_of_one_hold_releases_only_its_own_connections() -> None:
         client, container = (stage.hosts[x].socket(socket.SOCK_STREAM) for x in ("client", "c"))
         to_port = asyncio.create_task(ask(client, (NODE, stage.port)))
         to_vip = asyncio.create_task(ask(container, (vip.address, stage.target)))
+        isolation = Isolation()
+        isolation.apply(["first"], repair=False)
         await asyncio.sleep(0.05)
         await stage.plane.settle()  # a repair must not empty the queue
+        isolation.apply(["first", "second"], repair=True)  # nor another stack's new network
 
         with_port = published(stage, TCP, "b")
         await stage.plane.install(replace(with_port, virtual={vip: ()}, held=frozenset({vip})))

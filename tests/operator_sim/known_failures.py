@@ -23,10 +23,7 @@ KNOWN_FAILURES: dict[str, str] = {
     # 4. Status
     "blocked-path-is-silent": "silent-failure firewall",
     "wrong-port-is-silent": "silent-failure wrong-port",
-    "moved-crash-is-silent": "silent-failure early-crash",
-    "late-crash-is-silent": "silent-failure late-crash",
     "rare-crash-is-silent": "silent-crashes rare-crash",
-    "unready-task-is-silent": "silent-failure slow-start",
     "rollback-stays-reported": "false-alarm RolledBack",
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is

@@ -51,7 +51,8 @@ def test_a_good_update_keeps_every_promise():
         ("deleted-data", lambda run: run.results[1].stored.clear()),
         ("failed-requests", lambda run: setattr(run.requests[-5], "error", "refused")),
         ("false-failure", lambda run: setattr(run.results[1].command, "exit_code", 4)),
-        ("false-history", lambda run: run.results[1].history[-1].update(outcome="failed")),
+        ("false-history", lambda run: run.results[1].history[-1].update(outcome="superseded")),
+        ("false-rollback", lambda run: run.results[1].history[0].update(outcome="failed")),
     ],
 )
 def test_one_wrong_observation_is_a_violation(kind, falsify):

@@ -29,6 +29,7 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.orchestrator.preempt import is_preemptible
 from swarmpy.core.orchestrator.task_factory import is_current, near_data_of, new_task
 from swarmpy.core.scheduler.context import SchedulingContext
+from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import has_required_affinity, place
 from swarmpy.core.update.progress import UpdateStage
@@ -216,7 +217,9 @@ class _Model:
             return is_live(task) and occupies_slot(task) and task.id not in gone and not makes_way
 
         staying = (task for node in nodes for task in self.capacity.tasks_on(node.id))
-        infos = build_node_infos(nodes, filter(stays, staying), 0)
+        infos = build_node_infos(
+            nodes, filter(stays, staying) if any(map(_competes, tasks)) else (), 0
+        )
         placements = place((task for task in tasks if not task.pending_reason), infos, context)
         return {task.id: task.pending_reason for task in tasks if task.pending_reason} | {
             one.task_id: one.reason for one in placements if isinstance(one, SetPendingReason)
@@ -225,6 +228,13 @@ class _Model:
 
 def _task_ids(slots: Iterable[Slot]) -> set[str]:
     return {task.id for slot in slots for task in slot.holders}
+
+
+def _competes(task: Task) -> bool:
+    """Return whether other tasks can keep this one off a node."""
+    needs = TaskRequirements.of(task)
+    amounts = (needs.nano_cpus, needs.memory_bytes, needs.disk_bytes, needs.max_replicas_per_node)
+    return any((*amounts, needs.generic, needs.ports, needs.terms, needs.skews))
 
 
 def _has_topology_rules(service: Service) -> bool:

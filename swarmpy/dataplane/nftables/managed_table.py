@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
@@ -11,6 +12,24 @@ from swarmpy.dataplane.netlink import Netlink
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
 
 log = structlog.get_logger()
+
+
+def _declarations(commands: str) -> list[str]:
+    return re.findall(r"^add (?:chain|set|map) .*", commands, re.MULTILINE)
+
+
+def _in_place(commands: str, table: str) -> str:
+    """Empty the table instead of deleting it.
+
+    Deleting any base chain drops all queued packets, and so the SYNs of held connections.
+    """
+    sets = re.findall(rf"^add ((?:set|map) {re.escape(table)} \S+)", commands, re.MULTILINE)
+    flushes = "".join(f"flush {name}\n" for name in (f"table {table}", *sets))
+    return (
+        commands.replace(f"delete table {table}\n", flushes)
+        if _declarations(commands)
+        else commands
+    )
 
 
 class ManagedTable:
@@ -36,8 +55,12 @@ class ManagedTable:
         """Run the commands that define the table, unless they are the same as last time."""
         if commands == self._written:
             return
-        self._written = None
-        self._run(commands)
+        previous, self._written = self._written, None
+        is_intact = False
+        if previous is not None and _declarations(previous) == _declarations(commands):
+            with self._netfilter() as netfilter:
+                is_intact = fingerprint(netfilter, self._name) == self._fingerprint
+        self._run(_in_place(commands, self._name) if is_intact else commands)
         with self._netfilter() as netfilter:
             self._fingerprint = fingerprint(netfilter, self._name)
         self._written = commands

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from swarmpy.agent.tasks.stopping import UNKNOWN_GRACE_S, stop_task
+from swarmpy.core.container.messages import SIGNALED
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_NEVER,
@@ -68,7 +69,7 @@ async def test_an_interrupted_task_has_failed_despite_exit_code_0(harness):
     harness.runtime.interrupt("t1")
     await harness.until_state("t1", TASK_STATE_FAILED)
     status = harness.manager.statuses["t1"]
-    assert (status.exit_code, status.error) == (0, "it was stopped from outside the swarm")
+    assert (status.exit_code, status.error) == (0, SIGNALED)
 
 
 @agent_test

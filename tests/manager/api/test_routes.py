@@ -39,7 +39,7 @@ def shop(tls: RouteTls | None = None, *secrets: SecretSpec, service: str = "shop
 
 
 async def deploy(ctx: ManagerContext, spec: StackSpec) -> None:
-    await Stacks(ctx).deploy_stack(DeployStackRequest(spec=spec))
+    await Stacks(ctx).deploy_stack(DeployStackRequest(spec=spec, remove_now=True))
 
 
 def secret(host: str = "shop.example", *, now_s: float = EPOCH_S, key_of: str = "") -> SecretSpec:
