@@ -28,6 +28,7 @@ from swarmpy.manager.queries.stack_revisions import state_of
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.control_pb2 import ListServicesRequest, ListStacksRequest
+from swarmpy.pb.objects_pb2 import Verdict
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, ServiceSpec
 from swarmpy.testing import builders as b
 from tests.manager.health.states import MINUTE, NOW, changed, snapshot, task
@@ -282,7 +283,8 @@ def test_every_view_gives_the_hint_for_a_restart_that_compose_would_not_make(sta
         o.PreviousAttempt(task_id="t", restarts=3, state=state, error=error)
     )
     replicas = Replicas(row, [restarted], {})
-    [problem] = service_status(row, ServiceLookup({}.get, lambda _: replicas), NOW).problems
+    lookup = ServiceLookup({}.get, lambda _: replicas, lambda _: Verdict())
+    [problem] = service_status(row, lookup, NOW).problems
     texts = (
         problem.remedy,
         explain_service(row, ExplainInput(NODES, [row], [restarted], NOW)).summary,

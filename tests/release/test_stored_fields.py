@@ -26,7 +26,7 @@ SAFE_TO_IGNORE = {
     "DeployStackRequest.take_over": "it never waits for a migration",
     "DeployStackRequest.waiting_since_ms": "as above",
     "StackRevision.requested_at_ms": "as above",
-    "Revision.verdict": "clients stop waiting for a verdict that nobody updates",
+    "Revision.verdict": "clients stop waiting for a verdict that is not updated",
     "RolloutStatus.has_crash_loop": "it treats the update as any other paused one",
     "ImagePull.missing_paths": "it stops the old task without that check, as it always did",
     "Task.predecessor_node_id": "it takes any node on which the host port is free",

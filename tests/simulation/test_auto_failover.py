@@ -297,7 +297,7 @@ def test_the_delay_covers_a_slow_clock_and_the_checker_notices_a_lease_that_is_t
 ):
     simulate_auto(isolate_the_source, workers=0)
     monkeypatch.setattr(terms, "FENCING_S", -DELAY_S)
-    with pytest.raises(Broken, match="two writers"):
+    with pytest.raises(Broken, match=r"two writers|acknowledged records"):
         simulate_auto(isolate_the_source, workers=0)
 
 

@@ -49,6 +49,7 @@ BOUNDED = (
     r".*\.(Spec|File)References?$",  # the values of one of them, `_references_in`
     r".*\.RaftLog\.entries",  # snapshot_entries
     r".*\.Store\._recent",  # DEDUPLICATION_WINDOW
+    r".*\.IdSource\._batch",  # a buffer of fixed size that is refilled
     r".*\._requeue_heap",  # MAX_STALE_REQUEUES
     r".*\.History\.times_ms",  # SAMPLES_MAX
 )

@@ -58,7 +58,7 @@ async def work_left_at_rest(swarm):
 
 
 async def deploy(swarm, *services):
-    request = api.DeployStackRequest(spec=StackSpec(name="s", services=services))
+    request = api.DeployStackRequest(spec=StackSpec(name="s", services=services), take_over=True)
     await swarm.client().DeployStack(request, timeout=15)
 
 

@@ -36,7 +36,7 @@ def test_files_survive_a_power_loss_and_are_readable_without_the_engine():
             await host.write(old, target, ROW)
         runtime.crash()
         runtime.available = False
-        assert runtime.container(old.id).exit.error == "the host lost power"
+        assert runtime.container(old.id).exit.interrupted
         assert [await host.read(old, target) for target in targets] == [ROW] * 3
 
         runtime.available = True

@@ -50,7 +50,7 @@ def remainder(old: RouteSpec, taken: set[bytes]) -> RouteSpec | None:
 def previous_backends(new: RouteSpec, old_routes: Iterable[Route]) -> list[RouteBackend]:
     """Return the backends that served a route's requests before, newest first.
 
-    A backend is omitted if the new route would let clients reach it whom the old one refused.
+    A backend is omitted if the new route admits clients that the old one refused.
     """
     found: list[RouteBackend] = []
     keys, kept = match_set([new]), restrictions(new.filters)

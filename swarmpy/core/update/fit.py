@@ -174,7 +174,7 @@ class _Model:
         volumes = [use.volume for use in uses if use.volume is not None]
         others = (row for row in capacity.context.services.values() if row.id != service.id)
         changing = [row for row in others if _may_release_resources(row)]
-        if any(is_held(row) or row.HasField("restore") for row in volumes) or (
+        if any(is_held(row) or row.missing or row.HasField("restore") for row in volumes) or (
             has_required_affinity(tasks[0]) and any(map(_is_updating, changing))
         ):
             return Fit(obstacle=reason)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
-from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Decision, SetRevisionOutcome
@@ -73,10 +72,13 @@ class VerdictController(_OpenKeyController):
         super().__init__(store, clock, ids)
         self._quiet: set[str] = set()
         """Open keys that have succeeded, and that only a terminated task can change."""
+        self._neighbor_ids: dict[str, set[str]] = {}
+        """Keys with crashed tasks -> the services that may excuse those crashes."""
 
     def keys(self, view: View) -> Iterable[str]:
         self._open.clear()
         self._quiet.clear()
+        self._neighbor_ids.clear()
         return [row.id for row in view.services]
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
@@ -84,36 +86,41 @@ class VerdictController(_OpenKeyController):
             return [key for key in self._open if key not in self._quiet]
         if change.table == "revisions":
             return [(change.new or change.old).service_id]
-        return [change.id] if change.id in self._open else []
+        return [*self._neighbor_ids, *([change.id] if change.id in self._open else [])]
 
     def affected_keys_for_tasks(
         self, service_id: str, changes: Sequence[RowChange]
     ) -> Iterable[str]:
-        if service_id in self._quiet:
-            has_ended = any(
+        yield from (key for key, others in self._neighbor_ids.items() if service_id in others)
+        if service_id in self._open and (
+            service_id not in self._quiet
+            or any(
                 just_terminated(old, new) or crash_loop_message(new.status.containers)
                 for _, _, old, new in changes
             )
-            return [service_id] if has_ended else []
-        return [service_id] if service_id in self._open else []
+        ):
+            yield service_id
 
     def _evaluate(self, view: View, key: str, now_ms: int) -> Decision:
         self._quiet.discard(key)
+        self._neighbor_ids.pop(key, None)
         service = view.services.find(key)
         revision = None if service is None else current_revision(view, service)
         if service is None or revision is None or not verdict.is_open(revision.verdict, now_ms):
             return NO_ACTION
         self._keep_open(view, key, [service], now_ms)
         lookup, stored = service_lookup(view), revision.verdict
+
+        def neighbors() -> list[Neighbor]:
+            found = list(_neighbors(view, service, verdict.start_of(revision), lookup))
+            self._neighbor_ids[key] = {one.replicas.service.id for one in found}
+            return found
+
         decision = verdict.judge(
-            revision,
-            lookup.replicas_of(service),
-            now_ms,
-            find=lookup.find,
-            neighbors=partial(_neighbors, view, service, verdict.start_of(revision), lookup),
+            revision, lookup.replicas_of(service), now_ms, find=lookup.find, neighbors=neighbors
         )
         is_calm = stored.outcome == REVISION_OUTCOME_SUCCEEDED and not stored.crashes
-        if is_calm and decision == NO_ACTION:
+        if is_calm and decision == NO_ACTION and key not in self._neighbor_ids:
             self._quiet.add(key)
         return decision
 
