@@ -24,6 +24,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "blocked-path-is-silent": "silent-failure firewall",
     "wrong-port-is-silent": "silent-failure wrong-port",
     "rare-crash-is-silent": "silent-crashes rare-crash",
+    "unready-task-is-silent": "silent-failure slow-start",
     "rollback-stays-reported": "false-alarm RolledBack",
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is

@@ -64,7 +64,7 @@ def test_each_process_of_a_node_loads_only_what_it_uses(
     swarm.until_ready(1, managers=1, nodes=2)
     stack = tmp_path / "stack.yaml"
     stack.write_text(STACK)
-    swarm.swarmpy(1, "stack", "deploy", "-c", str(stack), "shop")
+    swarm.swarmpy(1, "stack", "deploy", "--detach", "-c", str(stack), "shop")
     until(lambda: responds(swarm.address(2), 8000), 60, "the worker's ingress responds")
 
     for process, own, unwanted in (

@@ -49,7 +49,8 @@ class Use:
     @property
     def names(self) -> tuple[str, ...]:
         """What a warning about its data could name."""
-        return self.data.name, self.mount.target
+        on_node = f"{self.data.stack}/{self.data.name.removeprefix('./')}"
+        return self.data.name, self.mount.target, *([on_node] * (self.data.kind == "directory"))
 
     def __str__(self) -> str:
         task = self.task
