@@ -10,14 +10,29 @@ import pytest
 
 from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.routing import Listener, RoutingTable, VirtualPort
+from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.overlay.isolation import Isolation
 from swarmpy.testing.conformance.data_plane import NOBODY, published, virtual
 from tests.dataplane.namespaces import require_namespaces
 from tests.dataplane.stages import CLIENT, NODE, KernelStage, kernel_stage, loopback, virtual_mesh
 
 pytestmark = pytest.mark.slow
-ANSWER_S = 0.5
-"""A client repeats its SYN only a second after the first."""
+ANSWER_S = 20
+ONE_SYN = """table ip one_syn {
+  set seen { type inet_service; flags dynamic; }
+  chain output {
+    type filter hook output priority 0;
+    tcp flags == syn tcp sport @seen drop
+    tcp flags == syn add @seen { tcp sport }
+  }
+}"""
+
+
+def send_one_syn(stage: KernelStage, *names: str) -> None:
+    """Drop the repeated SYNs of these hosts, so that only a queued one can be answered."""
+    for name in names:
+        with stage.hosts[name].entered():
+            Libnftables().run(ONE_SYN)
 
 
 async def ask(sock: socket.socket, address: tuple[str, int]) -> str:
@@ -84,6 +99,7 @@ async def test_nftables_holds_connections_and_preserves_the_client_address() -> 
 async def test_the_end_of_one_hold_releases_only_its_own_connections() -> None:
     require_namespaces()
     async with kernel_stage() as stage:
+        send_one_syn(stage, "client", "c")
         port, vip = Listener(TCP, stage.port), stage.virtual
         held = replace(published(stage, TCP), virtual={vip: ()}, held=frozenset({port, vip}))
         await stage.plane.install(held)

@@ -81,6 +81,7 @@ def test_ipvs_reaches_remote_tasks_through_the_encrypted_tunnel() -> None:
 @pytest.mark.long
 async def test_ipvs_holds_connections() -> None:
     async with stages.kernel_stage(IpvsRouter) as stage:
+        test_hold.send_one_syn(stage, "client")
         await test_hold.check_published_port(stage)
         await test_hold.check_published_port(stage, "node")
         await test_hold.check_vips(stage)
