@@ -115,6 +115,7 @@ def test_a_text_from_the_dashboard_never_runs_sops():
     assert not Path("calls").exists()
 
 
+@pytest.mark.long
 @pytest.mark.skipif(
     not (shutil.which("sops") and shutil.which("age-keygen")), reason="needs sops and age"
 )
