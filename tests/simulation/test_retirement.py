@@ -288,3 +288,12 @@ def test_a_port_and_a_route_move_to_another_service_once_that_works(flaw, served
     assert run.results[1].command.exit_code == (4 if flaw else 0)
     for entry in WEB.entries:
         assert answers(run, entry, run.results[1].started_s) == {"web v1", *served_by}
+
+
+def test_a_port_and_a_route_stay_if_the_service_that_took_them_is_rolled_back():
+    spare = Service("green", has_health_check=True, failure_action="rollback")
+    green = replace(spare, published=WEB.published, host=WEB.host, flaw="crash")
+    run = operate(deploy(WEB, spare), deploy(replace(WEB, published=0, host=""), green, wait_s=20))
+    assert run.results[1].command.exit_code == 4
+    for entry in WEB.entries:
+        assert answers(run, entry, run.results[1].started_s) == {"web v1"}

@@ -30,9 +30,8 @@ from swarmpy.core.storage.writers import takes_over_data
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.selectors import scheduling_context
-from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
-from swarmpy.manager.queries.stack_revisions import revisions_of
+from swarmpy.manager.queries.stack_revisions import revisions_of, verdicts_of
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
@@ -60,7 +59,8 @@ def handovers(view: View, stack_id: str = "") -> Iterator[Handover]:
 def awaits_successor(view: View, service: Service) -> bool:
     """Return whether a service keeps its old tasks for a port or route that another one takes over.
 
-    It waits until that one has succeeded, unless that could be waiting too.
+    It waits until the deployed version of that one has succeeded, so also after its rollback,
+    unless that could be waiting too.
     """
     if not service.retiring_ports or is_restored(service):
         return False
@@ -72,13 +72,17 @@ def awaits_successor(view: View, service: Service) -> bool:
         if any(one.service == name for one in route.previous_backends)
         for backend in route.spec.backends
     }
+    verdicts = verdicts_of(view, service.stack_id)
     return any(
-        (row.spec.name in routed or any(x.published in numbers for x in row.spec.endpoint.ports))
-        and verdict_of(view, row).outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
-        and not (row.retiring_ports or row.removing or row.HasField("retirement"))
+        (spec.name in routed or any(x.published in numbers for x in spec.endpoint.ports))
+        and (deployed := verdicts.get((spec.name, newest.spec_versions.get(spec.name, 0))))
+        and deployed.verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
+        and (row := find(spec.name))
+        and not (row.retiring_ports or row.removing)
         and all(one.service != name for one in dependencies_of(row, find))
         and not takes_over_data(row, service, view.tasks.by("service_id", service.id))
-        for row in view.services.by("stack_id", service.stack_id)
+        for newest in revisions_of(view, service.stack_id)[-1:]
+        for spec in newest.spec.services
     )
 
 

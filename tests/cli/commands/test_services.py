@@ -190,7 +190,10 @@ def test_scale_rollback_and_rm(run: Run, swarm: ServedSwarm) -> None:
 def test_logs_are_merged_and_an_unresponsive_node_causes_a_warning(
     run: Run, swarm: ServedSwarm
 ) -> None:
-    swarm.create_service(web(replicas=2, log="one\ntwo"))
+    spec = web(replicas=2, log="one\ntwo")
+    # A replacement for the task of the crashed node would add its own lines.
+    spec.task.placement.max_replicas_per_node = 1
+    swarm.create_service(spec)
     names = {task.node_id: f"web.{task.slot}@{task.node_id}" for task in swarm.rows("tasks")}
     result = run("service", "logs", "web", "-t")
     assert (result.exit_code, result.stderr) == (0, "")
