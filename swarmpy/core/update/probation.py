@@ -100,7 +100,9 @@ class Probation:
         replicas, service = self._replicas, self._replicas.service
         if is_job(service) or runs_to_completion(service) or service.spec.task.HasField("pod"):
             return []
-        from_ms = max(self._started_ms, self._verdict.succeeded_at_ms)
+        from_ms = max(
+            self._started_ms, self._verdict.succeeded_at_ms, service.rollout.resumed_at_ms
+        )
         found = sorted(
             (
                 task
