@@ -7,7 +7,7 @@
     fit      no old task is stopped for a new one that has no node, and start-first stops first
              where only the old task is in the way (fit.py)
     images   nodes pull the new images before the first old task is stopped (image_pull.py)
-    stable   the new task has been RUNNING for the `monitor` period (1 s by default). A batch ends
+    stable   the new task has been RUNNING for the `monitor` period (progress.py). A batch ends
              when all its tasks are stable, and the next one starts `delay` later
     budgets  `max_surge` or `max_unavailable` replace batches (strategies.py)
     stateful highest ordinal first, and none below the partition; always stop-first, and the new
