@@ -3291,6 +3291,7 @@ class Volume(_message.Message):
     COPY_CHECK_FIELD_NUMBER: _builtins.int
     HOST_PATH_FIELD_NUMBER: _builtins.int
     ANONYMOUS_FIELD_NUMBER: _builtins.int
+    REWINDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3377,6 +3378,10 @@ class Volume(_message.Message):
     def anonymous(self) -> Global___AnonymousVolume:
         """set if the row records an anonymous volume"""
 
+    @_builtins.property
+    def rewinds(self) -> _containers.RepeatedCompositeFieldContainer[Global___Rewind]:
+        """the last few, oldest first"""
+
     def __init__(
         self,
         *,
@@ -3415,14 +3420,40 @@ class Volume(_message.Message):
         copy_check: _volume_move_pb2.CopyCheck | None = ...,
         host_path: Global___HostPath | None = ...,
         anonymous: Global___AnonymousVolume | None = ...,
+        rewinds: _abc.Iterable[Global___Rewind] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "claim", b"claim", "copy_check", b"copy_check", "hold", b"hold", "host_path", b"host_path", "last_restore", b"last_restore", "move", b"move", "restore", b"restore", "spec", b"spec", "standby", b"standby"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "restore", b"restore", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Volume: _TypeAlias = Volume  # noqa: Y015
+
+@_typing.final
+class Rewind(_message.Message):
+    """A restore or failover that replaced a volume's data with that of an earlier time."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AT_MS_FIELD_NUMBER: _builtins.int
+    TO_MS_FIELD_NUMBER: _builtins.int
+    at_ms: _builtins.int
+    to_ms: _builtins.int
+    """the time of the data; 0: it started empty"""
+    def __init__(
+        self,
+        *,
+        at_ms: _builtins.int = ...,
+        to_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "to_ms", b"to_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Rewind: _TypeAlias = Rewind  # noqa: Y015
 
 @_typing.final
 class ClaimState(_message.Message):

@@ -411,6 +411,7 @@ class _Operator:
         volume, node = self._main_volume()
         if volume.keep and self._chance(0.8):
             yield Step("backup", name=volume.name, wait_s=self._rng.choice((2, 15)))
+            yield from self._release() if self._chance(0.3) else ()
         yield Step("wait", wait_s=25)
         yield Step("lose", node=node, wait_s=80)
         if volume.standby == "manual":

@@ -14,12 +14,10 @@ EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
     # 3. Protection
-    "rollback-reverts-protection": "protection-shrinks rollback",
     "stop-loses-writes": "recovery-loses-more stop",
     "standby-with-pending-update": "standby-unusable unplaceable-update",
     "standby-without-quorum": "standby-unusable no-quorum",
     "data-without-copy": "unannounced-loss",
-    "restore-undoes-migration": "migration-undone",
     # 4. Status
     "blocked-path-is-silent": "silent-failure firewall",
     "wrong-port-is-silent": "silent-failure wrong-port",

@@ -102,6 +102,8 @@ class StepResult:
     ended_s: float = math.inf
     """When the next step began."""
     plan: Command | None = None
+    what_if: Command | None = None
+    """`node what-if`, just before the node is lost."""
     command: Command | None = None
     history_at_exit: list[dict] | None = None
     """`stack history` when a deployment returned. Each listing is None if its command failed."""

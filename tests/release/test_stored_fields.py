@@ -21,6 +21,8 @@ SAFE_TO_IGNORE = {
     "CronJobSpec.resume": "its deployments always end a suspension",
     "DeployStackRequest.refuse_emptied_secrets": "it stores an empty secret, as it always did",
     "UpdateSecretRequest.refuse_emptied_secrets": "as above",
+    "Volume.rewinds": "it does not report or repeat a migration that a restore has undone",
+    "BackupStatus.keep_lowered_at_ms": "it applies a smaller keep after any backup",
     "Stack.dropped": "its deployments remove whatever the file does not list",
     "ListVolumesRequest.host_paths": "such a manager has no records of host paths",
     "DeployStackRequest.take_over": "it never waits for a migration",

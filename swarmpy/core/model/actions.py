@@ -359,6 +359,15 @@ class SetVolumeStorage:
 
 
 @dataclass(frozen=True, slots=True)
+class RewindVolume:
+    """Record that a volume's data has gone back to an earlier time."""
+
+    volume_id: str
+    to_ms: int
+    now_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class SetVolumeStandby:
     """Replace the status of a volume's standby copy. An empty one is not stored."""
 
@@ -431,6 +440,7 @@ Action: TypeAlias = (
     | SetVolumeMove
     | SetVolumeCopies
     | SetVolumeStorage
+    | RewindVolume
     | SetVolumeStandby
     | SetRevisionOutcome
     | SetVerdict

@@ -33,6 +33,8 @@ class Reruns(NamedTuple):
     """Set to retry failed services and jobs too. Kubernetes clients do not expect that."""
     take_over: bool = False
     """Run a migration again that is still running."""
+    is_undone: Callable[[Service], object] | None = None
+    """Set to run a migration again whose data has gone back to before it."""
 
 
 ONLY_MIGRATIONS: Final = Reruns()
@@ -85,11 +87,9 @@ _PAUSED, _UNPLACED = "paused", "pending"
 
 def _state_to_retry(service: Service, tasks: Sequence[Task], reruns: Reruns) -> str:
     """Describe why the current version has to be tried again, or return ""."""
-    if run_failure(service, tasks):
-        return "failed"
-    if reruns.take_over and is_running_migration(service, tasks):
-        return "running"
-    if reruns.verdict_of is None or is_job(service) or runs_to_completion(service):
+    if is_job(service) or runs_to_completion(service):
+        return _run_to_repeat(service, tasks, reruns)
+    if reruns.verdict_of is None:
         return ""
     if service.rollout.state == ROLLOUT_STATE_PAUSED:
         return _PAUSED
@@ -100,6 +100,14 @@ def _state_to_retry(service: Service, tasks: Sequence[Task], reruns: Reruns) -> 
     ):
         return "failed"
     return _UNPLACED if has_failed else ""
+
+
+def _run_to_repeat(service: Service, tasks: Sequence[Task], reruns: Reruns) -> str:
+    if run_failure(service, tasks):
+        return "failed"
+    if reruns.take_over and is_running_migration(service, tasks):
+        return "running"
+    return "undone" if reruns.is_undone and reruns.is_undone(service) else ""
 
 
 def is_running_migration(service: Service, tasks: Iterable[Task]) -> bool:

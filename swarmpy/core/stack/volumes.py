@@ -10,10 +10,8 @@ from swarmpy.core.model.volumes import VolumeLookup, invalid_slot_mounts
 from swarmpy.errors import AlreadyExists, InvalidInput, StateConflict
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import (
-    VOLUME_RETENTION_DELETE,
     VOLUME_SCOPE_SLOT,
     ServiceSpec,
-    StackSpec,
     VolumeSpec,
 )
 
@@ -72,18 +70,6 @@ def plan_volumes(
             update.append((volume.id, spec))
             actions[spec.name] = "updated"
     return VolumePlan(tuple(create), tuple(update), actions, by_name.get)
-
-
-def with_current_retention(revision: StackSpec, find: VolumeLookup) -> StackSpec:
-    """Return an earlier revision's spec, so that it deletes no volume that is now retained."""
-    spec = StackSpec()
-    spec.CopyFrom(revision)
-    for volume in spec.volumes:
-        if (stored := find(volume.name)) is not None:
-            for field in ("when_deleted", "when_scaled"):
-                if (current := getattr(stored.spec, field)) != VOLUME_RETENTION_DELETE:
-                    setattr(volume, field, current)
-    return spec
 
 
 def reject_invalid_slot_mounts(

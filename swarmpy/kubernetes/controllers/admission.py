@@ -1,14 +1,17 @@
-"""LimitRange and ResourceQuota admission for objects that are written directly.
+"""Admission of objects that are written directly: LimitRanges, ResourceQuotas and protection.
 
 The pods of a workload are checked when it is derived, so the workload itself is always accepted.
 """
 
 from __future__ import annotations
 
+from swarmpy.core.model.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes_object import Object
+from swarmpy.core.storage.protection import kept_by_rollback
 from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.controllers.quota import pod_usage, pods_in
 from swarmpy.kubernetes.controllers.stored import content
+from swarmpy.kubernetes.decode.volume_policies import POLICY_KEYS
 from swarmpy.kubernetes.machinery.admission import (
     Usage,
     apply_limit_ranges,
@@ -18,6 +21,7 @@ from swarmpy.kubernetes.machinery.admission import (
 )
 from swarmpy.kubernetes.machinery.schema import find_resource
 from swarmpy.manager.kubernetes.interface import ObjectSet
+from swarmpy.rpc.call_warnings import warn
 
 
 def admit(obj: Object, old: Object | None, objects: ObjectSet, plural: str = "") -> Object:
@@ -31,6 +35,8 @@ def admit(obj: Object, old: Object | None, objects: ObjectSet, plural: str = "")
     namespace = obj["metadata"].get("namespace", "")
     if not namespace:
         return obj
+    if old is not None and _core_kind(obj) == "PersistentVolumeClaim":
+        obj = _keep_protection(obj, old, objects)
     resource = find_resource(obj["apiVersion"], obj["kind"])
     plural = resource.plural if resource else plural
     try:
@@ -44,6 +50,33 @@ def admit(obj: Object, old: Object | None, objects: ObjectSet, plural: str = "")
             remedy=f"see the limits: kubectl describe limitrange,quota -n {namespace}",
         ) from error
     return obj
+
+
+def _keep_protection(claim: Object, old: Object, objects: ObjectSet) -> Object:
+    """Undo what `helm rollback` changes in a claim's backup and standby annotations.
+
+    Helm stores its release in a Secret with a pending status before it changes any object.
+    """
+    metadata = claim["metadata"]
+    before, after = (dict(section_at(one, ("metadata", "annotations"))) for one in (old, claim))
+    changed = {name: key for name, key in POLICY_KEYS.items() if before.get(key) != after.get(key)}
+    if not changed or not (release := before.get("meta.helm.sh/release-name")):
+        return claim
+    secrets = objects.list("", "Secret", before.get("meta.helm.sh/release-namespace", ""))
+    prefix = f"sh.helm.release.v1.{release}.v"
+    own = (
+        row
+        for row in secrets
+        if row.name.removeprefix(prefix).isdecimal() and row.name.startswith(prefix)
+    )
+    newest = max(own, key=lambda row: (len(row.name), row.name), default=None)
+    labels = section_at(content(newest), ("metadata", "labels")) if newest else {}
+    if labels.get("status") != "pending-rollback":
+        return claim
+    warn(kept_by_rollback(metadata["name"], list(changed)))
+    after = {key: value for key, value in after.items() if key not in changed.values()}
+    after |= {key: before[key] for key in changed.values() if key in before}
+    return {**claim, "metadata": {**metadata, "annotations": after}}
 
 
 def _core_kind(obj: Object) -> str:

@@ -12,6 +12,7 @@ from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.reruns import ONLY_MIGRATIONS, Reruns, with_reruns
+from swarmpy.core.storage.protection import Expiry, reduced_protection
 from swarmpy.errors import InUse
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.deferred_removal import Deferral
@@ -42,6 +43,7 @@ from swarmpy.manager.queries.stack_state import (
 )
 from swarmpy.pb.objects_pb2 import Network, Service, Stack
 from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -59,6 +61,8 @@ class StackChanges:
     """Recorded in the revision of each service that changes."""
     created_networks: list[Network] = field(default_factory=list)
     """Cluster-wide networks that the transaction creates."""
+    expiring: Mapping[str, Expiry] = field(default_factory=dict)
+    """What the volumes' new retention deletes, as far as their repositories were listed."""
 
     def ensure_network(self, spec: NetworkSpec) -> None:
         """Create a cluster-wide network, unless one with that name exists."""
@@ -105,6 +109,10 @@ class StackChanges:
         validate_route_certificates(self.tx.view, spec, self.ctx.clock.now())
         planned = self._plan(spec, stack_id, pruning)
         _check_ports(self.tx.view, planned)
+        for volume_id, new in planned.update_volumes:
+            old = self.tx.view.volumes.get(volume_id).spec
+            if text := reduced_protection(old, new, self.expiring.get(new.name), self.ctx.now_ms):
+                warn(text)
         tasks_of = partial(self.tx.view.tasks.by, "service_id")
         stored = [
             row for one in spec.services for row in self.tx.view.services.by("name", one.name)

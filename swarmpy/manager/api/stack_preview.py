@@ -10,9 +10,9 @@ from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.port_forecast import PortState
-from swarmpy.core.stack.volumes import with_current_retention
 from swarmpy.core.storage.binds.plan import BindPlan
 from swarmpy.core.storage.binds.sources import workloads_of
+from swarmpy.core.storage.protection import with_current_protection
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.manager.brokers.storage import StorageBroker
@@ -46,7 +46,10 @@ def requested(view: View, request: DeployStackRequest) -> tuple[StackSpec, dict[
     if not request.revision:
         return request.spec, digests
     spec, recorded = stack_revisions.find(view, request.spec.name, request.revision)
-    return with_current_retention(spec, volume_finder(view)), {**recorded, **digests}
+    spec, warnings = with_current_protection(spec, volume_finder(view))
+    for text in warnings:
+        warn(text)
+    return spec, {**recorded, **digests}
 
 
 async def plan_storage(

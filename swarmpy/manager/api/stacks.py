@@ -47,6 +47,8 @@ from swarmpy.manager.storage.binds import (
     record_directories,
     removal_notes,
 )
+from swarmpy.manager.storage.protection import expiring_snapshots
+from swarmpy.manager.storage.recovery.migrations import undone_migration
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -120,6 +122,7 @@ class Stacks:
             if self._broker is None
             else await plan_storage(self._ctx, self._broker(), request, survey)
         )
+        expiring = await expiring_snapshots(self._ctx, request.spec)
 
         def decide(tx: Transaction) -> DeployStackResponse:
             spec, digests = requested(tx.view, request)
@@ -127,7 +130,7 @@ class Stacks:
             if request.keep_content:
                 spec = _with_deployed_content(tx.view, spec, request.keep_content)
             validate_stack(spec)
-            changes = StackChanges(self._ctx, tx, request.reason)
+            changes = StackChanges(self._ctx, tx, request.reason, expiring=expiring)
             stack = changes.ensure_stack(spec.name)
             index = stack_revisions.index(tx.view, stack.id)
             _check_index(spec.name, index, check_index)
@@ -249,7 +252,9 @@ def _apply(
         digests,
         is_rollback=bool(request.revision)
         and stack_revisions.has_succeeded(view, stack.id, request.revision),
-        reruns=Reruns(partial(verdict_of, view), request.take_over),
+        reruns=Reruns(
+            partial(verdict_of, view), request.take_over, partial(undone_migration, view)
+        ),
         defer_removal=not request.remove_now,
     )
     planned = pin_cron_jobs(tx, planned, digests)

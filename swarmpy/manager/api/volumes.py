@@ -19,6 +19,8 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.stack.volumes import reject_immutable_change
 from swarmpy.core.storage.anonymous import may_mount
 from swarmpy.core.storage.binds.sources import workloads_of
+from swarmpy.core.storage.protection import keeps_less
+from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.standby.leftovers import prune_diverged
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.binding import redeclared
@@ -126,7 +128,9 @@ class Volumes:
                 _raise_in_use(summary)
             mark_volume_removing(tx, row)
             if summary.users and not (is_slot_volume(row) or is_derived(row)):
-                tx.volumes.create(replacement_for(row, self._ctx.ids.new_id()))
+                empty = replacement_for(row, self._ctx.ids.new_id())
+                record_rewind(empty, 0, self._ctx.now_ms)
+                tx.volumes.create(empty)
 
         await self._ctx.write(decide)
         return RemoveVolumeResponse()
@@ -251,6 +255,8 @@ def redeclare_volume(tx: Transaction, row: Volume, spec: VolumeSpec, now_ms: int
     changed = redeclared(row, spec, volume_users(tx.view, spec.name), now_ms)
     with tx.volumes.edit(row.id) as volume:
         volume.CopyFrom(changed)
+        if keeps_less(row.spec, spec):
+            volume.backup.keep_lowered_at_ms = now_ms
     for made in tx.view.volumes.by("made_like", spec.name):
         inherited = with_template_changes(made.spec, row.spec, spec)
         owner = tx.view.services.find(made.service_id)
@@ -259,6 +265,8 @@ def redeclare_volume(tx: Transaction, row: Volume, spec: VolumeSpec, now_ms: int
         if inherited != made.spec:
             with tx.volumes.edit(made.id) as volume:
                 volume.spec.CopyFrom(inherited)
+                if keeps_less(made.spec, inherited):
+                    volume.backup.keep_lowered_at_ms = now_ms
 
 
 def mark_volume_removing(tx: Transaction, row: Volume) -> None:

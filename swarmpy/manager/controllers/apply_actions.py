@@ -36,6 +36,7 @@ from swarmpy.core.model.actions import (
     ReleaseVolume,
     RemoveService,
     RemoveVolume,
+    RewindVolume,
     SetAwaitedToCompletion,
     SetDependencyStatus,
     SetDesiredState,
@@ -85,6 +86,7 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
 from swarmpy.core.storage.anonymous import assign_volumes, give_to
+from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
 from swarmpy.manager.queries.service_revisions import revert_to_revision, store_verdict
@@ -248,6 +250,7 @@ def apply_actions(  # noqa: C901  # one case per group of actions
                 | SetVolumeCopies()
                 | SetVolumeIdentity()
                 | SetVolumeStorage()
+                | RewindVolume()
                 | SetVolumeStandby()
             ):
                 _edit_volume(tx, action)
@@ -445,6 +448,7 @@ def _edit_volume(  # noqa: C901  # one case per action
         | SetVolumeCopies
         | SetVolumeIdentity
         | SetVolumeStorage
+        | RewindVolume
         | SetVolumeStandby
     ),
 ) -> None:
@@ -461,6 +465,8 @@ def _edit_volume(  # noqa: C901  # one case per action
                 volume.copies.extend(copies)
             case SetVolumeStorage(_, storage, name):
                 volume.storage, volume.engine_name = storage, name
+            case RewindVolume(_, to_ms, now_ms):
+                record_rewind(volume, to_ms, now_ms)
             case SetVolumeStandby(_, status):
                 volume.standby.CopyFrom(status)
                 if not status.ByteSize():

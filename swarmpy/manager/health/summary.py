@@ -23,6 +23,7 @@ from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.manager.queries.service_status import service_statuses
+from swarmpy.manager.storage.recovery.migrations import undone_migration
 from swarmpy.manager.storage.users import services_mounting, workloads_mounting
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import (
@@ -97,7 +98,8 @@ class _Summary:
             service, replicas = status.service, status.replicas
             if not self._may_read(resource_of(service), service):
                 continue
-            self._add_for_row(status.problems, "service", service)
+            problems = (*status.problems, *undone_migration(self._view, service))
+            self._add_for_row(problems, "service", service)
             totals.tasks_pending += len(replicas.pending)
             if not is_job(service):
                 totals.services += 1

@@ -73,3 +73,22 @@ async def test_a_claim_on_a_host_path_warns_that_it_is_not_backed_up(kubectl):
     warnings = await kubectl.apply(NAMESPACE, disk(), claim)
     assert any(f"{BACKUP}: has no effect: it has driver options" in text for text in warnings)
     assert policies(kubectl) == (None, None)
+
+
+@simulated
+async def test_a_rollback_by_helm_keeps_the_policies_and_an_upgrade_says_what_it_ends(kubectl):
+    release = {"meta.helm.sh/release-name": "a", "meta.helm.sh/release-namespace": "shop"}
+
+    async def helm(number, status, annotations):
+        secret = k.new("v1", "Secret", f"sh.helm.release.v1.a.v{number}")
+        secret["metadata"] |= {"namespace": "shop", "labels": {"status": status}}
+        await kubectl.apply(NAMESPACE, secret)
+        return "\n".join(await kubectl.apply(annotated(release | annotations)))
+
+    await helm(8, "pending-upgrade", {BACKUP: "{schedule: '@hourly'}"})
+    assert "keeps its current backup and standby" in await helm(
+        9, "pending-rollback", {STANDBY: "true"}
+    )
+    assert policies(kubectl) == ("@hourly", None)
+    assert "no longer backed up" in await helm(10, "pending-upgrade", {BACKUP: "false"})
+    assert policies(kubectl) == (None, None)

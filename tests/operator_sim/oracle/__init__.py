@@ -7,7 +7,15 @@ results of requests. It imports nothing from SwarmPy, which an import contract e
 from __future__ import annotations
 
 from tests.operator_sim.observations import Run
-from tests.operator_sim.oracle import data, deployments, plans, protection, status
+from tests.operator_sim.oracle import (
+    data,
+    deployments,
+    migrations,
+    plans,
+    protection,
+    status,
+    what_if,
+)
 from tests.operator_sim.oracle.history import History
 from tests.operator_sim.oracle.violation import Violation
 
@@ -19,6 +27,6 @@ def check(run: Run) -> list[Violation]:
     if run.crash:
         return [Violation(0, "crash", 0.0, run.crash)]
     history = History(run)
-    promises = (data, deployments, protection, status, plans)
+    promises = (data, deployments, protection, migrations, what_if, status, plans)
     found = (violation for promise in promises for violation in promise.violations(history))
     return sorted((one for one in found if not one.is_excused(run)), key=lambda one: one.at_s)

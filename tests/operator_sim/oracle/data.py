@@ -78,7 +78,7 @@ def violations(history: History) -> Iterator[Violation]:
     """Report each kind once for each piece of data, because later ones are consequences."""
     by_data = uses_by_data(history)
     for data, uses in by_data.items():
-        losses = [*_requested_losses(history, data), *_failover_losses(history, data, uses)]
+        losses = losses_of(history, data, uses)
         if data.kind == "anonymous":
             yield from _not_inherited(history, uses, losses)
         else:
@@ -91,6 +91,10 @@ def violations(history: History) -> Iterator[Violation]:
 
 
 # --- what may be lost
+
+
+def losses_of(history: History, data: Data, uses: list[Use]) -> list[Loss]:
+    return [*_requested_losses(history, data), *_failover_losses(history, data, uses)]
 
 
 def _requested_losses(history: History, data: Data) -> Iterator[Loss]:

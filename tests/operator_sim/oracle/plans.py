@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from tests.operator_sim.observations import Task
 from tests.operator_sim.oracle.history import CHANGE, History, Period, last_result, was_applied
+from tests.operator_sim.oracle.migrations import may_be_undone
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances, mentions
 from tests.operator_sim.scenario import OTHER_STACK, SHARED_VOLUME, STACK
 
@@ -113,6 +114,9 @@ def _repeated(history: History, period: Period) -> Iterator[Violation]:
     if is_untouched and _is_settled(history, period) and (changes := _changes(period)):
         earlier = history.between(0, period.started_s)
         facts = circumstances(sdk=any(one.step.client == "sdk" for one in (*earlier, period)))
+        if may_be_undone(history, period.started_s):
+            jobs = (one.name for one in period.file.active if one.role == "migration")
+            changes = set(changes) - {("updated", f"service {STACK}_{name}") for name in jobs}
         if own := sorted(change for change in changes if "cache" not in change[1]):
             message = f"an unchanged file changed {own}"
             yield Violation(5, "repeated-deployment-changes", period.started_s, message, facts)

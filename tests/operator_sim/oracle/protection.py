@@ -13,10 +13,9 @@ from tests.operator_sim.oracle.history import (
     History,
     Period,
     last_result,
-    problems_of,
     volume_row,
 )
-from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances, mentions
+from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
 from tests.operator_sim.scenario import STACK, File, Volume
 
 FAILOVER_S = 75
@@ -26,6 +25,7 @@ FAILOVER_S = 75
 def violations(history: History) -> Iterator[Violation]:
     yield from itertools.islice(_settings(history), 1)
     yield from itertools.islice(_snapshots(history), 1)
+    yield from itertools.islice(_reductions(history), 1)
     for period in history.periods:
         if period.step.action in {"lose", "power-cut", "unplug"}:
             yield from _automatic_failover(history, period)
@@ -33,8 +33,6 @@ def violations(history: History) -> Iterator[Violation]:
             yield from _unannounced_loss(history, period)
         elif period.step.action == "failover":
             yield from _manual_failover(history, period)
-        elif period.step.action == "restore":
-            yield from _migration_after_restore(history, period)
 
 
 def _requested(period: Period) -> tuple[Volume, ...]:
@@ -75,6 +73,29 @@ def _snapshots(history: History) -> Iterator[Violation]:
                 message = f"{len(gone)} snapshots of {name} were deleted, and {len(ids)} are left"
                 facts = _has_rolled_back(period)
                 yield Violation(3, "protection-shrinks", period.started_s, message, facts)
+
+
+def _reductions(history: History) -> Iterator[Violation]:
+    """A deployment that takes protection away says so, and its plan too."""
+    for period in filter(history.is_undisturbed, history.periods):
+        before = period.before.deployed if period.before.is_certain else None
+        is_deployed = before and period.after.deployed != before and period.step.client != "sdk"
+        for new in _requested(period) if is_deployed else ():
+            old, name = before.volume(new.name), f"{STACK}_{new.name}"
+            is_less = 0 < old.keep > new.keep or (
+                old.standby and old.standby != new.standby != "auto"
+            )
+            excuse = Excuse((name,), "less protection")
+            commands = filter(None, (period.result.plan, period.command))
+            if (
+                is_less
+                and old in before.declared
+                and not all(
+                    any(excuse.is_given_by(line.text) for line in one.lines) for one in commands
+                )
+            ):
+                message = f"{name} got less protection without a warning"
+                yield Violation(3, "protection-shrinks", period.started_s, message)
 
 
 def _users_on_node(history: History, period: Period, volume: Volume) -> list:
@@ -154,27 +175,3 @@ def _unannounced_loss(history: History, period: Period) -> Iterator[Violation]:
             message = f"{data.name} had no copy, and was lost with {period.result.node}"
             excuse = Excuse(writers[0].names, "no backup|no copy|without a backup", prefix="")
             yield Violation(3, "unannounced-loss", period.started_s, message, excuse=excuse)
-
-
-def _migration_after_restore(history: History, period: Period) -> Iterator[Violation]:
-    """Data from before a migration is named by `status`, or migrated by the next deployment."""
-    index = history.periods.index(period) + 1
-    following = history.periods[index] if index < len(history.periods) else None
-    if period.command.exit_code or not following or following.file != period.before.file:
-        return
-    if following.file is None or not history.is_undisturbed(following):
-        return
-    for data, uses in uses_by_data(history).items():
-        current = [one.version for one in following.file.active if one.role == "migration"]
-        runs = [x for x in uses if x.service.role == "migration" and x.service.version in current]
-        later = [use for use in uses if use.task.started_s > period.started_s]
-        if data.name != f"{STACK}_{period.step.name}" or not runs or not later:
-            continue
-        if any(run in later or run.file in later[0].found for run in runs):
-            continue
-        name = f"{STACK}_{runs[0].service.name}"
-        statuses = (one for one in history.run.statuses if one.started_s > period.started_s)
-        if not any(mentions(str(problems_of(status)), name) for status in statuses):
-            message = f"{data.name} is from before {name}, which is neither reported nor repeated"
-            excuse = Excuse((name,), "migrat")
-            yield Violation(3, "migration-undone", following.started_s, message, excuse=excuse)

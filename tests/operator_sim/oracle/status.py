@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 from tests.operator_sim.observations import Command
 from tests.operator_sim.oracle.history import History, State, problems_of
+from tests.operator_sim.oracle.migrations import may_be_undone
 from tests.operator_sim.oracle.violation import Violation, circumstances, mentions
 from tests.operator_sim.scenario import OTHER_STACK, STACK, Service
 
@@ -112,7 +113,8 @@ def _false_alarms(history: History, status: Command) -> Iterator[Violation]:
         return
     problems = problems_of(status)
     for problem in problems if problems is not None else [{"reason": "NoLeader", "name": "swarm"}]:
-        if not _needs_a_person(history, state, problem):
+        is_undone = problem["reason"] == "MigrationUndone" and may_be_undone(history, at_s)
+        if not (is_undone or _needs_a_person(history, state, problem)):
             message = f"all is well, but status reports {problem['reason']} of {problem['name']}"
             yield Violation(4, "false-alarm", at_s, message, circumstances(problem["reason"]))
 

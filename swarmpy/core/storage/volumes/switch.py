@@ -12,6 +12,7 @@ from swarmpy.core.model.actions import (
     Action,
     Decision,
     EndTask,
+    RewindVolume,
     SetVolumeCopies,
     SetVolumeNodes,
     SetVolumeStandby,
@@ -136,6 +137,7 @@ def _give_up_source(
     for task_id in {task.id: None for row in volumes for task in writers(row, state.tasks_on)}:
         error = f"its volumes failed over to {move.target_hostname}"
         yield EndTask(task_id, TASK_STATE_ORPHANED, error)
+    yield from (RewindVolume(row.id, move.snapshot_at_ms, state.now_ms) for row in volumes)
     yield from (volume_event(row, "VolumeFailedOver", message, warning=True) for row in volumes)
 
 

@@ -122,6 +122,7 @@ def _expired(view: View, repository: Repository, snapshots: Sequence[Snapshot]) 
     return expired_state_ids(snapshots, map(subject_of, view.pushed_images)) + [
         snapshot_id
         for volume in _volumes_with_retention(view, repository)
+        if volume.backup.finished_at_ms >= volume.backup.keep_lowered_at_ms
         for snapshot_id in expired_ids(by_volume[volume.id], volume.spec.backup)
         if not snapshot_id.startswith(prefixes)
     ]

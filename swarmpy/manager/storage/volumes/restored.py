@@ -5,6 +5,7 @@ from __future__ import annotations
 from swarmpy.core.model.actions import SetVolumeIdentity
 from swarmpy.core.model.events import node_display_name, volume_event
 from swarmpy.core.model.volumes import is_per_node
+from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.reattach import reattach
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
@@ -20,6 +21,10 @@ def record_restored(
     apply_actions(tx, [volume_event(row, "VolumeRestored", message)], ctx.ids, ctx.now_ms)
     with tx.volumes.edit(row.id) as volume:
         volume.ClearField("restore")
+        if row.restore.snapshot_at_ms:
+            record_rewind(volume, row.restore.snapshot_at_ms, ctx.now_ms)
+        else:  # an archive states no time; see `archive_warnings`
+            volume.ClearField("rewinds")
         if is_per_node(row):
             if node.id not in row.node_ids:
                 volume.node_ids.append(node.id)

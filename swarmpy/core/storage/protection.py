@@ -1,0 +1,146 @@
+"""Backup and standby settings belong to the data: a rollback keeps them, and a deployment says what
+it takes away.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from typing import Final, NamedTuple
+
+from swarmpy.core.model.events import format_utc_time
+from swarmpy.core.model.standby import interval_s
+from swarmpy.core.model.volumes import POLICY_FIELDS, VolumeLookup, copy_policy
+from swarmpy.core.orchestrator.cron import parse
+from swarmpy.core.storage.backups.retention import PERIODS, expired_ids
+from swarmpy.core.storage.backups.snapshots import Snapshot
+from swarmpy.pb.backups_pb2 import BackupPolicy
+from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, StackSpec, VolumeSpec
+from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, StandbyPolicy
+
+SCHEDULE_SAMPLES: Final = 200
+"""That many hourly times cover a week, and so a schedule that leaves out weekends."""
+
+
+def with_current_protection(revision: StackSpec, find: VolumeLookup) -> tuple[StackSpec, list[str]]:
+    """Return the spec that a rollback to a revision deploys, and a warning for what it keeps."""
+    spec, warnings = StackSpec(), []
+    spec.CopyFrom(revision)
+    services = {service.name for service in spec.services}
+    for volume in spec.volumes:
+        stored = find(volume.name)
+        if stored is None or stored.implicit:
+            continue
+        current, earlier_service = stored.spec, volume.backup.command.service
+        for name in ("when_deleted", "when_scaled"):
+            if (retention := getattr(current, name)) != VOLUME_RETENTION_DELETE:
+                setattr(volume, name, retention)
+        kept = [name for name in POLICY_FIELDS if _policy(volume, name) != _policy(current, name)]
+        for field in POLICY_FIELDS:
+            copy_policy(field, current, volume)
+        if any(map(current.HasField, POLICY_FIELDS)):  # they need a single copy
+            volume.scope, volume.per_node = current.scope, current.per_node
+        if volume.backup.command.service not in {"", *services}:  # the rollback undoes a rename
+            volume.backup.command.service = earlier_service
+        if kept:
+            warnings.append(kept_by_rollback(volume.name, kept))
+    return spec, warnings
+
+
+def kept_by_rollback(name: str, fields: Sequence[str]) -> str:
+    return (
+        f"volume {name} keeps its current {' and '.join(fields)} settings, which a rollback never "
+        "changes; to change them, deploy a file"
+    )
+
+
+def _policy(spec: VolumeSpec, field: str) -> object:
+    return next((value for one, value in spec.ListFields() if one.name == field), None)
+
+
+class Expiry(NamedTuple):
+    """What a new `keep` deletes, beyond what the previous one would."""
+
+    deleted: Sequence[Snapshot]
+    total: int
+
+
+def keeps_less(old: VolumeSpec, new: VolumeSpec) -> bool:
+    """Return whether the new settings may delete a snapshot that the old ones keep."""
+    before, after = old.backup.keep, new.backup.keep
+    return new.backup.HasField("keep") and (
+        not old.backup.HasField("keep")
+        or any(getattr(after, rule) < getattr(before, rule) for rule in ("last", *PERIODS))
+    )
+
+
+def expiry(histories: Sequence[Sequence[Snapshot]], old: VolumeSpec, new: VolumeSpec) -> Expiry:
+    """`histories` has the snapshots of the volume, or of each slot's volume, oldest first."""
+    deleted = []
+    for snapshots in histories:
+        ids = {*expired_ids(snapshots, new.backup)} - {*expired_ids(snapshots, old.backup)}
+        deleted += [one for one in snapshots if one.id in ids]
+    return Expiry(sorted(deleted, key=lambda one: one.at_ms), sum(map(len, histories)))
+
+
+def reduced_protection(
+    old: VolumeSpec, new: VolumeSpec, expiring: Expiry | None, now_ms: int
+) -> str:
+    """Return a warning about what new settings delete or no longer save, or "".
+
+    `expiring` is None if the repository was not listed.
+    """
+    losses: list[str] = []
+    if old.HasField("backup"):
+        losses += _backup_losses(old.backup, new, now_ms)
+    if keeps_less(old, new) and (old.HasField("backup") or (expiring and expiring.deleted)):
+        losses.append(_deletion(expiring))
+    if old.HasField("standby"):
+        losses += _standby_losses(old.standby, new)
+    return f"volume {new.name} gets less protection: {'; '.join(losses)}" if losses else ""
+
+
+def _backup_losses(old: BackupPolicy, spec: VolumeSpec, now_ms: int) -> Iterator[str]:
+    new = spec.backup
+    if not spec.HasField("backup"):
+        yield "it is no longer backed up, and its snapshots stay"
+        return
+    if new.HasField("command") and not old.HasField("command"):
+        yield "its backups no longer have its files, but only the output of the command"
+    if new.repository != old.repository:
+        source = f"repository {old.repository}" if old.repository else "the default repository"
+        yield f"its snapshots stay in {source}, and a restore looks only in the one that it uses"
+    is_same = (new.schedule, new.time_zone) == (old.schedule, old.time_zone)
+    if not is_same and _longest_gap_ms(new, now_ms) > _longest_gap_ms(old, now_ms):
+        yield f"it is backed up less often, {new.schedule} instead of {old.schedule}"
+
+
+def _longest_gap_ms(policy: BackupPolicy, now_ms: int) -> int:
+    schedule, times = parse(policy.schedule, "", now_ms), [now_ms]
+    while len(times) < SCHEDULE_SAMPLES and (next_ms := schedule.after(times[-1])):
+        times.append(next_ms)
+    return max((later - earlier for earlier, later in pairwise(times[1:])), default=now_ms)
+
+
+def _deletion(expiring: Expiry | None) -> str:
+    remedy = "to keep them, raise backup.keep again before then"
+    if expiring is None:
+        return f"after its next backup, the new keep deletes the snapshots beyond it; {remedy}"
+    if not (deleted := expiring.deleted):
+        return f"fewer snapshots are kept; none of its {expiring.total} is beyond the new keep yet"
+    times = dict.fromkeys(format_utc_time(one.at_ms) for one in (deleted[0], deleted[-1]))
+    return (
+        f"after its next backup, the new keep deletes at least {len(deleted)} of its "
+        f"{expiring.total} snapshots, from {' to '.join(times)}; {remedy}"
+    )
+
+
+def _standby_losses(old: StandbyPolicy, spec: VolumeSpec) -> Iterator[str]:
+    new = spec.standby
+    if not spec.HasField("standby"):
+        yield "its standby copy is deleted, and it can no longer fail over"
+        return
+    if old.failover == FAILOVER_MODE_AUTO != new.failover:
+        yield "it no longer fails over automatically"
+    if interval_s(new) > interval_s(old):
+        yield f"a failover loses up to {interval_s(new):g} s of writes, not {interval_s(old):g} s"
