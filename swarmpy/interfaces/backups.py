@@ -90,6 +90,9 @@ class BackupEngine(Protocol):
             StorageFull: the local disk is full.
         """
 
+    async def size_bytes(self, access: RepositoryAccess, snapshot_id: str) -> int:
+        """Return the total size of a snapshot's files. The holes of sparse files count."""
+
     def dump(
         self, access: RepositoryAccess, snapshot_id: str, name: str
     ) -> AsyncGenerator[bytes, None]:

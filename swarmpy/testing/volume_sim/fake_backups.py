@@ -95,6 +95,9 @@ class FakeBackupEngine:
         await self._clock.sleep(self._open(access).transfer_s)
         self._directories.setdefault(directory, {}).update(self._files(access, snapshot.id))
 
+    async def size_bytes(self, access: RepositoryAccess, snapshot_id: str) -> int:
+        return sum(map(len, self._files(access, snapshot_id).values()))
+
     async def dump(
         self, access: RepositoryAccess, snapshot_id: str, name: str
     ) -> AsyncGenerator[bytes, None]:

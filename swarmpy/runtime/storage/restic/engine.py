@@ -141,6 +141,11 @@ class Restic:
             except (OSError, ValueError, OverflowError) as error:
                 raise WrongState(f"cannot set the owner of {directory}: {error}") from error
 
+    async def size_bytes(self, access: RepositoryAccess, snapshot_id: str) -> int:
+        arguments = ["stats", "--json", "--no-lock", "--", snapshot_id]
+        output = await self._run("read from", access, arguments, LIST_S)
+        return int(_parse(output[output.find(b"{") :])["total_size"])
+
     async def dump(
         self, access: RepositoryAccess, snapshot_id: str, name: str
     ) -> AsyncGenerator[bytes, None]:
