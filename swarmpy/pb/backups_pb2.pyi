@@ -244,6 +244,7 @@ class VolumeRestore(_message.Message):
     IS_COMMITTING_FIELD_NUMBER: _builtins.int
     FAILURES_FIELD_NUMBER: _builtins.int
     FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
+    HISTORY_START_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     repository: _builtins.str
     """its name"""
@@ -276,6 +277,10 @@ class VolumeRestore(_message.Message):
     """the node may have replaced the data already"""
     failures: _builtins.int
     finished_at_ms: _builtins.int
+    history_start_ms: _builtins.int
+    """Automatic only: when owner_id wrote its first snapshot. Later snapshots of other owners belong
+    to another history, and are never used. 0: not known.
+    """
     def __init__(
         self,
         *,
@@ -299,10 +304,11 @@ class VolumeRestore(_message.Message):
         is_committing: _builtins.bool = ...,
         failures: _builtins.int = ...,
         finished_at_ms: _builtins.int = ...,
+        history_start_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_volume", b"created_volume", "error", b"error", "error_class", b"error_class", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "force", b"force", "has_requested_node", b"has_requested_node", "hostname", b"hostname", "id", b"id", "is_automatic", b"is_automatic", "is_committing", b"is_committing", "namespace", b"namespace", "node_id", b"node_id", "not_after_ms", b"not_after_ms", "owner_id", b"owner_id", "remedy", b"remedy", "repository", b"repository", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_volume", b"created_volume", "error", b"error", "error_class", b"error_class", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "force", b"force", "has_requested_node", b"has_requested_node", "history_start_ms", b"history_start_ms", "hostname", b"hostname", "id", b"id", "is_automatic", b"is_automatic", "is_committing", b"is_committing", "namespace", b"namespace", "node_id", b"node_id", "not_after_ms", b"not_after_ms", "owner_id", b"owner_id", "remedy", b"remedy", "repository", b"repository", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -17,6 +17,7 @@ from tests.release.checkout import LATEST, RELEASES, environment_for, release_tr
 
 SAFE_TO_IGNORE = {
     "DeployStackRequest.remove_now": "it always removes at once",
+    "VolumeRestore.history_start_ms": "it may use another owner's snapshot, as it always did",
     "CronJob.image_digests": "its runs use the tag, as they always did",
     "CronJobSpec.resume": "its deployments always end a suspension",
     "DeployStackRequest.refuse_emptied_secrets": "it stores an empty secret, as it always did",
