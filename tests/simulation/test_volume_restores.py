@@ -8,12 +8,11 @@ from swarmpy.core.status.backup import state_backup_problems
 from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.core.storage.recovery.lost_hosts import recover
 from swarmpy.core.storage.recovery.state_snapshots import (
-    choose_state,
     expired_state_ids,
     image_id,
     key_id,
 )
-from swarmpy.errors import Ambiguous, NotFound, PermissionDenied, Unavailable
+from swarmpy.errors import NotFound, PermissionDenied, Unavailable
 from swarmpy.pb import backups_pb2 as pb
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO
 from swarmpy.security.backup_file import EncryptedBackup
@@ -185,15 +184,6 @@ def test_a_failed_backup_of_the_state_is_a_problem_until_a_retry_succeeds():
 def state(number, owner="a", images=""):
     tags = {"kind": "state", "key": key_id(b"k"), "owner": owner, "images": images}
     return Snapshot(f"{number:02}", number * 1000, tags)
-
-
-def test_the_state_of_a_restored_copy_is_not_chosen_while_the_original_goes_on():
-    assert choose_state([state(1), state(2, "b")], b"k").id == "02"
-    forked = [state(1), state(2, "b"), state(3), state(4, "b")]
-    with pytest.raises(Ambiguous, match="the original's newest is 03"):
-        choose_state(forked, b"k")
-    assert choose_state(forked, b"k", snapshot_id="03").id == "03"
-    assert choose_state(forked, b"k", not_after_ms=1500).id == "01"
 
 
 def test_an_image_expires_with_the_last_state_that_lists_it():

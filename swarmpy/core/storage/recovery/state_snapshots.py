@@ -105,7 +105,7 @@ def choose_state(
     Raises:
         NotFound: none matches.
         PermissionDenied: all have other keys.
-        Ambiguous: the newest is from a restored copy of a swarm that has continued to run.
+        Ambiguous: the id matches several.
     """
     if not states:
         raise NotFound(
@@ -131,24 +131,7 @@ def choose_state(
         )
     if snapshot_id and len(found) > 1:
         raise Ambiguous(f"several snapshots match {snapshot_id!r}", remedy="give more of the id")
-    if original := _continued_original(found):
-        raise Ambiguous(
-            "two copies of the swarm have written backups at the same time, as after a test of "
-            f"the restore: the original's newest is {_describe(original)}, and the restored "
-            f"copy's {_describe(found[-1])}",
-            remedy="choose one with --snapshot",
-        )
     return found[-1]
-
-
-def _continued_original(states: Sequence[Snapshot]) -> Snapshot | None:
-    """Return the newest state of another owner that wrote before and after the last one began."""
-    owners = [item.tags.get("owner") for item in states]
-    start = owners.index(owners[-1])
-    earlier = set(owners[:start])
-    return next(
-        (item for item in reversed(states[start:]) if item.tags.get("owner") in earlier), None
-    )
 
 
 def _describe(state: Snapshot) -> str:
