@@ -1,16 +1,23 @@
-"""Prepares the volumes of a restored state. Both functions change the volume in place."""
+"""Prepares the volumes of a restored state, and says which data a restore does not return."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+
+from swarmpy.core.model.binds import bind_locations
+from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.volumes import (
+    has_separate_copies,
+    is_bound,
     is_derived,
     is_network_volume,
     is_per_node,
     is_slot_volume,
     nonlocal_data_reason,
+    workloads_using,
 )
 from swarmpy.pb.backups_pb2 import VolumeRestore
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import VOLUME_BINDING_DISPOSABLE, CronJob, Service, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 
 
@@ -36,8 +43,7 @@ def recover(volume: Volume, restore: VolumeRestore) -> None:
         "candidate_node_ids", "found_identities", "found_engine_names",
     ):  # fmt: skip
         volume.ClearField(name)
-    is_template = volume.spec.scope == VOLUME_SCOPE_SLOT and not is_slot_volume(volume)
-    if volume.removing or is_template or is_per_node(volume):
+    if _has_no_data(volume) or is_per_node(volume):
         return
     if is_derived(volume) and not volume.backup.snapshot_id:
         return  # its tasks start without an anonymous volume, and wait for a host path
@@ -50,8 +56,48 @@ def recover(volume: Volume, restore: VolumeRestore) -> None:
         volume.restore.CopyFrom(restore)
         if pending.is_automatic:  # the swarm was lost again before this volume was back
             volume.restore.owner_id = pending.owner_id
+            volume.restore.history_start_ms = pending.history_start_ms
             limits = filter(None, (restore.not_after_ms, pending.not_after_ms))
             volume.restore.not_after_ms = min(limits, default=0)
         elif pending.id and not had_data:
             volume.ClearField("restore")
             volume.missing = f"its restore from {pending.repository} had not finished"
+
+
+def unsaved_reason(volume: Volume) -> str:
+    """Return what happens to the data of a recovered volume that no restore returns, or ""."""
+    users = ", ".join(filter(None, workloads_using(volume))) or "its service"
+    is_disposable = volume.anonymous.disposable or volume.binding == VOLUME_BINDING_DISPOSABLE
+    if _has_no_data(volume) or volume.restore.id or is_disposable:
+        return ""
+    is_path, is_used = volume.HasField("host_path"), bool(volume.node_ids)
+    reasons = {
+        f"{volume.missing}; its tasks wait": bool(volume.missing),
+        f"{users} starts with an empty {volume.anonymous.target}": volume.HasField("anonymous"),
+        "nothing mounts it": is_path and not volume.host_path.users,
+        _waits_for_path(users): is_path and is_bound(volume),
+        "it stays on its file server": is_network_volume(volume.spec),
+        "it has one copy per node, and starts empty": is_used and has_separate_copies(volume),
+        "its tasks use what their node has there": is_path or is_used,
+        "no task had used it when the state was saved": volume.spec.HasField("backup"),
+    }
+    return next((reason for reason, holds in reasons.items() if holds), "")
+
+
+def _has_no_data(volume: Volume) -> bool:
+    is_template = volume.spec.scope == VOLUME_SCOPE_SLOT and not is_slot_volume(volume)
+    return volume.removing or is_template
+
+
+def unrecorded_paths(
+    volumes: Iterable[Volume], users: Iterable[Service | CronJob]
+) -> Iterator[tuple[str, str]]:
+    """Yield the host paths without a row that tasks need from a lost node, with the effect."""
+    recorded = {volume.host_path.path for volume in volumes}
+    for user in users:
+        for path in sorted({one.source for one in bind_locations(task_spec(user))} - recorded):
+            yield f"host path {path}", _waits_for_path(user.spec.name)
+
+
+def _waits_for_path(users: str) -> str:
+    return f"{users} waits until it is put on a node and the stack is deployed again"

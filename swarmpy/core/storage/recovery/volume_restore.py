@@ -8,7 +8,12 @@ from typing import Final
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import is_per_node
-from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, SHORT_ID_LENGTH, Snapshot
+from swarmpy.core.storage.backups.snapshots import (
+    OUTPUT_FILE,
+    SHORT_ID_LENGTH,
+    Snapshot,
+    volume_selector,
+)
 from swarmpy.core.storage.volumes.archive_node import restore_node
 from swarmpy.core.storage.volumes.move_plan import (
     ClusterState,
@@ -28,10 +33,33 @@ class NoSnapshot(NotFound):
 
 
 def choose_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) -> Snapshot:
-    """Return the snapshot for `volume.restore`. `snapshots` have its source's name, oldest first.
+    """Return `matching_snapshot`. Raises as that, and NoSnapshot if it has a command's output."""
+    snapshot = matching_snapshot(snapshots, volume, swarm_id)
+    if is_output(snapshot):
+        short_id = snapshot.id[:SHORT_ID_LENGTH]
+        raise NoSnapshot(
+            f"snapshot {short_id} of volume {volume.restore.source} has the output of its backup "
+            f"command and no files (get it with: restic dump {short_id} {OUTPUT_FILE})",
+            remedy="load that output with the application's own tool, such as psql",
+        )
+    return snapshot
+
+
+def is_output(snapshot: Snapshot) -> bool:
+    return snapshot.tags.get("content") == "output"
+
+
+def source_selector(restore: VolumeRestore) -> dict[str, str]:
+    """Return the tags of the snapshots among which a restore chooses."""
+    selector = volume_selector(restore.namespace, restore.source)
+    return {key: value for key, value in selector.items() if value}  # as in a listing
+
+
+def matching_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) -> Snapshot:
+    """Return the snapshot for `volume.restore`. `snapshots` match `source_selector`, oldest first.
 
     Raises:
-        NoSnapshot: none matches, or the newest has the output of a command.
+        NoSnapshot: none matches.
         Ambiguous: the id matches several, or only several other swarms have snapshots.
     """
     restore = volume.restore
@@ -52,13 +80,6 @@ def choose_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str
             f"repository {restore.repository} has no {_wanted(restore)} of volume {restore.source}",
             remedy=listing,
         )
-    if found[-1].tags.get("content") == "output":
-        short_id = found[-1].id[:SHORT_ID_LENGTH]
-        raise NoSnapshot(
-            f"snapshot {short_id} of volume {restore.source} has the output of its backup command "
-            f"and no files (get it with: restic dump {short_id} {OUTPUT_FILE})",
-            remedy="load that output with the application's own tool, such as psql",
-        )
     return found[-1]
 
 
@@ -72,11 +93,12 @@ def _most_trusted(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) 
         if not restore.is_automatic or item.tags.get("volume-id") == volume.id
     ]
     last_id = volume.backup.snapshot_id if restore.is_automatic else ""
+    inherited = [item for item in usable if not 0 < restore.history_start_ms < item.at_ms]
     return (
         [item for item in usable if item.tags.get("owner") == restore.owner_id]
         or [item for item in usable if last_id and item.id.startswith(last_id)]
-        or [item for item in usable if item.tags.get("swarm") == swarm_id]
-        or usable
+        or [item for item in inherited if item.tags.get("swarm") == swarm_id]
+        or inherited
     )
 
 

@@ -18,12 +18,13 @@ from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.standby import wanted_storage
 from swarmpy.core.model.volumes import ANY_IDENTITY, is_moving, is_per_node
 from swarmpy.core.storage.backups.repositories import find_repository
-from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot, volume_selector
+from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot
 from swarmpy.core.storage.recovery.volume_restore import (
     NoSnapshot,
     choose_node,
     choose_snapshot,
     is_final,
+    source_selector,
 )
 from swarmpy.core.storage.volumes.archive import DOWNLOAD, RESTORE_PREFIX
 from swarmpy.errors import AlreadyExists, InUse, NotFound, SwarmPyError, Unavailable, wire_name
@@ -214,9 +215,7 @@ class RestoreJob:
 async def find_snapshot(ctx: ManagerContext, row: Volume) -> Snapshot:
     """Return the snapshot for `row.restore`. Raises as `choose_snapshot`."""
     access = find_repository(ctx.store.view.repositories, row.restore.repository).access
-    selector = volume_selector(row.restore.namespace, row.restore.source)
-    selector = {key: value for key, value in selector.items() if value}  # as in a listing
-    snapshots = await ctx.backup_engine().snapshots(access, selector)
+    snapshots = await ctx.backup_engine().snapshots(access, source_selector(row.restore))
     return choose_snapshot(snapshots, row, ctx.store.view.cluster.id)
 
 
