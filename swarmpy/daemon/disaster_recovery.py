@@ -93,6 +93,17 @@ class LostHosts(Protocol):
     def write_files(self, settings: Settings) -> None:
         """Fill the state directory, which is removed again if this raises."""
 
+    def promote_copies(self, settings: Settings, node_id: str) -> None:
+        """Make volumes of the host's standby copies. This comes last, because it is not undone."""
+
+
+def open_state(content: BackupContent) -> Store:
+    """Return the state in a backup. Raises WrongState if it needs a newer release."""
+    store = new_store()
+    store.restore([content.state])
+    require_known(store.view.cluster.required_capabilities, "the backup")
+    return store
+
 
 def check_new_host(settings: Settings, key_options: KeyOptions) -> Settings:
     """Check that a swarm can be restored here, and return the settings. Nothing is changed."""
@@ -115,10 +126,8 @@ def prepare_restored(
     """
     settings, disk = check_new_host(settings, key_options), LocalDisk()
     rng, clock = random.SystemRandom(), SystemClock()
-    store = new_store()
-    store.restore([content.state])
+    store = open_state(content)
     cluster = store.view.cluster
-    require_known(cluster.required_capabilities, "the backup")
     authority = Authority(cluster.ca_certificate_pem, cluster.ca_key_pem)
     identity = first_identity(authority, cluster.id, IdSource(rng).new_id(), clock.now())
     identity = replace(identity, ca_certificate_pem=trusted_roots(cluster))
@@ -133,6 +142,8 @@ def prepare_restored(
         offline = OfflineStorage(disk, settings.raft_dir, clock, encryption)
         asyncio.run(offline.init_from_snapshot(snapshot))
         identity.save(disk, settings.state_dir, keys.seal)
+        if lost_hosts is not None:
+            lost_hosts.promote_copies(settings, identity.node_id)
         save(settings, disk)
     return PreparedNode(settings, keys.to_keep)
 

@@ -2,6 +2,7 @@
 
 The state and the pushed images are restored before the daemon starts. The volumes are marked in the
 state, and the leader then has them restored (manager/storage/recovery/restores.py).
+A newer standby copy on this host takes the place of a volume's backup.
 """
 
 from __future__ import annotations
@@ -9,34 +10,48 @@ from __future__ import annotations
 import asyncio
 import random
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import aclosing, contextmanager
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import aclosing, contextmanager, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from swarmpy.agent.images.exchange import disk_errors
 from swarmpy.agent.images.layers import LayerDirectory
 from swarmpy.core.container.pushed_images import subject_of
-from swarmpy.core.model.binds import bind_locations
 from swarmpy.core.model.events import format_utc_time
-from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.volumes import has_separate_copies, is_bound
-from swarmpy.core.storage.backups.repositories import shown_location
-from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot
-from swarmpy.core.storage.recovery.lost_hosts import recover
+from swarmpy.core.model.volumes import describe
+from swarmpy.core.storage.backups.repositories import find_repository, shown_location
+from swarmpy.core.storage.backups.snapshots import FORMAT_TAG, SHORT_ID_LENGTH, Snapshot
+from swarmpy.core.storage.recovery.histories import History, ambiguous, histories, rivals
+from swarmpy.core.storage.recovery.lost_hosts import recover, unrecorded_paths, unsaved_reason
+from swarmpy.core.storage.recovery.standby_copies import (
+    StandbyCopy,
+    bind_to_copy,
+    describe_use,
+    offer,
+    reason_against,
+)
 from swarmpy.core.storage.recovery.state_snapshots import (
     IMAGE_FILE,
     IMAGE_SELECTOR,
     STATE_FILE,
     STATE_SELECTOR,
     choose_state,
+    key_id,
+)
+from swarmpy.core.storage.recovery.volume_restore import (
+    NoSnapshot,
+    is_output,
+    matching_snapshot,
+    source_selector,
 )
 from swarmpy.daemon.bootstrap import PreparedNode
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.disaster_recovery import check_new_host, prepare_restored
+from swarmpy.daemon.disaster_recovery import check_new_host, open_state, prepare_restored
 from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings
-from swarmpy.errors import InvalidInput, PermissionDenied, StorageCorrupt
+from swarmpy.daemon.storage import standby_copies
+from swarmpy.errors import InvalidInput, PermissionDenied, StorageCorrupt, SwarmPyError
 from swarmpy.ids import IdSource
 from swarmpy.interfaces.backups import BackupEngine
 from swarmpy.manager.auth.namespaces import Namespaces
@@ -60,151 +75,296 @@ class RestoreSource:
     not_after_ms: int = 0
 
 
-class RepositoryRestore:
-    """Implements `disaster_recovery.LostHosts`."""
+class SavedSwarm:
+    """Reads a repository, and chooses what a restore or a drill returns. It writes nothing."""
+
+    view: View
+    """The chosen state. This and the next two are set by `read_state`."""
+    state: Snapshot
+    repository: Repository
+    """The one that the state came from."""
 
     def __init__(
         self, source: RestoreSource, engine: BackupEngine, report: Callable[[str], None]
     ) -> None:
         """`report` receives a line for each step."""
-        self._source = source
-        self._engine = engine
-        self._report = report
-        self._key = RECOVERY_KEY.parse(source.recovery_key)
-        self._access = RepositoryAccess(password=RECOVERY_KEY.format(self._key))
-        self._access.MergeFrom(source.access)
-        self._state = Snapshot("", 0, {})
-        self._images: list[PushedImage] = []
-        self.warnings: list[str] = []
-        self.volumes: list[Volume] = []
-        """Those that wait for their data, as the restored state has them."""
-
-    @property
-    def swarm_id(self) -> str:
-        return self._state.tags["swarm"]
-
-    def prepare(self, settings: Settings, key_options: KeyOptions) -> PreparedNode:
-        """Make this host the swarm's only node. After an error, the host is unchanged."""
-        check_new_host(settings, key_options)
-        content = asyncio.run(self.read_state())
-        return prepare_restored(settings, content, key_options, self)
+        self.source = source
+        self.engine = engine
+        self.report = report
+        self.key = RECOVERY_KEY.parse(source.recovery_key)
+        self.access = RepositoryAccess(password=RECOVERY_KEY.format(self.key))
+        self.access.MergeFrom(source.access)
+        self.has_rivals = False
+        """Whether --snapshot has chosen among histories that overlap."""
+        self._start_ms = 0
+        self._listings: dict[str, list[Snapshot] | SwarmPyError] = {}
 
     async def read_state(self) -> BackupContent:
-        source = self._source
+        """Raises Ambiguous if there are several histories, and no snapshot was named."""
+        source, snapshots = self.source, await self._open()
+        self.state = state = choose_state(
+            _having(snapshots, STATE_SELECTOR),
+            self.key,
+            snapshot_id=source.snapshot_id,
+            not_after_ms=source.not_after_ms,
+        )
+        found = self._histories(snapshots)
+        chosen = next(one for one in found if one.owner_id == state.tags.get("owner", ""))
+        self._start_ms = chosen.first_ms
+        self._require_choice(rivals(found, chosen), chosen)
+        content = await self._download_state()
+        self.view = open_state(content).view
+        row = next((row for row in self.view.repositories if row.owner_id == chosen.owner_id), None)
+        if row is None:
+            raise StorageCorrupt(
+                f"the swarm's state does not list {shown_location(self.access.location)}",
+                remedy="use an earlier one with --at",
+            )
+        self.repository, self._listings[row.name] = row, snapshots
+        if earlier := [one for one in found if one.last_ms <= chosen.first_ms]:
+            previous = max(earlier, key=lambda one: one.last_ms)
+            if await self._has_rivals_elsewhere(chosen):
+                self._require_choice([previous], chosen)
+            self.report(
+                f"this state is of a swarm that was itself restored, and ran {chosen}; if that was "
+                f"only a trial, the swarm before it ran {previous}"
+            )
+        return content
+
+    def recovered(self, row: Volume) -> Volume:
+        """Return a volume of the state as a restore leaves it to the leader."""
+        volume = Volume()
+        volume.CopyFrom(row)
+        recover(volume, self.restore_of(row))
+        return volume
+
+    def restore_of(self, row: Volume) -> VolumeRestore:
+        by_name, policy = {one.name: one for one in self.view.repositories}, row.spec.backup
+        default = next((one for one in by_name.values() if one.is_default), self.repository)
+        scheduled = by_name.get(policy.repository, default) if policy.schedule else None
+        repository = scheduled or by_name.get(row.backup.repository) or self.repository
+        return VolumeRestore(
+            id=IdSource(random.SystemRandom()).new_id(),
+            repository=repository.name,
+            owner_id=repository.owner_id,
+            history_start_ms=self._start_ms,
+            namespace=Namespaces(self.view).of_object(row),
+            source=row.spec.name,
+            not_after_ms=self.source.not_after_ms,
+            is_automatic=True,
+        )
+
+    async def volume_snapshot(self, volume: Volume) -> Snapshot:
+        """Return the snapshot that the leader will choose for a `recovered` volume.
+
+        Raises:
+            NoSnapshot: there is none.
+            SwarmPyError: its repository cannot be read.
+        """
+        listed = await self._listing(volume.restore.repository)
+        own = _having(listed, source_selector(volume.restore))
+        return matching_snapshot(own, volume, self.view.cluster.id)
+
+    async def image_snapshots(self, image: PushedImage) -> list[Snapshot]:
+        """Return an image's snapshots, newest first. All have the same content."""
+        tags = {**IMAGE_SELECTOR, "swarm": self.view.cluster.id, "subject": subject_of(image)}
+        return _having(await self._listing(self.repository.name), tags)[::-1]
+
+    def images(self) -> list[PushedImage]:
+        return list({subject_of(image): image for image in self.view.pushed_images}.values())
+
+    def access_to(self, name: str) -> RepositoryAccess:
+        """Another repository than the given one is reached with the credentials in the state."""
+        is_given = name == self.repository.name
+        return self.access if is_given else find_repository(self.view.repositories, name).access
+
+    async def restore_image(self, directory: LayerDirectory, image: PushedImage) -> Snapshot:
+        """Download and verify an image. Raises NoSnapshot, or StorageCorrupt if it is damaged."""
+        subject = subject_of(image)
+        problem: SwarmPyError = NoSnapshot("it has no backup")
+        for snapshot in await self.image_snapshots(image):
+            with disk_errors():
+                directory.begin(subject, b"", 0)
+                path = directory.temporary(subject)
+                try:
+                    with path.open("wb") as file:
+                        await self.read(self.access, snapshot, IMAGE_FILE, file.write)
+                    directory.import_archive(subject, path)
+                except (StorageCorrupt, InvalidInput) as error:
+                    problem = StorageCorrupt(error.message)
+                else:
+                    return snapshot
+                finally:
+                    path.unlink()
+        raise problem
+
+    async def read(
+        self,
+        access: RepositoryAccess,
+        snapshot: Snapshot,
+        name: str,
+        write: Callable[[bytes], object],
+    ) -> None:
+        async with aclosing(self.engine.dump(access, snapshot.id, name)) as chunks:
+            async for data in chunks:
+                write(data)
+
+    async def _open(self) -> list[Snapshot]:
         try:
-            self._access.restic_id = await self._engine.open(self._access)
+            self.access.restic_id = await self.engine.open(self.access)
         except PermissionDenied as error:
-            if source.access.password:
+            if self.source.access.password:
                 raise
             remedy = (
                 "check the storage's credentials, and use the recovery key that swarmpy repository "
                 "add printed for this repository; if it said so, add --password-file"
             )
             raise PermissionDenied(error.message, remedy=remedy) from error
-        states = await self._engine.snapshots(self._access, STATE_SELECTOR)
-        self._state = state = choose_state(
-            states, self._key, snapshot_id=source.snapshot_id, not_after_ms=source.not_after_ms
-        )
+        return await self.engine.snapshots(self.access, FORMAT_TAG)
+
+    async def _download_state(self) -> BackupContent:
+        state, data = self.state, bytearray()
         name = f"snapshot {state.id[:SHORT_ID_LENGTH]}"
-        self._report(f"reading the swarm's state of {format_utc_time(state.at_ms)} ({name})")
-        chunks = [data async for data in self._engine.dump(self._access, state.id, STATE_FILE)]
+        self.report(f"reading the swarm's state of {format_utc_time(state.at_ms)} ({name})")
         try:
-            return EncryptedBackup(name, b"".join(chunks)).open(source.recovery_key)
+            await self.read(self.access, state, STATE_FILE, data.extend)
+        except StorageCorrupt as error:
+            raise StorageCorrupt(error.message, remedy="use an earlier state with --at") from error
+        try:
+            return EncryptedBackup(name, bytes(data)).open(self.source.recovery_key)
         except (InvalidInput, PermissionDenied) as error:
             remedy = error.remedy if "newer" in error.message else "use an earlier one with --at"
             raise StorageCorrupt(error.message, remedy=remedy) from error
 
+    def _histories(self, snapshots: Sequence[Snapshot]) -> list[History]:
+        own = _having(snapshots, {"swarm": self.state.tags["swarm"]})
+        return histories(own, key_id(self.key), self.source.not_after_ms)
+
+    def _require_choice(self, others: Sequence[History], chosen: History) -> None:
+        if others and not self.source.snapshot_id:
+            raise ambiguous([*others, chosen])
+        self.has_rivals |= bool(others)
+
+    async def _has_rivals_elsewhere(self, chosen: History) -> bool:
+        """The original's only later snapshots may be in a repository that has no states."""
+        for row in self.view.repositories:
+            with suppress(SwarmPyError):  # the restore of its volumes reports it
+                found = self._histories(await self._listing(row.name))
+                if rivals(found, replace(chosen, owner_id=row.owner_id)):
+                    return True
+        return False
+
+    async def _listing(self, name: str) -> list[Snapshot]:
+        if name not in self._listings:
+            access = self.access_to(name)
+            try:
+                await self.engine.open(access)  # it gives up much sooner than a listing
+                self._listings[name] = await self.engine.snapshots(access, FORMAT_TAG)
+            except SwarmPyError as error:
+                self._listings[name] = error
+        if isinstance(listed := self._listings[name], SwarmPyError):
+            raise listed
+        return listed
+
+
+class RepositoryRestore:
+    """Implements `disaster_recovery.LostHosts`."""
+
+    def __init__(self, saved: SavedSwarm) -> None:
+        self._saved = saved
+        self._copies: dict[str, tuple[StandbyCopy, Snapshot | None]] = {}
+        """By volume id: each standby copy that is used, and the backup that it supersedes."""
+        self._promoted: list[tuple[Volume, StandbyCopy]] = []
+        self.results: list[str] = []
+        self.warnings: list[str] = []
+        self.volumes: list[Volume] = []
+        """Those that wait for their data, as the restored state has them."""
+
+    def prepare(self, settings: Settings, key_options: KeyOptions) -> PreparedNode:
+        """Make this host the swarm's only node. After an error, the host is in no swarm."""
+        check_new_host(settings, key_options)
+        content = asyncio.run(self._saved.read_state())
+        copies = standby_copies.find(settings, self._saved.view.volumes, self.warnings.append)
+        asyncio.run(self.choose_copies(copies))
+        return prepare_restored(settings, content, key_options, self)
+
+    async def choose_copies(self, copies: Iterable[StandbyCopy]) -> None:
+        """Decide which of the host's standby copies to use, and offer the other newer ones."""
+        saved, now_ms = self._saved, _now_ms()
+        for copy in copies:
+            row = saved.view.volumes.get(copy.volume_id)
+            backup = None
+            try:
+                volume = saved.recovered(row)
+                backup = await saved.volume_snapshot(volume) if volume.restore.id else None
+            except NoSnapshot:
+                pass
+            except SwarmPyError as error:
+                doubt = f"its backups cannot be listed ({error.message})"
+                self.warnings.append(offer(copy, row, None, doubt, now_ms))
+                continue
+            if backup is not None and backup.at_ms >= copy.taken_at_ms and not is_output(backup):
+                continue
+            backup_ms = 0 if backup is None else backup.at_ms
+            doubt = reason_against(
+                copy,
+                row,
+                saved.view.cluster,
+                backup_ms=backup_ms,
+                has_time_limit=bool(saved.source.not_after_ms),
+                may_be_foreign=saved.has_rivals and copy.node_id not in saved.view.nodes,
+            )
+            if doubt:
+                self.warnings.append(offer(copy, row, backup_ms, doubt, now_ms))
+            else:
+                self._copies[row.id] = copy, backup
+                self.results.append(describe_use(copy, row, backup_ms, now_ms))
+
     def edit(self, tx: Transaction, view: View, node_id: str) -> None:
         """Mark the volumes for a restore, and make the new node the holder of the images."""
-        ids, namespaces = IdSource(random.SystemRandom()), Namespaces(view)
-        used = self._reconnect(tx, view)
-        by_name = {row.name: row for row in view.repositories}
-        default = next((row for row in view.repositories if row.is_default), used)
+        self._reconnect(tx)
         for row in view.volumes:
-            policy = row.spec.backup
-            scheduled = by_name.get(policy.repository, default) if policy.schedule else None
-            repository = scheduled or by_name.get(row.backup.repository) or used
-            restore = VolumeRestore(
-                id=ids.new_id(),
-                repository=repository.name,
-                owner_id=repository.owner_id,
-                namespace=namespaces.of_object(row),
-                source=row.spec.name,
-                not_after_ms=self._source.not_after_ms,
-                is_automatic=True,
-            )
             with tx.volumes.edit(row.id) as volume:
-                recover(volume, restore)
-                if volume.restore.id or volume.missing:
+                recover(volume, self._saved.restore_of(row))
+                if row.id in self._copies:
+                    copy, backup = self._copies[row.id]
+                    bind_to_copy(volume, copy, backup, node_id, _now_ms())
+                    self._promoted.append((volume, copy))
+                elif volume.restore.id or volume.missing:
                     self.volumes.append(volume)
-        self._images = list(view.pushed_images)
-        for image in self._images:
+                elif reason := unsaved_reason(volume):
+                    self.warnings.append(f"{describe(volume)} is in no backup: {reason}")
+        for image in view.pushed_images:
             with tx.pushed_images.edit(image.id) as edited:
                 edited.node_ids[:], edited.pending_node_ids[:] = [node_id], []
-        self.warnings += _data_without_backup(view)
+        for name, reason in unrecorded_paths(view.volumes, (*view.services, *view.cron_jobs)):
+            self.warnings.append(f"{name} is in no backup: {reason}")
 
-    def _reconnect(self, tx: Transaction, view: View) -> Repository:
-        """Return the repository that the state came from, and store how it is reached now."""
-        owner = self._state.tags.get("owner")
-        row = next((row for row in view.repositories if row.owner_id == owner), None)
-        if row is None:
-            raise StorageCorrupt(
-                f"the swarm's state does not list {shown_location(self._access.location)}",
-                remedy="use an earlier one with --at",
-            )
+    def _reconnect(self, tx: Transaction) -> None:
+        """Store how the repository that the state came from is reached now."""
+        saved, row = self._saved, self._saved.repository
         with tx.repositories.edit(row.id) as edited:
-            edited.access.CopyFrom(self._access)
+            edited.access.CopyFrom(saved.access)
             edited.access.key_hint = row.access.key_hint
             # The recovery key must never reach a worker.
-            edited.access.password = self._source.access.password or row.access.password
-            if RECOVERY_KEY.format(self._key) == edited.access.password:
+            if saved.access.password == RECOVERY_KEY.format(saved.key):
                 edited.access.password = row.access.password
-        return row
 
     def write_files(self, settings: Settings) -> None:
-        if self._images:
-            asyncio.run(
-                self.restore_images(LayerDirectory(settings.state_dir / "agent" / "images"))
-            )
+        asyncio.run(self._restore_images(LayerDirectory(settings.state_dir / "agent" / "images")))
 
-    async def restore_images(self, directory: LayerDirectory) -> None:
-        """Download the images. One that is absent or damaged only causes a warning."""
-        saved = await self._engine.snapshots(
-            self._access, {**IMAGE_SELECTOR, "swarm": self.swarm_id}
-        )
-        for subject, image in {subject_of(image): image for image in self._images}.items():
-            self._report(f"restoring image {image.name} of {image.namespace}")
-            candidates = [item for item in saved if item.tags.get("subject") == subject]
-            if problem := await self._restore_image(directory, image, candidates):
-                self.warnings.append(
-                    f"image {image.name} of {image.namespace} was not restored: {problem}; "
-                    "push it again"
-                )
+    def promote_copies(self, settings: Settings, node_id: str) -> None:
+        standby_copies.promote(settings, node_id, self._promoted)
 
-    async def _restore_image(
-        self, directory: LayerDirectory, image: PushedImage, snapshots: Sequence[Snapshot]
-    ) -> str:
-        subject, problem = subject_of(image), "it has no backup"
-        for snapshot in reversed(snapshots):
-            with disk_errors():
-                directory.begin(subject, b"", 0)
-                path = directory.temporary(subject)
-                try:
-                    await self._download(snapshot, path)
-                    directory.import_archive(subject, path)
-                except (StorageCorrupt, InvalidInput) as error:
-                    problem = error.message
-                else:
-                    return ""
-                finally:
-                    path.unlink()
-        return problem
-
-    async def _download(self, snapshot: Snapshot, path: Path) -> None:
-        with path.open("wb") as file:
-            async with aclosing(self._engine.dump(self._access, snapshot.id, IMAGE_FILE)) as chunks:
-                async for data in chunks:
-                    file.write(data)
+    async def _restore_images(self, directory: LayerDirectory) -> None:
+        """An image that is absent or damaged only causes a warning."""
+        for image in self._saved.images():
+            name = f"image {image.name} of {image.namespace}"
+            self._saved.report(f"restoring {name}")
+            try:
+                await self._saved.restore_image(directory, image)
+            except (NoSnapshot, StorageCorrupt) as error:
+                self.warnings.append(f"{name} was not restored: {error.message}; push it again")
 
 
 @contextmanager
@@ -214,15 +374,9 @@ def temporary_engine() -> Iterator[BackupEngine]:
         yield Restic(Path(cache), SystemClock())
 
 
-def _data_without_backup(view: View) -> Iterator[str]:
-    separate = (row for row in view.volumes if has_separate_copies(row) and row.node_ids)
-    if names := sorted(row.spec.name for row in separate if not row.removing):
-        yield f"these volumes have one copy per node and start empty: {', '.join(names)}"
-    for user in (*view.services, *view.cron_jobs):
-        rows = filter(is_bound, view.volumes.by("workload", user.spec.name))
-        recorded = {row.host_path.path for row in rows if row.HasField("host_path")}
-        if paths := sorted(recorded.union(one.source for one in bind_locations(task_spec(user)))):
-            yield (
-                f"{user.spec.name} waits for {', '.join(paths)}, which is in no backup; put it on "
-                "a node and deploy the stack again"
-            )
+def _having(snapshots: Iterable[Snapshot], tags: Mapping[str, str]) -> list[Snapshot]:
+    return [item for item in snapshots if tags.items() <= item.tags.items()]
+
+
+def _now_ms() -> int:
+    return int(SystemClock().now() * 1000)

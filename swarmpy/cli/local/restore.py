@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -18,18 +19,20 @@ from swarmpy.cli.commands.volume.repository import (
 )
 from swarmpy.cli.commands.volume.snapshot_restore import (
     AtOption,
-    SnapshotOption,
     describe_result,
     describe_step,
 )
-from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.flags.base import Format, FormatOption, with_flags
 from swarmpy.cli.flags.node import NodeFlags
 from swarmpy.cli.flags.parse import variables
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.prompts import prompt_secret
+from swarmpy.cli.output.table import Columns, format_size
 from swarmpy.core.model.volumes import missing_reason
 from swarmpy.core.storage.backups.repositories import validate_repository
+from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
+from swarmpy.core.storage.recovery.standby_copies import offer
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.objects_pb2 import Volume
@@ -38,9 +41,14 @@ from swarmpy.security.backup_file import EncryptedBackup
 if TYPE_CHECKING:
     from swarmpy.daemon.bootstrap import PreparedNode
     from swarmpy.daemon.keys.key_choice import KeyOptions
+    from swarmpy.daemon.repository_restore import RestoreSource
 
 app = command_app()
 
+REAL_RESTORE = (
+    "this is a real restore: the swarm will run its services and cron jobs, send its "
+    "notifications, and write to its repositories"
+)
 FAILURES_AWAITED = 3
 """The command stops waiting for a volume after this many attempts. The leader goes on."""
 
@@ -72,7 +80,27 @@ def restore(  # noqa: PLR0913, PLR0917
         ),
     ] = "",
     at: AtOption = "",
-    snapshot: SnapshotOption = "",
+    snapshot: Annotated[
+        str,
+        typer.Option(
+            metavar="ID",
+            help="Use this snapshot of the state, and the volumes' snapshots of the same history.",
+            show_default=False,
+        ),
+    ] = "",
+    drill: Annotated[
+        bool,
+        typer.Option("--drill", help="Only verify, in scratch space, what a restore would return."),
+    ] = False,
+    scratch: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="DIR",
+            help="Scratch space for --drill. Default: $TMPDIR, or /var/tmp.",
+            show_default=False,
+        ),
+    ] = None,
+    output: FormatOption = Format.TABLE,
 ) -> None:
     """Restore a swarm from a backup, with this host as its only manager.
 
@@ -85,7 +113,14 @@ def restore(  # noqa: PLR0913, PLR0917
 
     With --repository, all nodes are removed, and tasks wait until their volumes are restored. The
     exit code is 1 if the swarm runs but a volume is not back.
+
+    A restored swarm runs its cron jobs and writes to the repository. To test a backup, use --drill,
+    which starts nothing and writes nothing. Its exit code is 1 if data is damaged or missing.
     """
+    if drill and not repository:
+        raise typer.BadParameter("--drill needs --repository")
+    if not drill and (scratch or output is not Format.TABLE):
+        raise typer.BadParameter("--scratch and --format need --drill")
     if (file is None) != bool(repository):
         raise typer.BadParameter("give either FILE or --repository")
     if file is not None:
@@ -104,35 +139,76 @@ def restore(  # noqa: PLR0913, PLR0917
     not_after_ms = time.past_ms(at) if at else 0
     if at and not_after_ms <= 0:
         raise typer.BadParameter(f"invalid time {at!r}: it is before 1970")
-    _restore_repository(access, snapshot, not_after_ms, flags)
+    from swarmpy.daemon.repository_restore import RestoreSource
+
+    if not drill:
+        render.note(f"{REAL_RESTORE}; to only test the backup, use --drill")
+    source = RestoreSource(access, prompt_secret("recovery key"), snapshot, not_after_ms)
+    if drill:
+        _drill(source, scratch, output)
+    else:
+        _restore_repository(source, flags)
+
+
+def _drill(source: RestoreSource, scratch: Path | None, output: Format) -> None:
+    from swarmpy.daemon.storage.drill import Finding, run_drill
+
+    def plain(row: Finding) -> dict[str, object]:
+        age_s = max(0, time.now_ms() - row.at_ms) // 1000 if row.at_ms else None
+        return {**asdict(row), "age_s": age_s}
+
+    findings = run_drill(source, scratch, render.note)
+    columns: Columns[Finding] = {
+        "DATA": lambda row: row.name,
+        "RESULT": lambda row: row.result.replace("_", " "),
+        "AGE": lambda row: time.age(row.at_ms),
+        "SIZE": lambda row: format_size(row.size_bytes) if row.snapshot_id else "",
+        "SNAPSHOT": lambda row: row.snapshot_id[:SHORT_ID_LENGTH],
+        "NOTE": lambda row: row.note,
+    }
+    render.show(findings, columns, output, plain, truncate=False)
+    if failed := [row for row in findings if row.is_failure]:
+        raise WrongState(
+            "\n".join(f"{row.name} cannot be restored: {row.note}" for row in failed),
+            remedy="on the swarm, see swarmpy status and swarmpy repository check --read-data; "
+            "save a volume now with swarmpy volume backup NAME",
+        )
+    unsaved = sum(row.result == "not_saved" for row in findings)
+    render.note(f"✔ {len(findings) - unsaved} verified, {unsaved} not in the repository")
 
 
 def _restore_file(file: Path, flags: NodeFlags) -> None:
-    from swarmpy.daemon.disaster_recovery import prepare_restored
+    from swarmpy.daemon.disaster_recovery import open_state, prepare_restored
+    from swarmpy.daemon.storage import standby_copies
 
     settings = flags.settings()
     backup = EncryptedBackup(str(file), _read(file))
+    render.note(f"{REAL_RESTORE}; to only test a repository, use --drill")
     label = "backup passphrase" if backup.needs_passphrase else "backup recovery key"
     content = backup.open(prompt_secret(label))
     key_options = flags.key_options()
     prepared = prepare_restored(settings, content, key_options)
+    volumes = open_state(content).view.volumes
+    for copy in standby_copies.find(settings, volumes, render.warn):
+        doubt = "the volume's own host may return with newer data"
+        render.warn(offer(copy, volumes.get(copy.volume_id), None, doubt, time.now_ms()))
     _start(prepared, key_options, backup.header.cluster_id, flags)
 
 
-def _restore_repository(
-    access: RepositoryAccess, snapshot_id: str, not_after_ms: int, flags: NodeFlags
-) -> None:
-    from swarmpy.daemon.repository_restore import RepositoryRestore, RestoreSource, temporary_engine
+def _restore_repository(source: RestoreSource, flags: NodeFlags) -> None:
+    from swarmpy.daemon.repository_restore import RepositoryRestore, SavedSwarm, temporary_engine
 
     settings = flags.settings()
-    source = RestoreSource(access, prompt_secret("recovery key"), snapshot_id, not_after_ms)
     with temporary_engine() as engine:
-        job = RepositoryRestore(source, engine, render.note)
+        saved = SavedSwarm(source, engine, render.note)
+        job = RepositoryRestore(saved)
         key_options = flags.key_options()
         prepared = job.prepare(settings, key_options)
+    for result in job.results:
+        render.echo(f"✔ {result}")
     for warning in job.warnings:
         render.warn(warning)
-    _start(prepared, key_options, job.swarm_id, flags)
+    _start(prepared, key_options, saved.view.cluster.id, flags)
     if flags.foreground:
         return
     with SyncClient.connect(f"unix://{prepared.settings.socket_path}") as client:

@@ -1,0 +1,1 @@
+"""What `swarmpy restore` does with data before a daemon runs, or without one."""
