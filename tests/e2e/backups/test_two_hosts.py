@@ -31,7 +31,7 @@ volumes:
 
 
 @pytest.mark.parametrize("how", ["repository", "at", "file"])
-def test_a_restore_uses_or_offers_the_standby_copies(make_hosts, tmp_path, how):
+def test_a_restore_uses_or_offers_the_standby_copies(make_hosts, tmp_path, how):  # noqa: C901
     manager, worker = hosts = make_hosts(2)
     cluster, repository = Cluster(hosts), str(tmp_path / "repository")
     for name, text in {"stack.yaml": STACK, "password": PASSWORD}.items():
