@@ -164,6 +164,16 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_storage__pb2.PruneNodesRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_storage__pb2.PruneNodesResponse.FromString,
                 _registered_method=True)
+        self.ListPools = channel.unary_unary(
+                '/swarmpy.v1.Control/ListPools',
+                request_serializer=swarmpy_dot_pb_dot_storage__pb2.ListPoolsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_storage__pb2.ListPoolsResponse.FromString,
+                _registered_method=True)
+        self.RemovePool = channel.unary_unary(
+                '/swarmpy.v1.Control/RemovePool',
+                request_serializer=swarmpy_dot_pb_dot_storage__pb2.RemovePoolRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_storage__pb2.StoredPool.FromString,
+                _registered_method=True)
         self.CreateService = channel.unary_unary(
                 '/swarmpy.v1.Control/CreateService',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.CreateServiceRequest.SerializeToString,
@@ -852,6 +862,20 @@ class ControlServicer:
 
     def PruneNodes(self, request, context):
         """Removes the containers of terminated tasks and unused pulled images. Never removes a volume.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListPools(self, request, context):
+        """Lists the btrfs pools on the disks of nodes, including those that no volume uses.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemovePool(self, request, context):
+        """Removes one orphaned pool with all its data.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1665,6 +1689,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.PruneNodes,
                     request_deserializer=swarmpy_dot_pb_dot_storage__pb2.PruneNodesRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_storage__pb2.PruneNodesResponse.SerializeToString,
+            ),
+            'ListPools': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListPools,
+                    request_deserializer=swarmpy_dot_pb_dot_storage__pb2.ListPoolsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_storage__pb2.ListPoolsResponse.SerializeToString,
+            ),
+            'RemovePool': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemovePool,
+                    request_deserializer=swarmpy_dot_pb_dot_storage__pb2.RemovePoolRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_storage__pb2.StoredPool.SerializeToString,
             ),
             'CreateService': grpc.unary_unary_rpc_method_handler(
                     servicer.CreateService,
@@ -2828,6 +2862,60 @@ class Control:
             '/swarmpy.v1.Control/PruneNodes',
             swarmpy_dot_pb_dot_storage__pb2.PruneNodesRequest.SerializeToString,
             swarmpy_dot_pb_dot_storage__pb2.PruneNodesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListPools(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ListPools',
+            swarmpy_dot_pb_dot_storage__pb2.ListPoolsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_storage__pb2.ListPoolsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemovePool(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/RemovePool',
+            swarmpy_dot_pb_dot_storage__pb2.RemovePoolRequest.SerializeToString,
+            swarmpy_dot_pb_dot_storage__pb2.StoredPool.FromString,
             options,
             channel_credentials,
             insecure,

@@ -81,6 +81,10 @@ class ControlStub:
     """Measures the images, containers, logs and volumes of nodes. Takes a few seconds."""
     PruneNodes: _grpc.UnaryUnaryMultiCallable[_storage_pb2.PruneNodesRequest, _storage_pb2.PruneNodesResponse]
     """Removes the containers of terminated tasks and unused pulled images. Never removes a volume."""
+    ListPools: _grpc.UnaryUnaryMultiCallable[_storage_pb2.ListPoolsRequest, _storage_pb2.ListPoolsResponse]
+    """Lists the btrfs pools on the disks of nodes, including those that no volume uses."""
+    RemovePool: _grpc.UnaryUnaryMultiCallable[_storage_pb2.RemovePoolRequest, _storage_pb2.StoredPool]
+    """Removes one orphaned pool with all its data."""
     CreateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _objects_pb2.Service]
     UpdateService: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _objects_pb2.Service]
     ScaleService: _grpc.UnaryUnaryMultiCallable[_control_pb2.ScaleServiceRequest, _objects_pb2.Service]
@@ -271,6 +275,10 @@ class ControlAsyncStub(ControlStub):
     """Measures the images, containers, logs and volumes of nodes. Takes a few seconds."""
     PruneNodes: _aio.UnaryUnaryMultiCallable[_storage_pb2.PruneNodesRequest, _storage_pb2.PruneNodesResponse]  # type: ignore[assignment]
     """Removes the containers of terminated tasks and unused pulled images. Never removes a volume."""
+    ListPools: _aio.UnaryUnaryMultiCallable[_storage_pb2.ListPoolsRequest, _storage_pb2.ListPoolsResponse]  # type: ignore[assignment]
+    """Lists the btrfs pools on the disks of nodes, including those that no volume uses."""
+    RemovePool: _aio.UnaryUnaryMultiCallable[_storage_pb2.RemovePoolRequest, _storage_pb2.StoredPool]  # type: ignore[assignment]
+    """Removes one orphaned pool with all its data."""
     CreateService: _aio.UnaryUnaryMultiCallable[_control_pb2.CreateServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
     UpdateService: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
     ScaleService: _aio.UnaryUnaryMultiCallable[_control_pb2.ScaleServiceRequest, _objects_pb2.Service]  # type: ignore[assignment]
@@ -596,6 +604,22 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_storage_pb2.PruneNodesResponse, _abc.Awaitable[_storage_pb2.PruneNodesResponse]]:
         """Removes the containers of terminated tasks and unused pulled images. Never removes a volume."""
+
+    @_abc_1.abstractmethod
+    def ListPools(
+        self,
+        request: _storage_pb2.ListPoolsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_storage_pb2.ListPoolsResponse, _abc.Awaitable[_storage_pb2.ListPoolsResponse]]:
+        """Lists the btrfs pools on the disks of nodes, including those that no volume uses."""
+
+    @_abc_1.abstractmethod
+    def RemovePool(
+        self,
+        request: _storage_pb2.RemovePoolRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_storage_pb2.StoredPool, _abc.Awaitable[_storage_pb2.StoredPool]]:
+        """Removes one orphaned pool with all its data."""
 
     @_abc_1.abstractmethod
     def CreateService(

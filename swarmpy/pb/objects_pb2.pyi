@@ -2954,6 +2954,7 @@ class StackRevision(_message.Message):
     SPEC_VERSIONS_FIELD_NUMBER: _builtins.int
     DEPLOYED_BY_FIELD_NUMBER: _builtins.int
     REQUESTED_AT_MS_FIELD_NUMBER: _builtins.int
+    AWAITED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -2988,6 +2989,10 @@ class StackRevision(_message.Message):
     def spec_versions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """service name -> its spec_version after this deployment"""
 
+    @_builtins.property
+    def awaited_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """it changed their standby, and awaits any conversion"""
+
     def __init__(
         self,
         *,
@@ -3007,10 +3012,11 @@ class StackRevision(_message.Message):
         spec_versions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         deployed_by: _builtins.str = ...,
         requested_at_ms: _builtins.int = ...,
+        awaited_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "requested_at_ms", b"requested_at_ms", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "requested_at_ms", b"requested_at_ms", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -109,6 +109,8 @@ class StandbyStatus(_message.Message):
     NEXT_NODE_ID_FIELD_NUMBER: _builtins.int
     POOL_NODE_IDS_FIELD_NUMBER: _builtins.int
     DISCARDS_FIELD_NUMBER: _builtins.int
+    POOL_LIMIT_BYTES_FIELD_NUMBER: _builtins.int
+    POOL_QUOTA_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """increases whenever the source or the standby node changes"""
     node_id: _builtins.str
@@ -124,6 +126,10 @@ class StandbyStatus(_message.Message):
     """becomes the standby node once it has a complete snapshot"""
     discards: _builtins.int
     """Increases before the snapshots of unfinished rounds are removed, so that none is stored later."""
+    pool_limit_bytes: _builtins.int
+    """a pool without a stated size grows to this at most; 0: no limit"""
+    pool_quota: _builtins.str
+    """the name of the ResourceQuota that sets that limit"""
     @_builtins.property
     def snapshot(self) -> Global___StandbySnapshot:
         """the newest that is complete and flushed there; unset: none"""
@@ -157,10 +163,12 @@ class StandbyStatus(_message.Message):
         next_node_id: _builtins.str = ...,
         pool_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         discards: _builtins.int = ...,
+        pool_limit_bytes: _builtins.int = ...,
+        pool_quota: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["lease", b"lease", "snapshot", b"snapshot", "source_pool", b"source_pool", "standby_pool", b"standby_pool"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["discards", b"discards", "diverged", b"diverged", "epoch", b"epoch", "error", b"error", "lease", b"lease", "next_node_id", b"next_node_id", "node_id", b"node_id", "pool_node_ids", b"pool_node_ids", "remedy", b"remedy", "since_ms", b"since_ms", "snapshot", b"snapshot", "source_node_id", b"source_node_id", "source_pool", b"source_pool", "standby_pool", b"standby_pool"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["discards", b"discards", "diverged", b"diverged", "epoch", b"epoch", "error", b"error", "lease", b"lease", "next_node_id", b"next_node_id", "node_id", b"node_id", "pool_limit_bytes", b"pool_limit_bytes", "pool_node_ids", b"pool_node_ids", "pool_quota", b"pool_quota", "remedy", b"remedy", "since_ms", b"since_ms", "snapshot", b"snapshot", "source_node_id", b"source_node_id", "source_pool", b"source_pool", "standby_pool", b"standby_pool"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -203,11 +211,17 @@ class PoolUsage(_message.Message):
     FREE_BYTES_FIELD_NUMBER: _builtins.int
     HOST_FREE_BYTES_FIELD_NUMBER: _builtins.int
     CAN_GROW_FIELD_NUMBER: _builtins.int
+    FILE_BYTES_FIELD_NUMBER: _builtins.int
+    ROOM_BYTES_FIELD_NUMBER: _builtins.int
     total_bytes: _builtins.int
     free_bytes: _builtins.int
     host_free_bytes: _builtins.int
     """on the file system that holds the pool file"""
     can_grow: _builtins.bool
+    file_bytes: _builtins.int
+    """the size of the pool file; 0: the pool is a subvolume of the host"""
+    room_bytes: _builtins.int
+    """what the file may grow by, within the host's reserve and its limit"""
     def __init__(
         self,
         *,
@@ -215,10 +229,12 @@ class PoolUsage(_message.Message):
         free_bytes: _builtins.int = ...,
         host_free_bytes: _builtins.int = ...,
         can_grow: _builtins.bool = ...,
+        file_bytes: _builtins.int = ...,
+        room_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_grow", b"can_grow", "free_bytes", b"free_bytes", "host_free_bytes", b"host_free_bytes", "total_bytes", b"total_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["can_grow", b"can_grow", "file_bytes", b"file_bytes", "free_bytes", b"free_bytes", "host_free_bytes", b"host_free_bytes", "room_bytes", b"room_bytes", "total_bytes", b"total_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

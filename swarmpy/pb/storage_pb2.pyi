@@ -171,6 +171,76 @@ class NodeStorage(_message.Message):
 Global___NodeStorage: _TypeAlias = NodeStorage  # noqa: Y015
 
 @_typing.final
+class StoredPool(_message.Message):
+    """A btrfs pool on a node's disk. The node reports fields 1 to 8, and the leader adds the others."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    OWNER_NODE_ID_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_AT_MS_FIELD_NUMBER: _builtins.int
+    ENGINE_VOLUMES_FIELD_NUMBER: _builtins.int
+    CONTAINERS_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    HOSTNAME_FIELD_NUMBER: _builtins.int
+    VOLUME_NAME_FIELD_NUMBER: _builtins.int
+    ORPHANED_FIELD_NUMBER: _builtins.int
+    KEPT_FOR_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """of its directory"""
+    volume_id: _builtins.str
+    owner_node_id: _builtins.str
+    """a host that has joined again has another id; empty: unknown"""
+    size_bytes: _builtins.int
+    """of the pool file; 0: the pool is a subvolume of the host"""
+    snapshot_at_ms: _builtins.int
+    """when its newest standby snapshot was taken; 0: it has none"""
+    error: _builtins.str
+    """why its content is unknown"""
+    node_id: _builtins.str
+    hostname: _builtins.str
+    volume_name: _builtins.str
+    """empty: the swarm has no such volume"""
+    orphaned: _builtins.bool
+    kept_for: _builtins.str
+    """why it is not orphaned"""
+    @_builtins.property
+    def engine_volumes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the engine's volumes whose data is in it"""
+
+    @_builtins.property
+    def containers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that use such a volume, except stopped tasks"""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        volume_id: _builtins.str = ...,
+        owner_node_id: _builtins.str = ...,
+        size_bytes: _builtins.int = ...,
+        snapshot_at_ms: _builtins.int = ...,
+        engine_volumes: _abc.Iterable[_builtins.str] | None = ...,
+        containers: _abc.Iterable[_builtins.str] | None = ...,
+        error: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        hostname: _builtins.str = ...,
+        volume_name: _builtins.str = ...,
+        orphaned: _builtins.bool = ...,
+        kept_for: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "engine_volumes", b"engine_volumes", "error", b"error", "hostname", b"hostname", "kept_for", b"kept_for", "name", b"name", "node_id", b"node_id", "orphaned", b"orphaned", "owner_node_id", b"owner_node_id", "size_bytes", b"size_bytes", "snapshot_at_ms", b"snapshot_at_ms", "volume_id", b"volume_id", "volume_name", b"volume_name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StoredPool: _TypeAlias = StoredPool  # noqa: Y015
+
+@_typing.final
 class StorageRequest(_message.Message):
     """Requests a node's storage, the removal of containers and images, or the sources of bind mounts."""
 
@@ -183,9 +253,12 @@ class StorageRequest(_message.Message):
     INSPECT_PATHS_FIELD_NUMBER: _builtins.int
     CREATE_PATHS_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
+    LIST_POOLS_FIELD_NUMBER: _builtins.int
+    REMOVE_POOL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     measure: _builtins.bool
     """also determine sizes, which reads every volume and writable layer"""
+    list_pools: _builtins.bool
     @_builtins.property
     def remove_task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """terminated tasks whose containers to remove"""
@@ -200,6 +273,10 @@ class StorageRequest(_message.Message):
     def survey(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """host paths, and names of engine volumes"""
 
+    @_builtins.property
+    def remove_pool(self) -> Global___StoredPool:
+        """as the node has listed it"""
+
     def __init__(
         self,
         *,
@@ -210,10 +287,12 @@ class StorageRequest(_message.Message):
         inspect_paths: _abc.Iterable[_builtins.str] | None = ...,
         create_paths: _abc.Iterable[_binds_pb2.NewPath] | None = ...,
         survey: _abc.Iterable[_builtins.str] | None = ...,
+        list_pools: _builtins.bool = ...,
+        remove_pool: Global___StoredPool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["remove_pool", b"remove_pool"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "measure", b"measure", "remove_image_ids", b"remove_image_ids", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -335,6 +414,7 @@ class StorageReport(_message.Message):
     INCOMPLETE_FIELD_NUMBER: _builtins.int
     PATHS_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
+    POOLS_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     incomplete: _builtins.bool
     """the time limit ended the removal early"""
@@ -356,6 +436,8 @@ class StorageReport(_message.Message):
     def survey(self) -> _containers.MessageMap[_builtins.str, Global___DataFacts]:
         """one that is omitted is unknown"""
 
+    @_builtins.property
+    def pools(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredPool]: ...
     def __init__(
         self,
         *,
@@ -367,10 +449,11 @@ class StorageReport(_message.Message):
         incomplete: _builtins.bool = ...,
         paths: _abc.Mapping[_builtins.str, _binds_pb2.PathState.ValueType] | None = ...,
         survey: _abc.Mapping[_builtins.str, Global___DataFacts] | None = ...,
+        pools: _abc.Iterable[Global___StoredPool] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -602,3 +685,74 @@ class PruneNodesResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PruneNodesResponse: _TypeAlias = PruneNodesResponse  # noqa: Y015
+
+@_typing.final
+class ListPoolsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in GetDiskUsageRequest"""
+
+    def __init__(
+        self,
+        *,
+        nodes: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["nodes", b"nodes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListPoolsRequest: _TypeAlias = ListPoolsRequest  # noqa: Y015
+
+@_typing.final
+class ListPoolsResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POOLS_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def pools(self) -> _containers.RepeatedCompositeFieldContainer[Global___StoredPool]: ...
+    @_builtins.property
+    def errors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """one for each node whose pools are unknown"""
+
+    def __init__(
+        self,
+        *,
+        pools: _abc.Iterable[Global___StoredPool] | None = ...,
+        errors: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "pools", b"pools"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListPoolsResponse: _TypeAlias = ListPoolsResponse  # noqa: Y015
+
+@_typing.final
+class RemovePoolRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    """id, unique id prefix or hostname"""
+    name: _builtins.str
+    def __init__(
+        self,
+        *,
+        node: _builtins.str = ...,
+        name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "node", b"node"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemovePoolRequest: _TypeAlias = RemovePoolRequest  # noqa: Y015

@@ -237,6 +237,7 @@ POD_METADATA: Final = _register(
     "change the labels or annotations of a running pod",
     fields=("Task.metadata", "Service.pod_metadata"),
 )
+POOL_LISTS: Final = _register("pool-lists", "list or remove pools")
 POD_SECURITY: Final = _register("pod-security", "enforce Pod Security Standards")
 PRESERVED_PATHS: Final = _register(
     "preserved-paths", "forward a path as received", fields=("RouteSpec.preserve_path",)
