@@ -119,6 +119,9 @@ class Backend:
     def check_limits(self, tx: Transaction, namespace: str) -> None:
         native_limits.check_limits(tx, namespace)
 
+    def pool_limits(self, view: View, namespace: str) -> dict[str, tuple[int, str]]:
+        return native_limits.pool_limits(view, namespace)
+
     def derive(self, row: KubernetesObject, objects: ObjectSet) -> Derivation:
         return controllers.derive(row, objects)
 

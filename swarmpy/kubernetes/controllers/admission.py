@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from swarmpy.core.model.kubernetes_object import Object
 from swarmpy.errors import PermissionDenied
+from swarmpy.kubernetes.controllers.native_limits import volumes_and_services
 from swarmpy.kubernetes.controllers.quota import pod_usage, pods_in
 from swarmpy.kubernetes.controllers.stored import content
 from swarmpy.kubernetes.machinery.admission import (
@@ -15,6 +16,7 @@ from swarmpy.kubernetes.machinery.admission import (
     check_claim_limits,
     check_quota,
     quota_usage,
+    with_pools,
 )
 from swarmpy.kubernetes.machinery.schema import find_resource
 from swarmpy.manager.kubernetes.interface import ObjectSet
@@ -68,6 +70,11 @@ def _used(quota: Object, obj: Object, plural: str, objects: ObjectSet) -> Usage:
     if _core_kind(obj) == "Pod":
         return pod_usage(quota, pods_in(namespace, objects, before=None))
     rows = objects.list(group, obj["kind"], namespace)
+    if _core_kind(obj) == "PersistentVolumeClaim":
+        claims = list(map(content, rows))
+        return quota_usage(
+            quota, with_pools(namespace, claims, *volumes_and_services(objects.view, namespace))
+        )
     if _core_kind(obj):
         return quota_usage(quota, map(content, rows))
     return {f"count/{plural}.{group}": str(len(rows))}

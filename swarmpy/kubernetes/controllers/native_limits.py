@@ -23,6 +23,7 @@ from swarmpy.core.model.service import (
     mode_of,
 )
 from swarmpy.core.scheduler.constraint import matches
+from swarmpy.core.storage.standby.quota import growth_limits
 from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.controllers.quota import (
     Pods,
@@ -33,18 +34,21 @@ from swarmpy.kubernetes.controllers.quota import (
 )
 from swarmpy.kubernetes.controllers.stored import content
 from swarmpy.kubernetes.machinery.admission import (
+    STORAGE,
     Usage,
     check_increase,
     check_pod_limits,
     check_specified,
+    claimed_bytes,
     limit_items,
     quota_usage,
+    with_pools,
 )
 from swarmpy.kubernetes.machinery.quantity import add_quantities, parse_quantity
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE, Part, owners_of, parts_written_by
 from swarmpy.manager.kubernetes.interface import ObjectSet
-from swarmpy.pb.objects_pb2 import CronJob, LoadBalancer, ResourceDefaults, Service
+from swarmpy.pb.objects_pb2 import CronJob, LoadBalancer, ResourceDefaults, Service, Volume
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -110,6 +114,8 @@ def check_limits(tx: Transaction, namespace: str) -> None:
     before, after = change.pods(is_after=False), change.pods(is_after=True)
     objects = change.objects(is_after=False), change.objects(is_after=True)
     names = ", ".join(row.spec.name for row, _ in grown if isinstance(row, Service))
+    if objects[1][-1] != objects[0][-1]:
+        remedy = f"a volume with a standby counts twice its pool_size (default 1G); {remedy}"
     for quota in quotas:
         with _refusing(names or f"namespace {namespace!r}", namespace, remedy):
             used = _usage(quota, [pods for _, pods in before], objects[0])
@@ -121,6 +127,29 @@ def check_limits(tx: Transaction, namespace: str) -> None:
                 others = [pods for service, pods in after if not service.cron_job_id]
                 with _refusing(f"a run of {row.spec.name}", namespace, remedy):
                     check_increase(quota, pod_usage(quota, others), {}, pod_usage(quota, [run]))
+
+
+def volumes_and_services(view: View, namespace: str) -> tuple[list[Volume], list[Service]]:
+    stored = _Change(Transaction(view), namespace)
+    return stored.rows("volumes", is_after=False), stored.rows("services", is_after=False)
+
+
+def pool_limits(view: View, namespace: str) -> dict[str, tuple[int, str]]:
+    """Return by volume id how large its pools may grow, and the name of the quota that says so."""
+    quotas = [
+        (parse_quantity(quota["spec"]["hard"][STORAGE]), quota["metadata"]["name"], quota)
+        for quota in _stored(view, "ResourceQuota", namespace)
+        if STORAGE in quota["spec"].get("hard", {})
+        and not quota["spec"].keys() & {"scopes", "scopeSelector"}  # these select only pods
+    ]
+    if not quotas:
+        return {}
+    (hard, name, quota), (volumes, services) = min(quotas), volumes_and_services(view, namespace)
+    claims = _stored(view, "PersistentVolumeClaim", namespace)
+    objects = with_pools(namespace, claims, volumes, services)
+    free_bytes = min(int(hard - parse_quantity(quota_usage(quota, objects)[STORAGE])), AMOUNT_MAX)
+    limits = growth_limits(volumes, claimed_bytes(namespace, objects), free_bytes)
+    return {volume_id: (limit, name) for volume_id, limit in limits.items()}
 
 
 @contextmanager
@@ -174,13 +203,13 @@ class _Change:
         rows = [
             row
             for is_derived in (False, True)
-            for row in self._rows("services", is_after=is_after or is_derived)
+            for row in self.rows("services", is_after=is_after or is_derived)
             if self._is_derived("services", row) == is_derived
         ]
         return [(row, self._pods(row, is_written=row.id in written)) for row in rows]
 
     def objects(self, *, is_after: bool) -> list[Object]:
-        """Return the stored objects of the kinds that native ones count as, and the native ones."""
+        """Return the stored objects that native ones count as, the native ones, and the pools."""
         writer = self._tx.kubernetes_objects
         written: dict[str, Any] = {key_of(row): None for row in writer.removed()}
         written |= {key_of(row): None if row.tombstone else row for _, row in writer.written()}
@@ -191,12 +220,13 @@ class _Change:
             for row in stored.list(version.rpartition("/")[0], kind, self._namespace)
         ]
         for table in ("services", "load_balancers", *KINDS):
-            for row in {name_of(row): row for row in self._rows(table, is_after=is_after)}.values():
+            for row in {name_of(row): row for row in self.rows(table, is_after=is_after)}.values():
                 if not (self._has_owner(table, row) or (is_after and self._is_derived(table, row))):
                     found += _objects_of(table, row)
-        return found
+        volumes, services = (self.rows(name, is_after=is_after) for name in ("volumes", "services"))
+        return with_pools(self._namespace, found, volumes, services)
 
-    def _rows(self, table: str, *, is_after: bool) -> list[Any]:
+    def rows(self, table: str, *, is_after: bool) -> list[Any]:
         in_stack = partial(self._view.table(table).by, "stack_id")
         if table == "services":
             in_stack = partial(services_in, self._view)

@@ -22,7 +22,7 @@ from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, NO_VALUE, field_text
 from swarmpy.kubernetes.encode.kind import Column, ResourceType, no_views
 from swarmpy.kubernetes.encode.pod import pods
-from swarmpy.kubernetes.machinery.admission import quota_usage
+from swarmpy.kubernetes.machinery.admission import quota_usage, with_pools
 from swarmpy.kubernetes.machinery.schema import get_path
 
 
@@ -55,6 +55,11 @@ def _quota_status(swarm: ClusterView, quota: Object) -> Object:
     rows = (row for row in swarm.rows(TABLE) if row.kind in _COUNTED_KINDS and not row.tombstone)
     objects = (*map(object_of, rows), *pods(swarm))
     counted = [obj for obj in objects if obj["metadata"].get("namespace") == namespace]
+    volumes, services = (
+        [row for row in swarm.rows(table) if swarm.namespace(row.stack_id) == namespace]
+        for table in ("volumes", "services")
+    )
+    counted = with_pools(namespace, counted, volumes, services)
     return {"hard": hard, "used": quota_usage(quota, counted)} if hard else {}
 
 
@@ -109,7 +114,7 @@ STORED_KINDS = (
             "v1 ResourceQuota resourcequotas", Column("USAGE", _quota_usage), short_names=("quota",)
         ),
         related_kinds=_COUNTED_KINDS,
-        related_tables=("services", "tasks"),
+        related_tables=("services", "tasks", "volumes"),
         status=_quota_status,
     ),
     stored_kind(

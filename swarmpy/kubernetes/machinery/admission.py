@@ -6,17 +6,21 @@ Rejections raise PermissionDenied with the text that follows `pods "NAME" is for
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
+from swarmpy.core.storage.standby.quota import charged_bytes
 from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.machinery.errors import aggregate
-from swarmpy.kubernetes.machinery.quantity import add_quantities, parse_quantity
+from swarmpy.kubernetes.machinery.quantity import add_quantities, format_quantity, parse_quantity
 from swarmpy.kubernetes.machinery.schema import Object, find_resource, get_path
+from swarmpy.pb.objects_pb2 import Service, Volume
 
 Usage: TypeAlias = dict[str, str]
 """Resource name -> quantity."""
 
+STORAGE = "requests.storage"
+_POOLS = "Pools"
 _COMPUTE = ("cpu", "memory", "ephemeral-storage")
 _COUNTED = (
     "configmaps persistentvolumeclaims replicationcontrollers resourcequotas secrets services"
@@ -82,6 +86,8 @@ def pod_resources(spec: Object, name: str) -> Usage:
 
 def object_usage(obj: Object, plural: str = "") -> Usage:
     """Return what an object counts toward quotas. Pass `plural` for a custom resource."""
+    if (obj["apiVersion"], obj["kind"]) == ("v1", _POOLS):
+        return {STORAGE: obj["size"]}
     resource = find_resource(obj["apiVersion"], obj["kind"])
     plural = plural or (resource.plural if resource else "")
     group = obj["apiVersion"].rpartition("/")[0]
@@ -110,6 +116,25 @@ def object_usage(obj: Object, plural: str = "") -> Usage:
         if name := spec.get("storageClassName"):
             usage |= {f"{name}.storageclass.storage.k8s.io/{k}": v for k, v in claim.items()}
     return usage
+
+
+def with_pools(
+    namespace: str, objects: list[Object], volumes: Collection[Volume], services: Iterable[Service]
+) -> list[Object]:
+    """Return a namespace's objects, and one more that stands for the pools of its volumes."""
+    size = charged_bytes(volumes, services, claimed_bytes(namespace, objects))
+    quantity = format_quantity(parse_quantity(size), "1Mi")
+    return [*objects, {"apiVersion": "v1", "kind": _POOLS, "size": quantity}]
+
+
+def claimed_bytes(namespace: str, objects: Iterable[Object]) -> dict[str, int]:
+    """Return the sizes of the claims among `objects`, by the names of their volumes."""
+    return {
+        f"{namespace}_{obj['metadata']['name']}": int(parse_quantity(size))
+        for obj in objects
+        if obj["kind"] == "PersistentVolumeClaim"
+        and (size := get_path(obj, "spec.resources.requests.storage"))
+    }
 
 
 def quota_usage(quota: Object, objects: Iterable[Object]) -> Usage:

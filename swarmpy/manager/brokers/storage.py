@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, has_capability
+from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, POOL_LISTS, has_capability
 from swarmpy.core.container.cleanup import (
     Workloads,
     expired_images,
@@ -28,6 +28,7 @@ from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.storage_pb2 import (
     DataFacts,
+    FileSystemUsage,
     NodeDiskUsage,
     NodeStorage,
     PrunedNode,
@@ -106,6 +107,25 @@ class StorageBroker:
             result.errors.extend(listed[node.id].errors)
             results.append(result)
         return results
+
+    async def engine_disks(self, nodes: Sequence[Node]) -> dict[str, FileSystemUsage]:
+        """Return the file system of each engine's data directory. Silent nodes are omitted."""
+        reports = await self._list(nodes, SURVEY_TIMEOUT_S, measure=False)
+        found = ((key, report.storage.file_systems) for key, report in reports.items())
+        return {key: disks[-1] for key, disks in found if disks}
+
+    async def pools(
+        self, nodes: Sequence[Node], request: StorageRequest
+    ) -> dict[str, StorageReport]:
+        """Send a request about pools, and return a report for every node."""
+        skipped = {}
+        for node in nodes:
+            if node.status.state == NODE_STATE_DOWN:
+                skipped[node.id] = StorageReport(errors=["the node is down"])
+            elif not has_capability(node, POOL_LISTS):
+                skipped[node.id] = StorageReport(errors=["it runs an older version; upgrade it"])
+        wanted = {node.id: request for node in nodes if node.id not in skipped}
+        return skipped | await self._send(wanted, TIMEOUT_S)
 
     async def inspect_paths(
         self, nodes: Sequence[Node], paths: Sequence[str]

@@ -202,6 +202,9 @@ class KubernetesBackend(Protocol):
             PermissionDenied: it increases the usage, and a limit does not allow that.
         """
 
+    def pool_limits(self, view: View, namespace: str) -> dict[str, tuple[int, str]]:
+        """Return by volume id how large its pools may grow, and the name of the quota."""
+
     def derive(self, row: KubernetesObject, objects: ObjectSet) -> Derivation:
         """Return the native objects of a stored object.
 

@@ -11,11 +11,13 @@ from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import PermissionDenied
 from swarmpy.ids import IdSource
+from swarmpy.kubernetes.controllers.native_limits import pool_limits
 from swarmpy.kubernetes.lazy import LazyBackend
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.orchestrators import CronController
 from swarmpy.manifest.load import load_stack_text
-from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, VolumeSpec
+from swarmpy.pb.standby_pb2 import StandbyPolicy
 from swarmpy.rpc.call_warnings import handled_by
 from swarmpy.testing import builders
 from tests.manager.kubernetes.swarm import config_map, deployment, new, row, upgraded, write
@@ -261,3 +263,62 @@ async def test_an_account_cannot_label_an_object_as_part_of_another_stack(swarm)
         await swarm.admin.update_service("a_web", spec)
     assert "stays in stack 'a'" in warnings[0]
     await swarm.ed.scale("a_web", 2)
+
+
+def with_standby(standby, deploy="", scope="pinned", image="demo:1"):
+    text = f"""
+services: {{db: {{image: "{image}", volumes: ["data:/data"], {deploy}}}}}
+volumes: {{data: {{x-swarmpy: {{scope: {scope}, standby: {standby}}}}}}}
+"""
+    return load_stack_text(text, name="a", deployed={}).spec
+
+
+async def test_both_pools_of_a_volume_count_toward_the_storage_quota(swarm):
+    await swarm.upgrade()
+    await set_quota(swarm, requests_storage="1Gi")
+    for call in (swarm.ed.plan_stack, swarm.ed.deploy):
+        with pytest.raises(PermissionDenied, match=r"requested: requests\.storage=1400Mi") as error:
+            await call(with_standby("{pool_size: 700M}"))
+    assert "pool_size" in error.value.remedy
+    with pytest.raises(PermissionDenied, match=r"requested: requests\.storage=2Gi"):
+        await swarm.ed.create_volume(VolumeSpec(name="a_other", standby=StandbyPolicy()))
+    await swarm.ed.deploy(with_standby("{pool_size: 300M}"))
+    with pytest.raises(PermissionDenied, match=r"used: requests\.storage=600Mi"):
+        await write(swarm.ed, claim("500Mi"))
+
+
+async def test_a_namespace_above_its_storage_quota_can_deploy_what_needs_no_more(swarm):
+    await swarm.upgrade()
+    await swarm.ed.deploy(with_standby("{pool_size: 700M}"))
+    await set_quota(swarm, requests_storage="100Mi")
+    await swarm.ed.deploy(with_standby("{pool_size: 700M, every: 5s}", image="demo:2"))
+    with pytest.raises(PermissionDenied, match=r"requested: requests\.storage=2Mi"):
+        await swarm.ed.deploy(with_standby("{pool_size: 701M}"))
+
+
+async def test_each_slot_counts_before_it_has_its_volume(swarm):
+    await swarm.upgrade()
+    await set_quota(swarm, requests_storage="2Gi")
+    deploy = "deploy: {replicas: 2}, x-swarmpy: {stateful: true}"
+    await swarm.ed.deploy(with_standby("{pool_size: 512M}", deploy, "slot"))
+    with pytest.raises(PermissionDenied, match=r"requested: requests\.storage=1Gi"):
+        await swarm.ed.scale("a_db", 3)
+
+
+def claim(size, **annotations):
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+    obj = new("v1", "PersistentVolumeClaim", "claim", spec=spec)
+    obj["metadata"]["annotations"] = {f"swarmpy.io/{k}": v for k, v in annotations.items()}
+    return obj
+
+
+async def test_a_claim_counts_its_request_or_its_pools_and_they_share_what_is_left(swarm):
+    await swarm.upgrade()
+    await set_quota(swarm, requests_storage="10Gi")
+    with pytest.raises(PermissionDenied, match=r"requested: requests\.storage=12Gi"):
+        await write(swarm.ed, claim("1Gi", standby="{pool_size: 6G}"))
+    await write(swarm.ed, claim("6Gi", standby="{every: 30s}"))
+    await swarm.ed.deploy(with_standby("{every: 30s}"))
+    view = swarm.store.view
+    limits = {view.volumes.get(key).spec.name: one for key, one in pool_limits(view, "a").items()}
+    assert limits == {"a_claim": (3584 * MIB, "q"), "a_data": (1536 * MIB, "q")}

@@ -158,7 +158,8 @@ def update_usage(stored: PoolUsage, found: PoolUsage) -> None:
         abs(stored.free_bytes - found.free_bytes) * 100 <= found.total_bytes
         and abs(stored.host_free_bytes - found.host_free_bytes) * 20 <= found.host_free_bytes
     )
-    if not is_similar:
+    has_other_room = abs(stored.room_bytes - found.room_bytes) * 20 > found.room_bytes
+    if not is_similar or has_other_room or stored.file_bytes != found.file_bytes:
         stored.CopyFrom(found)
 
 

@@ -42,6 +42,7 @@ from swarmpy.manager.dispatcher.assignments import image_assignments
 from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
 from swarmpy.manager.storage.standby.leftovers import LeftoverJobs
 from swarmpy.manager.storage.standby.rounds import run_round
+from swarmpy.manager.storage.standby.space import keep_pool_limits
 from swarmpy.manager.storage.standby.steps import NODE_FIELD, edit_volumes, node_steps
 from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.pb.objects_pb2 import Node, Volume
@@ -93,6 +94,8 @@ class StandbyKeeper:
     def _jobs(self) -> Iterator[KeyedJob]:
         volumes = self._ctx.store.view.volumes.by("has_standby_work", "yes")
         self._histories = {volume.id: self._history(volume) for volume in volumes}
+        if volumes:  # a new volume restarts the job, and so gets its limit at once
+            yield ("limits", frozenset(self._histories)), partial(keep_pool_limits, self._ctx)
         for volume in volumes:
             yield ("status", volume.id), partial(self._follow, volume.id)
             yield from self._leftovers.jobs(volume)
@@ -296,7 +299,7 @@ def _inputs(view: View, volume_id: str) -> Hashable:
     nodes = filter(None, map(view.nodes.find, ids))
     return (
         round_key(volume),
-        volume.spec.standby.SerializeToString(),
+        (volume.spec.standby.SerializeToString(), status.pool_limit_bytes),
         (len(volume.copies), tuple(copy.path for copy in status.diverged), len(view.nodes)),
         tuple((node.status.state, node.spec.availability) for node in nodes),
     )

@@ -40,6 +40,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.dispatcher.assignments import image_assignments
 from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
+from swarmpy.manager.storage.standby.space import NO_LIMIT, pool_limits
 from swarmpy.manager.storage.volumes.controllers import cluster_state, volumes_of
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.standby_pb2 import StandbySnapshot
@@ -328,6 +329,8 @@ class _PhaseJob:
                 await self._record()
 
         request = _request(volume, self._move)
+        limits = pool_limits(self._ctx, self._ctx.store.view)
+        request.standby.pool_limit_bytes = limits.get(volume.id, NO_LIMIT)[0]
         request.copies.append(incoming_copy(volume))
         target_id = self._move.target_node_id
         await self._transfers.run_step(target_id, kinds.SYNC, volume.id, request, on_progress)

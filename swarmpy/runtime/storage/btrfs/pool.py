@@ -15,16 +15,16 @@ from typing import Final
 import structlog
 
 from swarmpy import linux
+from swarmpy.core.storage.standby.sizing import (
+    can_grow,
+    host_room_bytes,
+    initial_bytes,
+    wanted_bytes,
+)
 from swarmpy.errors import StorageFull, WrongState
 from swarmpy.pb.standby_pb2 import PoolUsage
 from swarmpy.runtime.disk_space import disk_space
 from swarmpy.runtime.storage.btrfs import pool_file, subvolumes
-from swarmpy.runtime.storage.btrfs.sizing import (
-    HOST_RESERVE_BYTES,
-    can_grow,
-    initial_bytes,
-    wanted_bytes,
-)
 from swarmpy.runtime.storage.btrfs.support import is_btrfs
 from swarmpy.runtime.storage.volume_data.staging import opened, remove_tree, sync_directory
 
@@ -56,6 +56,7 @@ class Pool:
         self.staging = self.mounted / "staging"
         self._complete = self.mounted / "complete"
         self._marker = path / "pool.json"
+        self._limit = path / "limit"
         self._file = path / "pool.img"
         self._store = path / "store"
 
@@ -101,8 +102,9 @@ class Pool:
                 subvolumes.create(self._store)
             else:
                 size_bytes = initial_bytes(marker.pool_bytes)
-                self._require_room(size_bytes)
-                pool_file.create(self._file, size_bytes)
+                with _locked(self.path.parent):
+                    self._require_room(size_bytes)
+                    pool_file.create(self._file, size_bytes)
             sync_directory(self.path.parent)
             sync_directory(self.path.parent.parent)
             self.mount()
@@ -118,7 +120,7 @@ class Pool:
             return
         self.marker()
         try:
-            with self._locked():
+            with _locked(self.path):
                 if not self._is_mounted():
                     self._mount()
                 # Without `nodev`, a received stream could create a device node and write to it.
@@ -132,7 +134,7 @@ class Pool:
 
     def destroy(self) -> None:
         """Remove the pool with all that it holds, even if it cannot be mounted."""
-        with self._locked():
+        with _locked(self.path):
             while self._is_mounted():
                 linux.unmount(self.mounted)
             with suppress(FileNotFoundError):
@@ -159,27 +161,44 @@ class Pool:
 
     def usage(self) -> PoolUsage:
         total_bytes, free_bytes = subvolumes.space(self.mounted)
-        host_free_bytes = disk_space(str(self.path)).free_bytes
+        host, file_bytes = disk_space(str(self.path)), self.file_bytes()
+        room_bytes = host_room_bytes(host.free_bytes, host.total_bytes) if file_bytes else 0
+        stated_bytes = self.marker().pool_bytes if file_bytes else 0
+        if not stated_bytes and (limit_bytes := self._limit_bytes()):
+            room_bytes = max(0, min(room_bytes, limit_bytes - file_bytes))
         return PoolUsage(
             total_bytes=total_bytes,
             free_bytes=free_bytes,
-            host_free_bytes=host_free_bytes,
-            can_grow=self._file.exists() and can_grow(self.marker().pool_bytes, host_free_bytes),
+            host_free_bytes=host.free_bytes,
+            can_grow=can_grow(stated_bytes, room_bytes),
+            file_bytes=file_bytes,
+            room_bytes=room_bytes,
         )
+
+    def file_bytes(self) -> int:
+        """Return the size of the pool file, or 0 if there is none."""
+        return self._file.stat().st_size if self._file.exists() else 0
+
+    def set_limit(self, limit_bytes: int) -> None:
+        """Store how far a pool without a stated size may grow. 0 removes the limit."""
+        if limit_bytes != self._limit_bytes():
+            new = self._limit.with_suffix(".new")
+            new.write_text(f"{limit_bytes}\n")
+            new.replace(self._limit)
 
     def grow(self) -> None:
         """Enlarge a mounted pool file if its size or its free space calls for that."""
         if not self._file.exists():
             return
-        with self._locked():
+        with _locked(self.path):
             if not self._is_mounted():
                 return
-            usage, file_bytes = self.usage(), self._file.stat().st_size
-            if usage.total_bytes + pool_file.BLOCK_BYTES * 256 <= file_bytes:
-                size_bytes = file_bytes  # an earlier call was interrupted
-            elif (size_bytes := wanted_bytes(self.marker().pool_bytes, usage)) <= file_bytes:
+            if not self._next_size_bytes():
                 return
-            pool_file.resize(self._file, self.mounted, size_bytes)
+            with _locked(self.path.parent):  # another pool may have taken the room meanwhile
+                if not (size_bytes := self._next_size_bytes()):
+                    return
+                pool_file.resize(self._file, self.mounted, size_bytes)
         log.info("pool_enlarged", path=str(self.path), bytes=size_bytes)
 
     def check(self) -> None:
@@ -260,21 +279,40 @@ class Pool:
         else:
             pool_file.mount(self._file, self.mounted)
 
+    def _limit_bytes(self) -> int:
+        try:
+            return int(self._limit.read_text())
+        except (FileNotFoundError, ValueError):
+            return 0
+
+    def _next_size_bytes(self) -> int:
+        """Return the size to enlarge the pool to, or 0."""
+        usage = self.usage()
+        if usage.total_bytes + pool_file.BLOCK_BYTES * 256 <= usage.file_bytes:
+            return usage.file_bytes  # an earlier call was interrupted
+        size_bytes = wanted_bytes(self.marker().pool_bytes, usage)
+        return size_bytes if size_bytes > usage.file_bytes else 0
+
     def _require_room(self, size_bytes: int) -> None:
-        free_bytes = disk_space(str(self.path)).free_bytes
-        if free_bytes < size_bytes + HOST_RESERVE_BYTES:
+        host = disk_space(str(self.path))
+        if (room_bytes := host_room_bytes(host.free_bytes, host.total_bytes)) < size_bytes:
             raise StorageFull(
-                f"no room for a pool of {size_bytes >> 20} MiB in {self.path.parent}: "
-                f"{free_bytes >> 20} MiB are free, and {HOST_RESERVE_BYTES >> 20} MiB stay unused",
+                f"no room for a pool of {size_bytes >> 20} MiB in {self.path.parent}: only "
+                f"{room_bytes >> 20} of the free {host.free_bytes >> 20} MiB can be used without "
+                "disk pressure",
                 remedy="free space on that node, or set a smaller pool_size",
             )
 
-    @contextmanager
-    def _locked(self) -> Iterator[None]:
-        """Exclude other threads, and the daemons of nodes that share the engine."""
-        with opened(self.path) as descriptor:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-            try:
-                yield
-            finally:
-                fcntl.flock(descriptor, fcntl.LOCK_UN)
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """Exclude other threads, and the daemons of nodes that share the engine.
+
+    The lock of the pools' directory guards the host's free space. It is taken after a pool's own.
+    """
+    with opened(directory) as descriptor:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        try:
+            yield
+        finally:
+            fcntl.flock(descriptor, fcntl.LOCK_UN)

@@ -58,7 +58,8 @@ def translated_errors(name: str) -> Iterator[None]:
         if error.errno in {errno.ENOSPC, errno.EDQUOT}:
             raise StorageFull(
                 f"the pool of volume {name!r}, or the disk that holds it, is full",
-                remedy="raise its pool_size if it has one, or free space on that node",
+                remedy="raise its pool_size or its namespace's storage quota, or free space on "
+                "that node",
             ) from error
         raise WrongState(
             f"cannot use the pool of volume {name!r}: {error.strerror or error}",
@@ -139,6 +140,8 @@ class PoolVolumes:
             with suppress(OSError):  # a pool stays usable on a full host; its usage tells
                 if volume.spec.HasField("standby") and pool.marker().pool_bytes != stated_bytes:
                     pool.write_marker(replace(pool.marker(), pool_bytes=stated_bytes))
+                if volume.spec.HasField("standby") and volume.HasField("standby"):
+                    pool.set_limit(volume.standby.pool_limit_bytes)
                 pool.grow()
             return pool
 
