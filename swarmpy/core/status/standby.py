@@ -51,6 +51,10 @@ def standby_problems(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> 
         )
         is_fixed = volume.spec.standby.pool_bytes and pool.host_free_bytes
         remedy = "increase standby.pool_size" if is_fixed else "free disk space on that host"
+        is_limited = 0 < status.pool_limit_bytes <= pool.file_bytes + pool.room_bytes
+        if is_limited and not is_fixed:
+            cause += f", and requests.storage of quota {status.pool_quota} limits its growth"
+            remedy = "delete data or other volumes, or have a cluster administrator raise the quota"
         yield Problem(severity, "PoolFull", cause, remedy)
 
 
@@ -81,5 +85,5 @@ def _is_stale(volume: Volume, now_ms: int) -> bool:
 
 def _free_ratio(pool: PoolUsage) -> float:
     """Return the share that is free, counting the room into which the pool can grow."""
-    room = pool.host_free_bytes if pool.can_grow else 0
+    room = (pool.room_bytes or pool.host_free_bytes) if pool.can_grow else 0  # 0.3 reports no room
     return (pool.free_bytes + room) / (pool.total_bytes + room) if pool.total_bytes else 1.0
