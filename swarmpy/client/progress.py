@@ -134,11 +134,13 @@ class Progress:
     """The progress of all services that are being waited for."""
 
     services: tuple[ServiceProgress, ...]
+    conversions: tuple[str, ...] = ()
+    """A line for each volume that is being converted because the deployment changed its standby."""
 
     @property
     def done(self) -> bool:
-        """Whether every service has converged."""
-        return all(service.done for service in self.services)
+        """Whether every service has converged, and every conversion has ended."""
+        return not self.conversions and all(service.done for service in self.services)
 
     @property
     def running(self) -> int:

@@ -14,6 +14,7 @@ from swarmpy.client.progress import Progress, ServiceProgress, progress_of
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.stacks import StackCalls
 from swarmpy.client.streams import Changes, StreamCalls
+from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.model.task import is_live
 from swarmpy.core.status.replicas import Replicas, failing_task_id
 from swarmpy.errors import (
@@ -40,6 +41,7 @@ from swarmpy.pb.objects_pb2 import (
     Revision,
     Service,
     Task,
+    Volume,
 )
 from swarmpy.pb.types_pb2 import TaskState
 
@@ -96,11 +98,13 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
 
         Unless `steady_s` is below its default, the wait also lasts until each new version has its
         verdict, which takes 5 s without a health check. After a deployment, its result is the
-        outcome that the stack's history has.
+        outcome that the stack's history has. That includes the conversion of each volume whose
+        standby the deployment has added or removed.
 
         Raises:
             CannotBePlaced: tasks have been waiting for a node or a port for `unplaced_s`.
-            Unhealthy: a task fails repeatedly, a dependency has failed, or a rollout is paused.
+            Unhealthy: a task fails repeatedly, a dependency or a conversion has failed, or a
+                rollout is paused.
             RolledBack: an update failed and was rolled back.
             TimedOut: the services have not converged after `timeout_s`, plus their canaries' time.
             StateConflict: another change replaced the deployment before it had succeeded.
@@ -115,9 +119,9 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         if asked is None:
             asked = await (self.service(service) if service else self.stack(stack))
         target = _WaitTarget(asked, awaits_verdicts=steady_s >= STEADY_S)
-        watch = self.watch(
-            ("services", "tasks", "nodes", "revisions"), service=target.service, stack=target.stack
-        )
+        tables = ["services", "tasks", "nodes", "revisions"]
+        tables += ["volumes"] if target.volume_versions else []
+        watch = self.watch(tables, service=target.service, stack=target.stack)
         limits = Limits(timeout_s + target.canary_s, unplaced_s, steady_s)
         async with (
             aclosing(watch) as changes,
@@ -236,6 +240,7 @@ class _WaitTarget:
         is_deployment = isinstance(requested, DeployStackResponse) and awaits_verdicts
         self.revision: int = getattr(requested, "revision", 0) if is_deployment else 0
         """The stack revision whose outcome decides, or 0."""
+        self.volume_versions: dict[str, int] = dict(getattr(requested, "awaited_volumes", {}))
         self._unchanged_at_ms = 0
         """When a deployment changed nothing, on the leader's clock; otherwise 0."""
         if isinstance(requested, DeployStackResponse) and all(
@@ -249,7 +254,7 @@ class _WaitTarget:
 
     def caught_up(self, cache: ObjectCache) -> bool:
         """Return whether the watch has reached the requested change; a follower may lag."""
-        return cache.index >= self._version
+        return cache.index >= max([self._version, *self.volume_versions.values()])
 
     def is_replaced(self, cache: ObjectCache) -> bool:
         """Return whether a later change, other than a rollback, has replaced the deployment."""
@@ -260,6 +265,10 @@ class _WaitTarget:
             or (row.spec_version != asked.spec_version and row.rollout.state not in rollbacks)
             for key, asked in self._services.items()
         )
+
+    def volumes(self, cache: ObjectCache) -> list[Volume]:
+        """Return the volumes whose conversions are awaited."""
+        return list(filter(None, map(cache.tables["volumes"].get, sorted(self.volume_versions))))
 
     def open_verdicts(self, cache: ObjectCache) -> dict[str, Revision]:
         """Return the current revisions that have not succeeded, by the id of their service."""
@@ -303,7 +312,8 @@ class _WaitTarget:
                     tasks_of[key].values(),
                 )
                 for key, requested in self._services.items()
-            )
+            ),
+            tuple(filter(None, map(conversion_progress, self.volumes(cache)))),
         )
 
     def _with_verdict(
@@ -356,6 +366,9 @@ async def _watch_progress(
         if target.is_replaced(cache):
             return
         before, progress = progress, target.progress(cache)
+        for error, remedy in map(conversion_failure, target.volumes(cache)):
+            if error:
+                raise Unhealthy(error, remedy=remedy)
         if progress != before:
             yield progress
         _raise_if_failed(progress)
@@ -443,6 +456,12 @@ def _wait_error(progress: Progress | None, limits: Limits) -> SwarmPyError:
         return TimedOut(
             f"no manager reported the current state within {limits.timeout_s:g} s",
             remedy="check the managers with swarmpy doctor",
+        )
+    if progress.conversions and not progress.unplaced:
+        return TimedOut(
+            f"timed out after {limits.timeout_s:g} s while {progress.conversions[0]}",
+            remedy="the conversion continues in the background; check with swarmpy volume ls, or "
+            "wait longer with --timeout",
         )
     if progress.done:
         return TimedOut(

@@ -125,7 +125,11 @@ def _print_lines(snapshots: Iterator[Progress]) -> Progress:
     """Print a line whenever the status of a service changes."""
     printed: dict[str, tuple[object, ...]] = {}
     last = Progress(())
+    conversions: tuple[str, ...] = ()
     for last in snapshots:
+        for line in (line for line in last.conversions if line not in conversions):
+            render.echo(escape_controls(line))
+        conversions = last.conversions
         for service in last.services:
             status = _status_key(service)
             if printed.get(service.service_id) != status:
@@ -150,6 +154,7 @@ def _redraw(client: SyncClient, snapshots: Iterator[Progress]) -> Progress:
             ]
             hidden = len(rows) - ROWS_SHOWN
             phases = "".join(f"\n{one.name}: {one.phase}" for one in last.services if one.phase)
+            phases += "".join(f"\n{line}" for line in last.conversions)
             more = f" · {hidden} more tasks" if hidden > 0 else ""
             update(rows[:ROWS_SHOWN], _summary(last) + more + phases)
     return last

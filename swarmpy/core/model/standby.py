@@ -6,6 +6,7 @@ import re
 from typing import Final
 
 from swarmpy.core.cluster.capabilities import VOLUME_STANDBYS, has_capability
+from swarmpy.core.model.volumes import is_moving, is_per_node
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.standby_pb2 import (
@@ -15,12 +16,23 @@ from swarmpy.pb.standby_pb2 import (
     StandbyPolicy,
     VolumeStorage,
 )
+from swarmpy.pb.volume_move_pb2 import (
+    COPY_STATE_KEPT,
+    MOVE_KIND_CONVERSION,
+    MOVE_PHASE_CANCELLED,
+    MOVE_PHASE_COPYING,
+    MOVE_PHASE_FAILED,
+    MOVE_PHASE_STARTING,
+    VolumeMove,
+)
 
 DEFAULT_INTERVAL_S: Final = 30.0
 MIN_INTERVAL_S: Final = 1.0
 DEFAULT_FAILOVER_AFTER_S: Final = 60.0
 MIN_FAILOVER_AFTER_S: Final = 20.0
 MIN_POOL_BYTES: Final = 256 << 20
+CANNOT_CONVERT: Final = "cannot convert "
+"""Starts the `StandbyStatus.error` of a conversion that cannot begin."""
 _SNAPSHOT_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,99}")
 
 
@@ -63,6 +75,43 @@ def standby_holder_ids(volume: Volume) -> tuple[str, ...]:
 
 def needs_conversion(volume: Volume) -> bool:
     return volume.storage != wanted_storage(volume)
+
+
+def is_failed_conversion(move: VolumeMove) -> bool:
+    has_ended = move.phase in {MOVE_PHASE_FAILED, MOVE_PHASE_CANCELLED} and not move.switched_at_ms
+    return move.kind == MOVE_KIND_CONVERSION and has_ended
+
+
+def has_kept_subvolume(volume: Volume, node_id: str) -> bool:
+    """Return whether the node's pool still has the copy from before a conversion."""
+    key = (COPY_STATE_KEPT, node_id, VOLUME_STORAGE_SUBVOLUME)
+    return any((copy.state, copy.node_id, copy.storage) == key for copy in volume.copies)
+
+
+def conversion_progress(volume: Volume) -> str:
+    """Return how far the conversion of a volume's data has come, or "" if none is outstanding."""
+    move = volume.move
+    if not (is_moving(volume) and move.kind == MOVE_KIND_CONVERSION):
+        has_data = volume.node_ids and not (volume.removing or is_per_node(volume))
+        step = "waiting to start" if has_data and needs_conversion(volume) else ""
+    elif move.phase == MOVE_PHASE_COPYING:
+        step = f"{move.data_bytes >> 20} MiB copied"
+    elif move.phase == MOVE_PHASE_STARTING:
+        step = "waiting for its tasks to be healthy"
+    else:
+        step = "copying the last changes with its tasks stopped"
+    return step and f"converting volume {volume.spec.name}: {step}"
+
+
+def conversion_failure(volume: Volume) -> tuple[str, str]:
+    """Return why an outstanding conversion has failed or cannot start, and the remedy; or ""s."""
+    if conversion_progress(volume) and not is_moving(volume):
+        if is_failed_conversion(volume.move):
+            return volume.move.error, volume.move.remedy
+        is_delayed = has_kept_subvolume(volume, volume.node_ids[0])
+        if volume.standby.error.startswith(CANNOT_CONVERT) and not is_delayed:
+            return volume.standby.error, volume.standby.remedy
+    return "", ""
 
 
 def has_standby_on(volume: Volume, node_id: str) -> bool:

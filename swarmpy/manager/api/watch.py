@@ -179,7 +179,7 @@ class WatchFilter:
         if request.service:
             self._services.add(view.services.resolve(request.service).id)
         self._is_filtered = bool(request.stack or request.service)
-        self._names_nodes = "nodes" in request.tables
+        self._named_tables = set(request.tables)
 
     def batch(self, view: View, index: int, commit: Commit) -> WatchBatch | None:
         """Return the changes of a commit that match this watch, or None if there are none."""
@@ -249,7 +249,9 @@ class WatchFilter:
             case "stacks":
                 return bool(row.id == self._stack_id)
             case "nodes":
-                return self._names_nodes
+                return table in self._named_tables
+            case "volumes":
+                return table in self._named_tables and row.stack_id == self._stack_id != ""
             case "events":
                 task = view.tasks.find(row.object_id)
                 service_id = row.object_id if task is None else task.service_id

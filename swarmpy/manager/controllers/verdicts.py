@@ -146,7 +146,7 @@ class StackOutcomeController(_OpenKeyController):
     """One key per stack."""
 
     tables: ClassVar[tuple[str, ...]] = (
-        "stack_revisions", "revisions", "services", "tasks", "nodes",
+        "stack_revisions", "revisions", "services", "tasks", "nodes", "volumes",
     )  # fmt: skip
 
     def keys(self, view: View) -> Iterable[str]:

@@ -13,8 +13,9 @@ from swarmpy.core.stack.history import (
     restore_stack_spec,
     stack_fingerprint,
 )
-from swarmpy.core.stack.outcome import StackState, Verdicts, final_outcome, infer_outcome
+from swarmpy.core.stack.outcome import StackState, Verdicts, final_outcome, infer_outcome, is_open
 from swarmpy.core.stack.plan import StackPlan
+from swarmpy.core.storage.volumes import conversion
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.context import ManagerContext
@@ -27,8 +28,10 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     Stack,
     StackRevision,
+    Volume,
 )
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.standby_pb2 import StandbyPolicy
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -65,7 +68,8 @@ def state_of(view: View, stack_id: str) -> StackState:
         node_id: node for node_id in node_ids if (node := view.nodes.find(node_id)) is not None
     }
     by_name = {service.spec.name: service for service in services}
-    return StackState(by_name, tasks, nodes, verdicts_of(view, stack_id))
+    volumes = view.volumes.by("stack_id", stack_id)
+    return StackState(by_name, tasks, nodes, verdicts_of(view, stack_id), volumes)
 
 
 def verdicts_of(view: View, stack_id: str) -> Verdicts:
@@ -96,11 +100,15 @@ def record(
             revision.image_digests.update(written.image_digests)
     revision.image_digests.update(common_digests(services))
     before = history(tx.view, stack.id)
+    changed = _restart_conversions(tx)
+    revision.awaited_volume_ids.extend(changed)
     if before:
         is_bad = before[-1].outcome in {REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUPERSEDED}
         _close(tx.view, before[-1], ctx.now_ms)
-        if not is_bad and _repeats(revision, before[-1], planned):
+        if not (is_bad or changed) and _repeats(revision, before[-1], planned):
             return before[-1].number
+        if not is_good(before[-1]) and has_same_manifest(revision, before[-1]):
+            revision.awaited_volume_ids.extend(before[-1].awaited_volume_ids)
     revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
     revision.number, revision.reason = before[-1].number + 1 if before else 1, request.reason
     revision.requested_at_ms = request.waiting_since_ms
@@ -114,6 +122,20 @@ def record(
             with tx.stack_revisions.edit(row.id) as stored:
                 stored.CopyFrom(row)
     return revision.number
+
+
+def _restart_conversions(tx: Transaction) -> list[str]:
+    """Return the ids of the volumes whose standby setting `tx` changes, and let them convert."""
+    changed = [
+        row for old, row in tx.volumes.written() if _standby_of(row) != (old and _standby_of(old))
+    ]
+    for row in changed:
+        conversion.restart(row)
+    return [row.id for row in changed]
+
+
+def _standby_of(volume: Volume) -> StandbyPolicy | None:
+    return volume.spec.standby if volume.spec.HasField("standby") else None
 
 
 def _deployed(tx: Transaction, stack_id: str, spec: StackSpec, planned: StackPlan) -> list[Service]:
@@ -168,6 +190,13 @@ def find(view: View, stack: str, number: int) -> tuple[StackSpec, Mapping[str, s
     raise NotFound(
         f"stack {stack!r} has no revision {number}", remedy=f"swarmpy stack history {stack}"
     )
+
+
+def awaited_volumes(view: View, stack_id: str) -> dict[str, int]:
+    """Return the version, by id, of each volume whose conversion the newest revision awaits."""
+    newest = revisions_of(view, stack_id)[-1:]
+    ids = {key for row in newest if is_open(row) for key in row.awaited_volume_ids}
+    return {row.id: row.version for row in view.volumes.by("stack_id", stack_id) if row.id in ids}
 
 
 def has_succeeded(view: View, stack_id: str, number: int) -> bool:

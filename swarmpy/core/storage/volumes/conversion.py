@@ -5,7 +5,8 @@ a new engine name (move.py). The volumes of one task are converted together, and
 stateful service one after the other.
 
 An attempt can stop the tasks or fill the disk, so a failed one is repeated by itself only if it did
-neither. `swarmpy volume move VOLUME NODE`, with the volume's own node, repeats any.
+neither. `swarmpy volume move VOLUME NODE`, with the volume's own node, repeats any, and so does a
+deployment that changes the standby setting.
 """
 
 from __future__ import annotations
@@ -21,7 +22,14 @@ from swarmpy.core.model.actions import (
     SetVolumeStorage,
 )
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.standby import is_subvolume, needs_conversion, wanted_storage
+from swarmpy.core.model.standby import (
+    CANNOT_CONVERT,
+    has_kept_subvolume,
+    is_failed_conversion,
+    is_subvolume,
+    needs_conversion,
+    wanted_storage,
+)
 from swarmpy.core.model.volumes import is_moving
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.storage.volumes.move import begin
@@ -37,19 +45,18 @@ from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id
 from swarmpy.core.storage.volumes.relocation import RETRY_MS
 from swarmpy.errors import InUse, SwarmPyError, TimedOut, Unavailable, WrongState
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.pb.standby_pb2 import VOLUME_STORAGE_SUBVOLUME, StandbyStatus
+from swarmpy.pb.standby_pb2 import StandbyStatus
 from swarmpy.pb.volume_move_pb2 import (
-    COPY_STATE_KEPT,
     MOVE_KIND_CONVERSION,
-    MOVE_PHASE_CANCELLED,
-    MOVE_PHASE_FAILED,
     VolumeMove,
 )
 
 
 def is_open(volume: Volume) -> bool:
     """Return whether `reconcile` may have something to do. This is a cheap test."""
-    return can_be_reattached(volume) and (needs_conversion(volume) or _has_failed(volume.move))
+    return can_be_reattached(volume) and (
+        needs_conversion(volume) or is_failed_conversion(volume.move)
+    )
 
 
 def reconcile(volume: Volume, state: ClusterState, new_id: Callable[[], str]) -> Decision:
@@ -74,7 +81,7 @@ def _attempt(volume: Volume, state: ClusterState, new_id: Callable[[], str]) -> 
     except InUse:
         return NO_ACTION  # a backup or a restore ends by itself
     except SwarmPyError as error:
-        message = f"cannot convert {volume.spec.name}: {error.message}"
+        message = f"{CANNOT_CONVERT}{volume.spec.name}: {error.message}"
         return Decision(tuple(_report(volume, message, error.remedy)))
 
 
@@ -107,8 +114,7 @@ def begin_conversion(
 
 
 def _check_pool_is_free(volume: Volume, node_id: str) -> None:
-    kept = (copy for copy in volume.copies if copy.state == COPY_STATE_KEPT)
-    if any((copy.node_id, copy.storage) == (node_id, VOLUME_STORAGE_SUBVOLUME) for copy in kept):
+    if has_kept_subvolume(volume, node_id):
         raise WrongState(
             "its previous subvolume is kept until its tasks are healthy",
             remedy="the conversion starts then; see swarmpy status",
@@ -125,14 +131,17 @@ def _must_wait(volume: Volume, state: ClusterState) -> bool:
     )
 
 
-def _has_failed(move: VolumeMove) -> bool:
-    has_ended = move.phase in {MOVE_PHASE_FAILED, MOVE_PHASE_CANCELLED} and not move.switched_at_ms
-    return move.kind == MOVE_KIND_CONVERSION and has_ended
+def restart(volume: Volume) -> None:
+    """Forget a failed attempt, because the standby setting has changed. This changes `volume`."""
+    if is_failed_conversion(volume.move):
+        volume.ClearField("move")
+    if volume.standby.error.startswith(CANNOT_CONVERT):
+        volume.standby.error = volume.standby.remedy = ""
 
 
 def _retry_at_ms(move: VolumeMove) -> int | None:
     """Return when a conversion may start after this move, or None if a user has to ask for it."""
-    if not _has_failed(move):
+    if not is_failed_conversion(move):
         return 0
     is_transient = move.error_class in {Unavailable.__name__, TimedOut.__name__}
     return move.progressed_at_ms + RETRY_MS if is_transient and not move.stopped_at_ms else None
