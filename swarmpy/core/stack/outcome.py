@@ -7,6 +7,7 @@
 | failed      | an update was paused or rolled back, a job failed, or tasks do not come or stay up |
 | superseded  | the stack or one of its services was changed again while it was in progress        |
 
+The conversions of the volumes whose standby setting it changed count as its services do.
 A failed revision can still succeed, for example after `service resume`. A revision that has
 succeeded fails only if the verdict of one of its services is revoked (core/update/verdict.py).
 """
@@ -17,6 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
+from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.update.verdict import STEADY_MS, SUCCEEDED, Assessment, Convergence, paused, worst
 from swarmpy.pb.objects_pb2 import (
@@ -33,6 +35,7 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     StackRevision,
     Task,
+    Volume,
 )
 
 Verdicts: TypeAlias = Mapping[tuple[str, int], Revision]
@@ -48,6 +51,7 @@ class StackState:
     nodes: Mapping[str, Node]
     """At least the nodes that the tasks are on."""
     verdicts: Verdicts
+    volumes: Sequence[Volume] = ()
 
 
 def is_open(revision: StackRevision) -> bool:
@@ -90,12 +94,16 @@ def final_outcome(revision: StackRevision, state: StackState, now_ms: int) -> As
 def _assess(
     revision: StackRevision, state: StackState, now_ms: int, *, is_final: bool
 ) -> Assessment:
-    return worst(
-        [
-            _assess_service(name, version, revision, state, now_ms, is_final=is_final)
-            for name, version in sorted(revision.spec_versions.items())
-        ]
-    )
+    found = [
+        _assess_service(name, version, revision, state, now_ms, is_final=is_final)
+        for name, version in sorted(revision.spec_versions.items())
+    ]
+    for volume in (row for row in state.volumes if row.id in revision.awaited_volume_ids):
+        if error := conversion_failure(volume)[0]:
+            found.append(Assessment(REVISION_OUTCOME_FAILED, error))
+        elif progress := conversion_progress(volume):
+            found.append(Assessment(REVISION_OUTCOME_IN_PROGRESS, f"it was still {progress}"))
+    return worst(found)
 
 
 def _assess_service(

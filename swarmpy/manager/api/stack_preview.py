@@ -27,6 +27,7 @@ from swarmpy.manager.storage.binds import (
     needs_plan,
 )
 from swarmpy.manager.storage.preview import Preview
+from swarmpy.manager.storage.standby.space import warn_of_missing_room
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     TaskForecast,
@@ -62,6 +63,7 @@ async def plan_storage(
     if not (has_binds or any(any(mount_sources(one.task)) for one in workloads_of(spec).values())):
         return None, request.check_index
     validate_stack(spec)
+    await warn_of_missing_room(view, broker, spec)
 
     async def surveyed(planned: StackSpec) -> Preview:
         preview = Preview(view, planned, survey)

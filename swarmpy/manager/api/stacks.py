@@ -169,6 +169,7 @@ class Stacks:
         response.stack.CopyFrom(stack)
         response.deployed_at_ms = self._ctx.now_ms
         response.index = stack_revisions.index(view, stack.id)
+        response.awaited_volumes.update(stack_revisions.awaited_volumes(view, stack.id))
         names = {change.name for change in response.changes if _is_kept_service(change)}
         response.services.extend(
             row
