@@ -29,7 +29,7 @@ def uninstall(state_dir: StateDirOption = None) -> None:
             f"this SwarmPy was not installed by install.sh; it is in {layout.own_environment()}",
             remedy="run swarmpy leave if this host is in a swarm, then pip uninstall swarmpy",
         )
-    state_dirs = _state_dirs(state_dir)
+    state_dirs = state_dirs_of(state_dir)
     with prefix.locked():
         _require_unused(prefix, state_dirs)
         try:
@@ -46,7 +46,7 @@ def uninstall(state_dir: StateDirOption = None) -> None:
             render.echo(f"kept {directory}, which contains files that were not installed")
 
 
-def _state_dirs(given: Path | None) -> list[Path]:
+def state_dirs_of(given: Path | None) -> list[Path]:
     """Return the directories in which this host may have a node."""
     found = [given.absolute()] if given else []
     target = resolve(None)

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from swarmpy.core.model.standby import check_snapshot_id
 from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.storage.standby.sizing import can_grow, host_room_bytes
+from swarmpy.core.storage.standby.transfers import newest_round_ms
 from swarmpy.errors import (
     AlreadyExists,
     InUse,
@@ -24,6 +26,7 @@ from swarmpy.interfaces import Clock
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.standby_pb2 import PoolUsage
+from swarmpy.pb.storage_pb2 import StoredPool
 from swarmpy.testing.fake_volume_data import Files, mounted_names, send_message
 
 if TYPE_CHECKING:
@@ -122,11 +125,17 @@ class FakeVolumeSnapshots:
             stated_bytes = volume.spec.standby.pool_bytes
             limit = self.capacity_bytes
             total = (stated_bytes or DEFAULT_POOL_BYTES) if limit is None else limit
+            space = self._runtime.space
+            room = host_room_bytes(space.free_bytes, space.total_bytes) if limit is None else 0
+            if volume.standby.pool_limit_bytes and not stated_bytes:
+                room = max(0, min(room, volume.standby.pool_limit_bytes - total))
             return PoolUsage(
                 total_bytes=total,
                 free_bytes=max(0, total - self._used_bytes(volume.id)),
                 host_free_bytes=self._runtime.space.free_bytes,
-                can_grow=limit is None and not stated_bytes,
+                can_grow=can_grow(stated_bytes, room),
+                file_bytes=total,
+                room_bytes=room,
             )
 
     async def create(self, volume: Volume, snapshot_id: str) -> None:
@@ -229,6 +238,25 @@ class FakeVolumeSnapshots:
     async def stored(self) -> list[str]:
         self._check_available()
         return sorted(self.pools)
+
+    async def list_pools(self) -> list[StoredPool]:
+        self._check_available()
+        return [
+            StoredPool(
+                name=f"{volume_id}.1",
+                volume_id=volume_id,
+                size_bytes=self.capacity_bytes or DEFAULT_POOL_BYTES,
+                snapshot_at_ms=newest_round_ms(pool.snapshots),
+                engine_volumes=[name] if (name := self.live_name(volume_id)) else [],
+                containers=["task"] if name and self._runtime.volume_data.users(name) else [],
+            )
+            for volume_id, pool in sorted(self.pools.items())
+        ]
+
+    async def remove_pool(self, listed: StoredPool) -> None:
+        if any(pool.containers for pool in await self.list_pools() if pool.name == listed.name):
+            raise InUse(f"pool {listed.name} has come into use")
+        self.lose(listed.volume_id)
 
     # --- internals
 
