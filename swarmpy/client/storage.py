@@ -5,7 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.client.calls import Calls
-from swarmpy.pb.storage_pb2 import GetDiskUsageRequest, NodeDiskUsage, PrunedNode, PruneNodesRequest
+from swarmpy.pb.storage_pb2 import (
+    GetDiskUsageRequest,
+    ListPoolsRequest,
+    ListPoolsResponse,
+    NodeDiskUsage,
+    PrunedNode,
+    PruneNodesRequest,
+    RemovePoolRequest,
+    StoredPool,
+)
 
 
 class StorageCalls(Calls):
@@ -17,6 +26,15 @@ class StorageCalls(Calls):
         """Return the space that images, containers, logs and volumes use. Raises NotFound."""
         request = GetDiskUsageRequest(nodes=nodes)
         return list((await self._connection.read(lambda c: c.GetDiskUsage, request)).nodes)
+
+    async def pools(self, nodes: Iterable[str] = ()) -> ListPoolsResponse:
+        """Return the btrfs pools on the nodes' disks, with those that are orphaned."""
+        return await self._connection.read(lambda c: c.ListPools, ListPoolsRequest(nodes=nodes))
+
+    async def remove_pool(self, name: str, *, node: str) -> StoredPool:
+        """Remove an orphaned pool with all its data. Raises NotFound, InUse and WrongState."""
+        request = RemovePoolRequest(node=node, name=name)
+        return await self._connection.write(lambda c: c.RemovePool, request)
 
     async def prune(
         self, nodes: Iterable[str] = (), *, dry_run: bool = False, keep_containers: bool = False

@@ -256,6 +256,8 @@ class SyncClient:
     test_receiver = _blocking(Client.test_receiver)
     remove_receiver = _blocking(Client.remove_receiver)
     disk_usage = _blocking(Client.disk_usage)
+    pools = _blocking(Client.pools)
+    remove_pool = _blocking(Client.remove_pool)
     prune = _blocking(Client.prune)
     prune_diverged_copies = _blocking(Client.prune_diverged_copies)
     restore_snapshot = _blocking(Client.restore_snapshot)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
@@ -39,6 +40,7 @@ async def wipe(state_dir: Path) -> None:
         await _stop_tasks(runtime, settings, identity)
         await runtime.remove_all()
         await _remove_backup_copies(runtime)
+        await _mention_pools(runtime)
         shutil.rmtree(support.ROOT / identity.node_id, ignore_errors=True)  # ends the watchdog
         clock = SystemClock()
         overlay = await asyncio.to_thread(create_overlay, settings, identity.node_id, clock)
@@ -47,6 +49,15 @@ async def wipe(state_dir: Path) -> None:
         await runtime.close()
         await asyncio.to_thread(remove_host_rules)
         await asyncio.to_thread(remove_rules, state_dir, disk)
+
+
+async def _mention_pools(runtime: Runtime) -> None:
+    with suppress(SwarmPyError):
+        if names := [pool.name for pool in await runtime.volume_snapshots.list_pools()]:
+            sys.stderr.write(
+                f"kept the pools {', '.join(names)}; to list them: swarmpy volume pools --local, "
+                "and to delete one with its data, add --remove NAME\n"
+            )
 
 
 async def _remove_backup_copies(runtime: Runtime) -> None:

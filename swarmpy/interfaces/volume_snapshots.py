@@ -8,6 +8,7 @@ from typing import Protocol
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.standby_pb2 import PoolUsage
+from swarmpy.pb.storage_pb2 import StoredPool
 
 
 class VolumeSnapshots(Protocol):
@@ -93,3 +94,13 @@ class VolumeSnapshots(Protocol):
 
     async def stored(self) -> list[str]:
         """Return the ids of the volumes that have a pool on this node."""
+
+    async def list_pools(self) -> list[StoredPool]:
+        """Return all pools of the engine, including those of other and earlier nodes."""
+
+    async def remove_pool(self, listed: StoredPool) -> None:
+        """Remove a listed pool with its engine volumes and all data, if it exists.
+
+        Raises:
+            InUse: a container uses it, or it has got another owner since it was listed.
+        """

@@ -131,6 +131,15 @@ async def test_nodes(client: Client, swarm: ServedSwarm) -> None:
     assert [node.id for node in (await client.nodes()).nodes] == ["m1"]
 
 
+@calls("ListPools RemovePool")
+async def test_pools(client: Client, swarm: ServedSwarm) -> None:
+    swarm.simulation.hosts["w1"].runtime.volume_snapshots.ensure("gone")
+    [pool] = (await client.pools()).pools
+    assert (pool.name, pool.hostname, pool.orphaned) == ("gone.1", "w1", True)
+    assert await client.remove_pool("gone.1", node="w1") == pool
+    assert not (await client.pools(["w1"])).pools
+
+
 @calls("PushImage ListPushedImages ResolveImages RemovePushedImage GetDiskUsage PruneNodes")
 async def test_images(client: Client, swarm: ServedSwarm, tmp_path, monkeypatch) -> None:
     unused = StoredImage(id="old", names=["old:1"], size_bytes=1000, pulled=True, unused_s=3600)

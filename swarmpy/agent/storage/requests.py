@@ -27,6 +27,8 @@ async def serve_storage_request(
     """Return the report for a request. A failure is listed in it and stops no other removal."""
     if request.survey or request.inspect_paths or request.create_paths:
         return await _serve_paths(runtime, request)
+    if request.list_pools or request.HasField("remove_pool"):
+        return await _serve_pools(runtime, request)
     report = StorageReport(request_id=request.id)
     if not request.remove_task_ids and not request.remove_image_ids:
         try:
@@ -74,4 +76,17 @@ async def _serve_paths(runtime: Runtime, request: StorageRequest) -> StorageRepo
             report.errors.append(str(error))
         else:
             log.info("bind_source_created", path=new.path)
+    return report
+
+
+async def _serve_pools(runtime: Runtime, request: StorageRequest) -> StorageReport:
+    report = StorageReport(request_id=request.id)
+    try:
+        if request.list_pools:
+            report.pools.extend(await runtime.volume_snapshots.list_pools())
+        else:
+            await runtime.volume_snapshots.remove_pool(request.remove_pool)
+            log.info("pool_removed", name=request.remove_pool.name)
+    except (SwarmPyError, OSError) as error:
+        report.errors.append(str(error))
     return report

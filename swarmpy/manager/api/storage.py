@@ -1,11 +1,13 @@
-"""Handlers for the disk usage of nodes and for pruning them."""
+"""Handlers for the disk usage and the pools of nodes, and for pruning them."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
 from swarmpy.core.model.events import node_display_name
-from swarmpy.errors import SwarmPyError
+from swarmpy.core.model.node import is_ready
+from swarmpy.core.storage.standby.leftovers import classify_pool, find_orphan
+from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
@@ -13,8 +15,13 @@ from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.storage_pb2 import (
     GetDiskUsageRequest,
     GetDiskUsageResponse,
+    ListPoolsRequest,
+    ListPoolsResponse,
     PruneNodesRequest,
     PruneNodesResponse,
+    RemovePoolRequest,
+    StorageRequest,
+    StoredPool,
 )
 from swarmpy.task_group import TaskGroup
 
@@ -55,6 +62,36 @@ class Storage:
                 node.images.extend(report.removed)
                 node.reclaimed_bytes += report.reclaimed_bytes
         return PruneNodesResponse(nodes=pruned)
+
+    async def list_pools(self, request: ListPoolsRequest) -> ListPoolsResponse:
+        nodes, response = await self._nodes(request.nodes), ListPoolsResponse()
+        reports = await self._leader_state().storage.pools(nodes, StorageRequest(list_pools=True))
+        view = await self._ctx.read()
+        for node in nodes:
+            name, report = node_display_name(node), reports[node.id]
+            response.errors.extend(f"{name}: {error}" for error in report.errors)
+            for pool in report.pools:
+                owner = view.nodes.find(pool.owner_node_id)
+                if owner is None or owner.id == node.id or not is_ready(owner):  # else it lists it
+                    pool.node_id, pool.hostname = node.id, name
+                    classify_pool(pool, view.volumes, view.nodes.by_id())
+                    response.pools.append(pool)
+        return response
+
+    async def remove_pool(self, request: RemovePoolRequest) -> StoredPool:
+        """Raises as `find_orphan`, and WrongState if the node does not respond or refuses."""
+        [node] = await self._nodes([request.node])
+        listed = await self.list_pools(ListPoolsRequest(nodes=[node.id]))
+        if not (errors := listed.errors[:]):
+            pool = find_orphan(listed.pools, request.name)
+            removal = StorageRequest(remove_pool=pool)
+            errors += (await self._leader_state().storage.pools([node], removal))[node.id].errors
+            if not errors:
+                return pool
+        raise WrongState(
+            f"cannot remove pool {request.name!r}: {errors[0]}",
+            remedy="check that node and its pools: swarmpy node ls, swarmpy volume pools",
+        )
 
     async def _nodes(self, references: Sequence[str]) -> list[Node]:
         """Return the named nodes, or else all, sorted by name. Raises NotFound."""

@@ -10,12 +10,12 @@ import pytest
 
 from swarmpy import linux
 from swarmpy.core.model.volumes import engine_name
-from swarmpy.errors import StorageFull, TaskRefused, WrongState
+from swarmpy.core.storage.standby.sizing import MIB
+from swarmpy.errors import InUse, StorageFull, TaskRefused, WrongState
 from swarmpy.interfaces import Dependencies
 from swarmpy.runtime.storage.btrfs import streams, subvolumes
 from swarmpy.runtime.storage.btrfs.pool import DATA, Marker
 from swarmpy.runtime.storage.btrfs.pools import Pools
-from swarmpy.runtime.storage.btrfs.sizing import MIB
 from swarmpy.task_group import TaskGroup
 from swarmpy.testing.conformance.behaviour import Behaviour, as_shell
 from swarmpy.testing.conformance.runtime import Bench
@@ -227,20 +227,26 @@ async def test_nested_subvolumes_fail_a_round_and_are_removed_with_the_volume(be
 @pytest.mark.long
 @pytest.mark.usefixtures("engine_pools")
 async def test_a_pool_grows_while_it_is_written_and_a_full_host_does_not_harm_it(tmp_path):
-    with host_disk(tmp_path, "ext4", 3072 * MIB) as root, pools_in(root / "pools") as pools:
+    with host_disk(tmp_path, "ext4", 4096 * MIB) as root, pools_in(root / "pools") as pools:
         with pytest.raises(StorageFull, match="no room for a pool of 4096 MiB"):
             pools.create("volume1", 4096 * MIB)
+        with pytest.raises(StorageFull, match="without disk pressure"):
+            pools.create("volume1", 3000 * MIB)
         assert not list(pools.root.iterdir())
         pool = pools.create("volume1", 0)
+        pool.set_limit(1100 * MIB)
         with (pool.mounted / "large").open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, 600 * MIB)
+        pool.grow()
+        assert (pool.file_bytes(), pool.usage().can_grow) == (1024 * MIB, False)
+        pool.set_limit(0)
         async with asyncio.timeout(60):
             while pool.usage().total_bytes == 1024 * MIB:
                 await asyncio.sleep(0.1)
         subprocess.run(["fstrim", pool.mounted], check=True)
         pool.check()
         with (root / "other").open("wb") as file, pytest.raises(OSError, match="No space"):
-            os.posix_fallocate(file.fileno(), 0, 3072 * MIB)
+            os.posix_fallocate(file.fileno(), 0, 4096 * MIB)
         assert not pool.usage().can_grow
         (pool.mounted / "file").write_bytes(b"1" * 100 * MIB)
         subvolumes.commit(pool.mounted)
@@ -266,3 +272,25 @@ async def test_a_host_with_btrfs_needs_no_pool_file(tmp_path):
             standby.mark_complete(key)
             assert (standby.snapshots / key / DATA / "file").read_text() == key
             assert (sent_bytes < MIB) == bool(parent)
+
+
+@pytest.mark.long
+async def test_another_node_lists_a_pool_and_removes_it_once_it_is_unused(bench, engine_pools):
+    runtime, volume = bench.nodes.runtime, await bench.filled({"a": b"1"})
+    later, pool = bench.nodes.other.volume_snapshots, engine_pools.pool(volume)
+
+    async def listed():
+        return next(one for one in await later.list_pools() if one.name == pool.path.name)
+
+    await runtime.volume_snapshots.create(volume, "round-0000000001234-a")
+    task_id = await bench.start(volume)
+    with pytest.raises(InUse):
+        await later.remove_pool(await listed())
+    await runtime.stop(task_id, 0)
+    linux.unmount(pool.mounted)  # as after a reboot
+    found = await listed()
+    assert (found.volume_id, found.snapshot_at_ms, found.size_bytes) == (volume.id, 1234, 256 * MIB)
+    assert (found.engine_volumes, found.containers) == ([engine_name(volume)], [])
+    await later.remove_pool(found)
+    assert not pool.path.exists()
+    assert engine_name(volume) not in engine_pools.docker("volume", "ls")

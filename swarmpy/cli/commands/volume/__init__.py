@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.volume import move, snapshots
+from swarmpy.cli.commands.volume import move, pools, snapshots
 from swarmpy.cli.commands.volume.archive import backup, restore
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, parse_choice, with_flags
 from swarmpy.cli.flags.parse import pairs
@@ -249,6 +249,7 @@ def inspect(volume: Annotated[str, typer.Argument(metavar="VOLUME")], flags: Ins
 
 app.command("move")(move.move)
 app.command("failover")(move.failover)
+app.command("pools")(pools.pools)
 
 
 @app.command("reattach")

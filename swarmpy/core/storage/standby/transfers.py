@@ -9,6 +9,7 @@ them, and then answers each StandbyStep with a StandbyStepResult. An error ends 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -17,6 +18,14 @@ from swarmpy.pb.objects_pb2 import Volume
 
 STEPS: Final = "volume.standby"
 SEND: Final = "volume.standby.send"
+ROUND_PREFIX: Final = "round-"
+"""Starts the ids of the snapshots that rounds create and remove. Their time in ms follows."""
+
+
+def newest_round_ms(snapshot_ids: Iterable[str]) -> int:
+    """Return when the newest of these snapshots was taken by a round, or 0."""
+    found = (re.match(rf"{ROUND_PREFIX}(\d+)-", name) for name in snapshot_ids)
+    return max((int(match[1]) for match in found if match), default=0)
 
 
 def steps_subject(volumes: Iterable[Volume]) -> str:

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Final
 
 import structlog
 
 from swarmpy.core.model.actions import Action
 from swarmpy.core.storage.standby.status import forget_snapshot, store_snapshot, update_usage
+from swarmpy.core.storage.standby.transfers import ROUND_PREFIX
 from swarmpy.core.storage.volumes.identity import is_known
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import Conflict, SwarmPyError, WrongState
@@ -31,9 +31,6 @@ from swarmpy.pb.standby_pb2 import StandbySnapshot
 from swarmpy.pb.standby_steps_pb2 import StandbyStepResult
 
 log = structlog.get_logger()
-
-ROUND_PREFIX: Final = "round-"
-"""Starts the ids of the snapshots that rounds create and remove."""
 
 
 async def run_round(

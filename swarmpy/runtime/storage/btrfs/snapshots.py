@@ -13,8 +13,9 @@ from swarmpy.errors import AlreadyExists, InUse, NotFound, SwarmPyError, WrongSt
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.standby_pb2 import PoolUsage
+from swarmpy.pb.storage_pb2 import StoredPool
 from swarmpy.runtime.docker.volumes import is_in_use, subvolume_of
-from swarmpy.runtime.storage.btrfs import streams, subvolumes
+from swarmpy.runtime.storage.btrfs import listing, streams, subvolumes
 from swarmpy.runtime.storage.btrfs.pool import DATA, Pool
 from swarmpy.runtime.storage.btrfs.volumes import PoolVolumes, in_pool, translated_errors
 
@@ -175,6 +176,13 @@ class PoolSnapshots:
 
     async def stored(self) -> list[str]:
         return list(await self._volumes.open_all())
+
+    async def list_pools(self) -> list[StoredPool]:
+        return await listing.list_pools(self._volumes.host)
+
+    async def remove_pool(self, listed: StoredPool) -> None:
+        async with self._volumes.changing(listed.volume_id):
+            await listing.remove_pool(self._volumes.host, listed)
 
     async def _pool_with(self, volume_id: str, snapshot_id: str) -> Pool:
         check_snapshot_id(snapshot_id)

@@ -8,6 +8,7 @@ from swarmpy.errors import WrongState
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.standby_pb2 import PoolUsage
+from swarmpy.pb.storage_pb2 import StoredPool
 
 PROCESS_RUNTIME = "it uses the process runtime"
 
@@ -63,3 +64,9 @@ class NoSnapshots:
 
     async def stored(self) -> list[str]:
         return []
+
+    async def list_pools(self) -> list[StoredPool]:
+        return []
+
+    async def remove_pool(self, listed: StoredPool) -> None:
+        return
