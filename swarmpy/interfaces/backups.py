@@ -85,6 +85,7 @@ class BackupEngine(Protocol):
         """Write a snapshot's files to an empty directory, and set that one's owner and mode.
 
         The files are not synced to disk. After an error, the directory may have some of them.
+        Long runs of zeros become holes. If restic cannot do that, the room is checked first.
 
         Raises:
             StorageFull: the local disk is full.
@@ -98,7 +99,10 @@ class BackupEngine(Protocol):
     async def forget(
         self, access: RepositoryAccess, snapshot_ids: Sequence[str], *, prune: bool
     ) -> None:
-        """Remove snapshots, if they exist. `prune` also deletes the data that no snapshot needs."""
+        """Remove snapshots, if they exist. `prune` also deletes the data that no snapshot needs.
+
+        If it returns, they are gone: a storage that keeps one causes an error.
+        """
 
     async def check(self, access: RepositoryAccess, *, read_data: bool = False) -> None:
         """Verify the repository's structure, and with `read_data` all of its data.

@@ -1,6 +1,5 @@
 """What restic and the fake backup engine both do. Each restic command costs half a second."""
 
-import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,9 +12,9 @@ from swarmpy.interfaces.backups import BackupEngine
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.runtime.storage.restic.engine import Restic
 from swarmpy.testing.volume_sim.fake_backups import FakeBackupEngine
+from tests.runtime.restic.versions import use_restic
 
 AT_MS = 1_700_000_000_123
-NEEDS_RESTIC = pytest.mark.skipif(not shutil.which("restic"), reason="restic is not installed")
 
 
 @dataclass
@@ -43,8 +42,12 @@ class Subject:
         return {file.name: file.read_bytes() for file in path.iterdir()}
 
 
-@pytest.fixture(params=["fake", pytest.param("restic", marks=[NEEDS_RESTIC, pytest.mark.long])])
-async def subject(request, tmp_path):
+@pytest.fixture(
+    params=["fake", *(pytest.param(one, marks=pytest.mark.long) for one in ("system", "current"))]
+)
+async def subject(request, monkeypatch, tmp_path):
+    if request.param != "fake":
+        use_restic(request.param, monkeypatch)
     in_memory = {} if request.param == "fake" else None
     engine = (
         Restic(tmp_path / "cache", SystemClock())

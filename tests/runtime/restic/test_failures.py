@@ -7,27 +7,11 @@ import subprocess
 
 import pytest
 
-from swarmpy.errors import StorageCorrupt, StorageFull, WrongState
+from swarmpy.errors import NotFound, PermissionDenied, StorageCorrupt, StorageFull, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.runtime.storage.restic.engine import CACHED_SNAPSHOT_S, Restic
-from swarmpy.runtime.storage.restic.errors import failure
-from tests.conformance.test_backup_engine import AT_MS, NEEDS_RESTIC, SystemClock
-
-
-def real(test):
-    return NEEDS_RESTIC(pytest.mark.long(test))
-
-
-@pytest.fixture
-def engine(tmp_path):
-    return Restic(tmp_path / "cache", SystemClock())
-
-
-@pytest.fixture
-async def access(engine, tmp_path):
-    access = RepositoryAccess(location=str(tmp_path / "repository"), password="correct horse")
-    access.restic_id = await engine.init(access)
-    return access
+from swarmpy.runtime.storage.restic.errors import failure, retried_open_error
+from tests.conformance.test_backup_engine import AT_MS, SystemClock
 
 
 @pytest.fixture
@@ -43,7 +27,7 @@ async def until_locked(tmp_path):
             await asyncio.sleep(0.01)
 
 
-@real
+@pytest.mark.long
 async def test_the_lock_of_a_killed_restic_is_removed(engine, access, tmp_path):
     environment = {**os.environ, "RESTIC_PASSWORD": access.password}
     argv = ("restic", "--no-cache", "-r", access.location, "backup", "--stdin")
@@ -54,7 +38,7 @@ async def test_the_lock_of_a_killed_restic_is_removed(engine, access, tmp_path):
     await engine.check(access)
 
 
-@real
+@pytest.mark.long
 async def test_the_cache_drops_what_another_node_has_removed(engine, access, data, tmp_path):
     removed = await engine.backup(access, data, {}, AT_MS)
     (data / "file").write_bytes(os.urandom(1000))
@@ -69,7 +53,7 @@ async def test_the_cache_drops_what_another_node_has_removed(engine, access, dat
     assert cached <= {file.name for file in (tmp_path / "repository").rglob("*")}
 
 
-@real
+@pytest.mark.long
 async def test_a_cancelled_backup_leaves_no_snapshot(engine, access, data, tmp_path):
     with (data / "large").open("wb") as file:
         file.truncate(100 << 30)
@@ -81,7 +65,7 @@ async def test_a_cancelled_backup_leaves_no_snapshot(engine, access, data, tmp_p
     assert await engine.snapshots(access, {}) == []
 
 
-@real
+@pytest.mark.long
 async def test_a_directory_that_loses_files_meanwhile_leaves_no_snapshot(engine, access, data):
     (data / "other").write_text("other")
     backup = asyncio.create_task(engine.backup(access, data, {}, AT_MS))
@@ -92,7 +76,7 @@ async def test_a_directory_that_loses_files_meanwhile_leaves_no_snapshot(engine,
     assert await engine.snapshots(access, {}) == []
 
 
-@real
+@pytest.mark.long
 async def test_an_unreadable_file_leaves_no_snapshot(engine, access, data):
     if os.geteuid() != 0:
         pytest.skip("needs root: run scripts/test as root")
@@ -110,7 +94,6 @@ async def test_an_unreadable_file_leaves_no_snapshot(engine, access, data):
 
 
 @pytest.mark.slow
-@NEEDS_RESTIC
 async def test_a_restore_sets_the_mode_of_the_root_and_damage_is_found(engine, access, data):
     await engine.backup(access, data, {}, AT_MS)
     [snapshot] = await engine.snapshots(access, {})
@@ -126,7 +109,8 @@ async def test_a_restore_sets_the_mode_of_the_root_and_damage_is_found(engine, a
         await engine.check(access, read_data=True)
 
 
-async def test_a_missing_restic_is_named(engine, monkeypatch):
+async def test_a_missing_restic_is_named(tmp_path, monkeypatch):
+    engine = Restic(tmp_path, SystemClock())
     monkeypatch.setenv("PATH", "")
     with pytest.raises(WrongState, match="restic is not installed"):
         await engine.open(RepositoryAccess(location="/backups"))
@@ -137,3 +121,17 @@ def test_the_cause_is_not_taken_from_the_location():
     assert isinstance(failure("use", RepositoryAccess(location="/forbidden"), lines), StorageFull)
     unknown = failure("use", RepositoryAccess(location="/quota"), ["Fatal: /quota is strange"])
     assert type(unknown) is WrongState
+
+
+@pytest.mark.parametrize(
+    ("cause", "kind"),
+    [
+        ("The specified bucket does not exist", NotFound),
+        ("The Access Key Id you provided does not exist in our records.", PermissionDenied),
+        ("something else", WrongState),
+    ],
+)
+def test_a_retried_open_has_the_cause_that_older_versions_end_with(cause, kind):
+    line = f"Stat(<config/>) returned error, retrying after 1.404s: Stat: {cause}"
+    error = failure("open", RepositoryAccess(location="s3:host/b"), [retried_open_error(line)])
+    assert (type(error), cause in error.message) == (kind, True)

@@ -20,9 +20,12 @@ from swarmpy.errors import InUse, StorageCorrupt, StorageFull, SwarmPyError, Tim
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.backups import Content, Saved
 from swarmpy.pb.backups_pb2 import RepositoryAccess
+from swarmpy.runtime.disk_space import disk_space
+from swarmpy.runtime.storage.btrfs.support import is_btrfs
 from swarmpy.runtime.storage.restic.errors import detail, failure
 from swarmpy.runtime.storage.restic.process import READ_BYTES, Command, running
 from swarmpy.runtime.storage.restic.spool import spooled
+from swarmpy.runtime.storage.volume_data.tree_writer import reserve_bytes
 
 T = TypeVar("T")
 
@@ -125,9 +128,15 @@ class Restic:
 
     async def restore(self, access: RepositoryAccess, snapshot: Snapshot, directory: Path) -> None:
         if EMPTY_TAG not in snapshot.tags:
-            arguments = ["restore", "--no-lock", f"--target={directory}", "--"]
+            arguments = ["restore", "--no-lock", f"--target={directory}"]
+            # restic does not record holes, so every long run of zeros becomes one. That loses a
+            # preallocation, but filled holes may not fit the disk that the volume came from.
+            if b"--sparse" in await self._run("restore from", access, ["help", "restore"], OPEN_S):
+                arguments.append("--sparse")
+            else:
+                await self._require_room(access, snapshot, directory)
             try:
-                await self._run("restore from", access, [*arguments, snapshot.id], None)
+                await self._run("restore from", access, [*arguments, "--", snapshot.id], None)
             except StorageFull as error:
                 raise StorageFull(
                     f"cannot restore snapshot {snapshot.id[:8]}: the node's disk is full",
@@ -165,6 +174,7 @@ class Restic:
             arguments = ["forget", "--", *snapshot_ids[start : start + IDS_PER_COMMAND]]
             run = partial(self._run, "remove snapshots from", access, arguments, LIST_S)
             await self._locking(access, run)
+        await self._require_removed(access, snapshot_ids)
         if prune:
             arguments = ["prune", "--quiet"]
             await self._locking(
@@ -176,6 +186,34 @@ class Restic:
         arguments = ["check", "--quiet", *(["--read-data"] if read_data else [])]
         limit_s = None if read_data else MAINTENANCE_S
         await self._locking(access, partial(self._run, "verify", access, arguments, limit_s))
+
+    async def _require_removed(self, access: RepositoryAccess, snapshot_ids: Sequence[str]) -> None:
+        """Restic's exit code does not show that the storage has deleted them."""
+        arguments = ["list", "snapshots", "--no-lock", "--quiet"]
+        listed = await self._run("list the snapshots in", access, arguments, LIST_S)
+        removed = tuple(map(str.encode, snapshot_ids))
+        if left := [key for key in listed.split() if key.startswith(removed)]:
+            raise WrongState(
+                f"cannot remove snapshots from {shown_location(access.location)}: the storage "
+                f"still has {left[0][:8].decode()}",
+                remedy="check that the storage and its credentials allow deletions",
+            )
+
+    async def _require_room(
+        self, access: RepositoryAccess, snapshot: Snapshot, directory: Path
+    ) -> None:
+        """Without `--sparse`, every file takes its full length."""
+        arguments = ["stats", "--json", "--no-lock", "--mode=restore-size", "--", snapshot.id]
+        output = await self._run("restore from", access, arguments, STALL_S)
+        needed = _parse(output[output.find(b"{") :])["total_size"]
+        with suppress(OSError):  # the restore reports it
+            if needed > (room := await asyncio.to_thread(_room_bytes, directory)):
+                raise StorageFull(
+                    f"cannot restore snapshot {snapshot.id[:8]}: it needs {needed / 2**20:,.0f} "
+                    f"MiB, and the node has room for {room / 2**20:,.0f} MiB",
+                    remedy="free space on the node, or if the volume has sparse files, install "
+                    "restic 0.15 or later there: older versions fill their holes",
+                )
 
     async def _require_same(self, access: RepositoryAccess) -> None:
         """Refuse a directory that has a different repository on this node than on the others."""
@@ -257,8 +295,13 @@ class Restic:
 
 _INCOMPLETE: Final = 3
 """The exit code of a backup that has saved a snapshot without some files."""
-_IGNORED: Final = ("ignoring error", "Ignoring error", "could not load snapshot")
-"""Some versions exit with 0 after leaving out a file or a snapshot."""
+_IGNORED: Final = (
+    "ignoring error",
+    "Ignoring error",
+    "could not load snapshot",
+    "unable to remove",
+)
+"""Some versions exit with 0 after leaving out a file or a snapshot, or failing to delete one."""
 
 
 async def _summary(access: RepositoryAccess, command: Command) -> Mapping[str, Any]:
@@ -299,6 +342,14 @@ def _describe(directory: Path) -> tuple[str, bool]:
         modes = (entry.stat(follow_symlinks=False).st_mode for entry in entries)
         is_empty = all(map(stat.S_ISSOCK, modes))
     return f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}", is_empty
+
+
+def _room_bytes(directory: Path) -> int:
+    """Return the most that fits. A btrfs pool can grow into the file system that it is on."""
+    spaces = [disk_space(str(directory))]
+    if is_btrfs(directory):
+        spaces += [disk_space(str(path)) for path in directory.parents if not is_btrfs(path)][:1]
+    return sum(max(0, space.free_bytes - reserve_bytes(space.total_bytes)) for space in spaces)
 
 
 def _version(directory: Path) -> tuple[int, int] | None:

@@ -105,6 +105,12 @@ def is_item_error(line: str) -> bool:
     return line.startswith('{"message_type":"error"')
 
 
+def retried_open_error(line: str) -> str:
+    """Return the fatal error that 0.14 prints instead of this line about a retry, or ""."""
+    retry = re.match(r"Stat\(<config/\w*>\) returned error, retrying after \S+: (.*)", line)
+    return f"Fatal: unable to open config file: {retry[1]}" if retry else ""
+
+
 def _text_of(line: str) -> str:
     if not line.startswith('{"message_type"'):
         return line

@@ -17,10 +17,12 @@ from typing import BinaryIO, Final
 
 from swarmpy.errors import WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
-from swarmpy.runtime.storage.restic.errors import is_item_error
+from swarmpy.runtime.storage.restic.errors import is_item_error, retried_open_error
 
 INTERRUPT_S: Final = 1.0
 """How long an interrupted restic may take to remove its lock."""
+OPEN_ATTEMPTS: Final = 3
+"""Newer versions try to open a repository for 15 minutes, even with wrong keys or no bucket."""
 READ_BYTES: Final = 1 << 20
 KEPT_LINES: Final = 200
 LINE_MAX_BYTES: Final = 8192
@@ -56,6 +58,7 @@ class Command(asyncio.Protocol):
         self.item_error = ""
         """The first report of a file that a backup cannot read."""
         self._process = process
+        self._failed_opens = 0
         self._unfinished_line = b""
         self._stderr_closed = asyncio.Event()
 
@@ -78,8 +81,14 @@ class Command(asyncio.Protocol):
         self._unfinished_line = rest[:LINE_MAX_BYTES]
         for raw in lines:
             line = raw[:LINE_MAX_BYTES].decode(errors="replace").removeprefix("\x1b[2K").strip()
-            if line:
-                self.stderr_lines.append(line)
+            if not line or self._failed_opens == OPEN_ATTEMPTS:  # the rest is about the interrupt
+                continue
+            self.stderr_lines.append(line)
+            if fatal := retried_open_error(line):
+                self._failed_opens += 1
+                if self._failed_opens == OPEN_ATTEMPTS:
+                    self.stderr_lines.append(fatal)
+                    self._signal(signal.SIGINT)
             if is_item_error(line) and not self.item_error:
                 self.item_error = line
                 self._signal(signal.SIGINT)  # it would go on to save an incomplete snapshot

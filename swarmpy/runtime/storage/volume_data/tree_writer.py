@@ -174,10 +174,13 @@ class TreeWriter:
             os.close(source)
 
 
+def reserve_bytes(disk_bytes: int) -> int:
+    return min(RESERVE_BYTES, disk_bytes // 20)
+
+
 def _require_reserve(descriptor: int) -> None:
     disk = os.fstatvfs(descriptor)
-    reserve_bytes = min(RESERVE_BYTES, disk.f_blocks * disk.f_frsize // 20)
-    if disk.f_bavail * disk.f_frsize < reserve_bytes:
+    if disk.f_bavail * disk.f_frsize < reserve_bytes(disk.f_blocks * disk.f_frsize):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
