@@ -41,13 +41,15 @@ class BackupCalls(Calls):
         node_credentials: bool = False,
         state_schedule: str = "",
         new_recovery_key: bool = False,
+        append_only: bool | None = None,
     ) -> AddRepositoryResponse:
         """Add a restic repository, creating it if the location has none.
 
         With a known name, it replaces that repository's credentials. `environment` has the
         storage's keys, which S3 needs unless the nodes have their own (`node_credentials`).
         The swarm's state is backed up to it hourly, or by `state_schedule`, which may be "off".
-        Only the call that creates the recovery key returns it.
+        Only the call that creates the recovery key returns it. With `append_only`, no snapshot
+        expires; None keeps that setting.
 
         Raises:
             WrongState, TimedOut: the password is wrong, or the storage refuses or is unreachable.
@@ -59,6 +61,7 @@ class BackupCalls(Calls):
             node_credentials=node_credentials,
             state_schedule=state_schedule,
             new_recovery_key=new_recovery_key,
+            append_only=append_only,
         )
         return await self._connection.write(lambda c: c.AddRepository, request, extra_s=STORAGE_S)
 

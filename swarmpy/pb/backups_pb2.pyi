@@ -500,6 +500,7 @@ class Repository(_message.Message):
     STATE_POLICY_FIELD_NUMBER: _builtins.int
     RECOVERY_KEY_FIELD_NUMBER: _builtins.int
     STATE_DIGEST_FIELD_NUMBER: _builtins.int
+    APPEND_ONLY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -516,6 +517,8 @@ class Repository(_message.Message):
     """encrypts the state; it is never returned or sent to a worker"""
     state_digest: _builtins.bytes
     """of what the last attempt covered; never returned"""
+    append_only: _builtins.bool
+    """no snapshot expires, and nothing is pruned"""
     @_builtins.property
     def access(self) -> Global___RepositoryAccess: ...
     @_builtins.property
@@ -552,10 +555,11 @@ class Repository(_message.Message):
         state_policy: Global___BackupPolicy | None = ...,
         recovery_key: _builtins.bytes = ...,
         state_digest: _builtins.bytes = ...,
+        append_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "check", b"check", "retention", b"retention", "state_backup", b"state_backup", "state_policy", b"state_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "check", b"check", "created_at_ms", b"created_at_ms", "id", b"id", "is_default", b"is_default", "name", b"name", "owner_id", b"owner_id", "pruned_at_ms", b"pruned_at_ms", "recovery_key", b"recovery_key", "retention", b"retention", "state_backup", b"state_backup", "state_digest", b"state_digest", "state_policy", b"state_policy", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "append_only", b"append_only", "check", b"check", "created_at_ms", b"created_at_ms", "id", b"id", "is_default", b"is_default", "name", b"name", "owner_id", b"owner_id", "pruned_at_ms", b"pruned_at_ms", "recovery_key", b"recovery_key", "retention", b"retention", "state_backup", b"state_backup", "state_digest", b"state_digest", "state_policy", b"state_policy", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -659,6 +663,7 @@ class AddRepositoryRequest(_message.Message):
     NODE_CREDENTIALS_FIELD_NUMBER: _builtins.int
     STATE_SCHEDULE_FIELD_NUMBER: _builtins.int
     NEW_RECOVERY_KEY_FIELD_NUMBER: _builtins.int
+    APPEND_ONLY_FIELD_NUMBER: _builtins.int
     repository: _builtins.str
     """its name"""
     make_default: _builtins.bool
@@ -668,6 +673,8 @@ class AddRepositoryRequest(_message.Message):
     state_schedule: _builtins.str
     """"off": never; empty: as before, and hourly for a new repository"""
     new_recovery_key: _builtins.bool
+    append_only: _builtins.bool
+    """unset: as before, and false for a new repository"""
     @_builtins.property
     def access(self) -> Global___RepositoryAccess: ...
     def __init__(
@@ -679,12 +686,15 @@ class AddRepositoryRequest(_message.Message):
         node_credentials: _builtins.bool = ...,
         state_schedule: _builtins.str = ...,
         new_recovery_key: _builtins.bool = ...,
+        append_only: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["access", b"access"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_append_only", b"_append_only", "access", b"access", "append_only", b"append_only"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "make_default", b"make_default", "new_recovery_key", b"new_recovery_key", "node_credentials", b"node_credentials", "repository", b"repository", "state_schedule", b"state_schedule"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_append_only", b"_append_only", "access", b"access", "append_only", b"append_only", "make_default", b"make_default", "new_recovery_key", b"new_recovery_key", "node_credentials", b"node_credentials", "repository", b"repository", "state_schedule", b"state_schedule"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__append_only: _TypeAlias = _typing.Literal["append_only"]  # noqa: Y015
+    _WhichOneofArgType__append_only: _TypeAlias = _typing.Literal["_append_only", b"_append_only"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__append_only) -> _WhichOneofReturnType__append_only | None: ...
 
 Global___AddRepositoryRequest: _TypeAlias = AddRepositoryRequest  # noqa: Y015
 

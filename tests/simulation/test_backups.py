@@ -42,7 +42,7 @@ class BackupSite(Site):
 
     @property
     def bucket(self):
-        return self.swarm.hosts["w1"].backup_engine.repositories[LOCATION]
+        return self.swarm.hosts["m1"].backup_engine.repositories[LOCATION]
 
     def saved(self):
         """Return the files of the volume's snapshots, oldest first."""
@@ -81,9 +81,9 @@ class BackupSite(Site):
         return await self.call("ListVolumeSnapshots", pb.ListVolumeSnapshotsRequest(volume=volume))
 
 
-def simulate(scenario, managers=1):
+def simulate(scenario, managers=1, workers=3):
     async def main(_rng):
-        async with Swarm(1, managers=managers, workers=3) as swarm:
+        async with Swarm(1, managers=managers, workers=workers) as swarm:
             await scenario(BackupSite(swarm))
 
     run(main, 1)
@@ -154,6 +154,33 @@ def test_scheduled_backups_restart_nothing_and_retention_spares_the_last_good_on
         assert site.saved() == [{"n": b"3"}, {}, {}], "the last one with data stays"
         assert not site.volume.backup.error
         assert site.swarm.running_on() == running
+
+    simulate(scenario)
+
+
+def test_states_expire_without_any_keep_unless_the_repository_is_append_only():
+    async def scenario(site):
+        await site.add(state_schedule="@every 30s", append_only=True)
+        await site.add()  # as to change its credentials
+        await site.swarm.run_for(420)
+        assert (len(site.bucket.snapshots) > 11, site.bucket.prunes) == (True, 0)
+        await site.add(append_only=False)
+        await site.swarm.run_for(5)
+        assert (len(site.bucket.snapshots), site.bucket.prunes) == (10, 1)
+
+    simulate(scenario, workers=0)
+
+
+def test_a_refused_deletion_is_a_problem_until_the_repository_is_append_only():
+    async def scenario(site):
+        await site.start(keep={"last": 1})
+        site.bucket.refuses_deletions = True
+        await site.swarm.run_for(45)
+        [problem] = repository_problems(site.view.repositories.resolve("main"))
+        assert (problem.reason, "--append-only" in problem.remedy) == ("RetentionFailed", True)
+        await site.add(append_only=True)
+        await site.swarm.run_for(25)
+        assert (site.problems(), len(site.saved())) == ([], 3)
 
     simulate(scenario)
 

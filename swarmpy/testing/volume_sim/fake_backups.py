@@ -31,6 +31,7 @@ class FakeRepository:
     saved: int = 0
     prunes: int = 0
     other_passwords: list[str] = field(default_factory=list, repr=False)
+    refuses_deletions: bool = False
 
 
 class FakeBackupEngine:
@@ -107,6 +108,8 @@ class FakeBackupEngine:
         self, access: RepositoryAccess, snapshot_ids: Sequence[str], *, prune: bool
     ) -> None:
         repository = self._open(access)
+        if repository.refuses_deletions:
+            raise PermissionDenied(f"cannot remove snapshots from {access.location}: forbidden")
         for key in [key for key in repository.snapshots if key.startswith(tuple(snapshot_ids))]:
             del repository.snapshots[key], repository.files[key]
         repository.prunes += prune

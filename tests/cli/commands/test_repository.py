@@ -25,6 +25,14 @@ def test_a_password_is_read_as_restic_reads_it(run, swarm, tmp_path):
     assert run(*map(str, argv)).exit_code == 2
 
 
+def test_append_only_stays_until_it_is_turned_off(run, tmp_path):
+    (tmp_path / "password").write_text("hush now")
+    add = ("repository", "add", "offsite", "/backups", "--password-file", f"{tmp_path}/password")
+    for flags, expected in ((["--append-only"], True), ([], True), (["--no-append-only"], False)):
+        assert ("(append-only)" in run(*add, *flags).stdout) == expected
+        assert run("repository", "ls").stdout.split()[-1] == ("yes" if expected else "never")
+
+
 @pytest.mark.usefixtures("volume_and_repository")
 def test_a_backup_without_a_file_goes_to_a_repository(run, swarm):
     result = run("volume", "backup", "data")

@@ -41,6 +41,7 @@ _COLUMNS: Columns[Repository] = {
     "LOCATION": lambda row: row.access.location,
     "STATE BACKUP": _state_backup,
     "LAST CHECK": _last_check,
+    "APPEND-ONLY": lambda row: "yes" if row.append_only else "",
 }
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME")]
@@ -104,6 +105,15 @@ def add(  # noqa: PLR0913, PLR0917
     new_recovery_key: Annotated[
         bool, typer.Option("--new-recovery-key", help="Replace the recovery key, and print it.")
     ] = False,
+    append_only: Annotated[
+        bool | None,
+        typer.Option(
+            "--append-only/--no-append-only",
+            help="Let no snapshot expire and prune nothing, for storage that forbids deletions. "
+            "Default: as before.",
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
     """Add a repository, and create it if the location has none.
 
@@ -120,10 +130,11 @@ def add(  # noqa: PLR0913, PLR0917
             node_credentials=node_credentials,
             state_schedule=state_schedule,
             new_recovery_key=new_recovery_key,
+            append_only=append_only,
         )
     row = added.repository
     verb = "updated" if added.updated else "created" if added.initialized else "added existing"
-    suffix = " (default)" if row.is_default else ""
+    suffix = " (default)" * row.is_default + " (append-only)" * row.append_only
     render.echo(f"✔ {verb} repository {row.name} at {row.access.location}{suffix}")
     if added.recovery_key:
         render.echo(

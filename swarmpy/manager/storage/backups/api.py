@@ -103,13 +103,15 @@ class Repositories:
                     previous.is_default = False
             if own is None:
                 new = Repository(id=new_id, name=name, access=access, owner_id=new_id)
-                new.is_default = is_default
+                new.is_default, new.append_only = is_default, request.append_only
                 set_state_backups(new, request.state_schedule, key)
                 tx.repositories.create(new)
                 return new_id
             with tx.repositories.edit(own.id) as edited:
                 edited.access.CopyFrom(access)
                 edited.is_default = is_default
+                if request.HasField("append_only"):
+                    edited.append_only = request.append_only
                 set_state_backups(edited, request.state_schedule, key)
             return own.id
 

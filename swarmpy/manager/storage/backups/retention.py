@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Final
 
 import structlog
@@ -59,8 +59,7 @@ class Retention:
         row = view.repositories.find(self._id)
         if row is None:
             return False
-        ends_ms = [volume.backup.finished_at_ms for volume in _volumes_with_retention(view, row)]
-        ends_ms += filter(None, [row.state_backup.finished_at_ms])
+        ends_ms = _backup_ends_ms(view, row)
         # Without such backups, a run only clears the error of an earlier one.
         return max(ends_ms) > row.retention.at_ms if ends_ms else bool(row.retention.error)
 
@@ -69,7 +68,7 @@ class Retention:
         ctx, engine = self._ctx, self._ctx.backup_engine()
         view = await ctx.read()
         row, started_at = view.repositories.get(self._id), ctx.clock.monotonic()
-        if not any(True for _ in _volumes_with_retention(view, row)):
+        if not _backup_ends_ms(view, row):
             return False
         snapshots = await engine.snapshots(row.access, owner_tags(view.cluster.id, row))
         self._listing_s = ctx.clock.monotonic() - started_at
@@ -79,11 +78,14 @@ class Retention:
             async with self._lock.exclusive(LOCK_WAIT_S):
                 view = await ctx.read()
                 row = view.repositories.get(self._id)
+                if row.append_only:
+                    return False
                 expired = _expired(view, row, snapshots)
                 # A restore reads without a lock, and would fail if its data were repacked.
                 is_read = any(volume.restore.repository == row.name for volume in view.volumes)
                 prune = not is_read and ctx.now_ms - row.pruned_at_ms >= PRUNE_INTERVAL_MS
-                await engine.forget(row.access, expired, prune=prune)
+                with _suggesting_append_only():
+                    await engine.forget(row.access, expired, prune=prune)
         except TimeoutError:
             raise InUse(
                 "no snapshot was removed for a day, because backups were running all the time",
@@ -100,6 +102,25 @@ class Retention:
                     row.pruned_at_ms = outcome.at_ms
 
         await self._ctx.write(decide)
+
+
+@contextmanager
+def _suggesting_append_only() -> Iterator[None]:
+    """Each storage refuses a deletion with another error, so every error gets this remedy."""
+    try:
+        yield
+    except SwarmPyError as error:
+        hint = "if the storage forbids deletions, repeat swarmpy repository add with --append-only"
+        error.remedy = "; ".join(filter(None, (error.remedy, hint)))
+        raise
+
+
+def _backup_ends_ms(view: View, repository: Repository) -> list[int]:
+    """Return when the last attempt ended of each backup whose snapshots expire."""
+    if repository.append_only:
+        return []
+    ends_ms = [volume.backup.finished_at_ms for volume in _volumes_with_retention(view, repository)]
+    return [*ends_ms, *filter(None, [repository.state_backup.finished_at_ms])]
 
 
 def _volumes_with_retention(view: View, repository: Repository) -> Iterator[Volume]:
