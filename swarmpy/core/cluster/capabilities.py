@@ -119,6 +119,11 @@ ACME_EXTERNAL_ACCOUNT: Final = _register(
     # A manager that does not know the field would return its key to clients.
     fields=("Cluster.acme_external_account", "UpdateClusterRequest.acme_external_account"),
 )
+APPEND_ONLY_REPOSITORIES: Final = _register(
+    "append-only-repositories",
+    "set whether a repository is append-only",
+    fields=("Repository.append_only", "AddRepositoryRequest.append_only"),
+)
 BIND_DIRECTORIES: Final = _register(
     "bind-directories",
     "look for or create the source of a bind mount",

@@ -341,6 +341,8 @@ def _backup_note(volume: Volume, repositories: Iterable[Repository]) -> Note:
         return Note(text, is_warning=True)
     what = f"the output of {policy.command.args[0]} for " if policy.command.args else ""
     kept = "" if policy.HasField("keep") else "; without backup.keep, no snapshot is ever removed"
+    if repository.append_only:
+        kept = "; the repository is append-only, so backup.keep has no effect"
     text = f"{what}volume {name} is backed up to {repository.name} ({policy.schedule}){kept}"
     return Note(text)
 
