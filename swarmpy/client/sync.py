@@ -245,6 +245,7 @@ class SyncClient:
     volume = _blocking(Client.volume)
     backup_volume = _blocking(Client.backup_volume)
     restore_volume = _blocking(Client.restore_volume)
+    download_backup_output = _blocking(Client.download_backup_output)
     snapshot_volume = _blocking(Client.snapshot_volume)
     volume_snapshots = _blocking(Client.volume_snapshots)
     add_repository = _blocking(Client.add_repository)

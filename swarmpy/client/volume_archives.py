@@ -16,6 +16,7 @@ from typing import BinaryIO, TypeAlias, TypeVar
 
 from swarmpy.client.calls import Calls
 from swarmpy.errors import InvalidInput, StorageCorrupt, StorageFull, SwarmPyError, Unavailable
+from swarmpy.pb.backups_pb2 import DownloadBackupOutputRequest, VolumeSnapshot
 from swarmpy.pb.volume_archive_pb2 import (
     VOLUME_ARCHIVE_PHASE_COPYING,
     VOLUME_ARCHIVE_PHASE_DONE,
@@ -94,6 +95,36 @@ class VolumeArchiveCalls(Calls):
                     remedy="repeat the command",
                 )
         return summary
+
+    async def download_backup_output(
+        self,
+        ref: str,
+        file: File,
+        *,
+        repository: str = "",
+        snapshot_id: str = "",
+        not_after_ms: int = 0,
+    ) -> VolumeSnapshot:
+        """Write what a volume's backup command has printed, and return the snapshot that had it.
+
+        The snapshot is selected as in `restore_snapshot`, and the volume need not exist any more.
+        A path is created or replaced only if the download succeeds.
+
+        Raises:
+            NotFound: there is no such snapshot, or it has the volume's files.
+            StorageFull: the file's disk is full.
+        """
+        request = DownloadBackupOutputRequest(
+            volume=ref, repository=repository, snapshot_id=snapshot_id, not_after_ms=not_after_ms
+        )
+        chunks = self._connection.stream(lambda c: c.DownloadBackupOutput, request)
+        async with _output(file) as output, aclosing(chunks):
+            async for chunk in chunks:
+                if chunk.HasField("snapshot"):
+                    return chunk.snapshot
+                with _file_errors("write", file):
+                    await _in_thread(partial(_write_all, output, chunk.data))
+            raise Unavailable(f"the download for volume {ref!r} ended early", remedy="repeat it")
 
     async def restore_volume(
         self,
@@ -268,7 +299,7 @@ def _file_errors(verb: str, file: File) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        name = os.fspath(file) if isinstance(file, str | os.PathLike) else "the archive"
+        name = os.fspath(file) if isinstance(file, str | os.PathLike) else "the stream"
         message = f"cannot {verb} {name}: {error.strerror or error}"
         if error.errno in {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}:
             raise StorageFull(message, remedy="free space, or choose another disk") from error

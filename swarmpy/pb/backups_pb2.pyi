@@ -886,6 +886,62 @@ class ListVolumeSnapshotsResponse(_message.Message):
 Global___ListVolumeSnapshotsResponse: _TypeAlias = ListVolumeSnapshotsResponse  # noqa: Y015
 
 @_typing.final
+class DownloadBackupOutputRequest(_message.Message):
+    """Selects a snapshot as RestoreSnapshotRequest does."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_FIELD_NUMBER: _builtins.int
+    REPOSITORY_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_ID_FIELD_NUMBER: _builtins.int
+    NOT_AFTER_MS_FIELD_NUMBER: _builtins.int
+    volume: _builtins.str
+    """also the name of a volume that no longer exists"""
+    repository: _builtins.str
+    snapshot_id: _builtins.str
+    not_after_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        volume: _builtins.str = ...,
+        repository: _builtins.str = ...,
+        snapshot_id: _builtins.str = ...,
+        not_after_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["not_after_ms", b"not_after_ms", "repository", b"repository", "snapshot_id", b"snapshot_id", "volume", b"volume"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DownloadBackupOutputRequest: _TypeAlias = DownloadBackupOutputRequest  # noqa: Y015
+
+@_typing.final
+class BackupOutputChunk(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DATA_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_FIELD_NUMBER: _builtins.int
+    data: _builtins.bytes
+    @_builtins.property
+    def snapshot(self) -> Global___VolumeSnapshot:
+        """only in the last message; the data is incomplete without it"""
+
+    def __init__(
+        self,
+        *,
+        data: _builtins.bytes = ...,
+        snapshot: Global___VolumeSnapshot | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["snapshot", b"snapshot"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "snapshot", b"snapshot"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BackupOutputChunk: _TypeAlias = BackupOutputChunk  # noqa: Y015
+
+@_typing.final
 class SnapshotVolumeRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -449,6 +449,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsResponse.FromString,
                 _registered_method=True)
+        self.DownloadBackupOutput = channel.unary_stream(
+                '/swarmpy.v1.Control/DownloadBackupOutput',
+                request_serializer=swarmpy_dot_pb_dot_backups__pb2.DownloadBackupOutputRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_backups__pb2.BackupOutputChunk.FromString,
+                _registered_method=True)
         self.AddRepository = channel.unary_unary(
                 '/swarmpy.v1.Control/AddRepository',
                 request_serializer=swarmpy_dot_pb_dot_backups__pb2.AddRepositoryRequest.SerializeToString,
@@ -1207,6 +1212,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DownloadBackupOutput(self, request, context):
+        """Streams what a volume's backup command has printed.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def AddRepository(self, request, context):
         """Opens a restic repository, or creates it if the location has none, and stores its credentials.
         """
@@ -1950,6 +1962,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.ListVolumeSnapshots,
                     request_deserializer=swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsResponse.SerializeToString,
+            ),
+            'DownloadBackupOutput': grpc.unary_stream_rpc_method_handler(
+                    servicer.DownloadBackupOutput,
+                    request_deserializer=swarmpy_dot_pb_dot_backups__pb2.DownloadBackupOutputRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_backups__pb2.BackupOutputChunk.SerializeToString,
             ),
             'AddRepository': grpc.unary_unary_rpc_method_handler(
                     servicer.AddRepository,
@@ -4367,6 +4384,33 @@ class Control:
             '/swarmpy.v1.Control/ListVolumeSnapshots',
             swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsRequest.SerializeToString,
             swarmpy_dot_pb_dot_backups__pb2.ListVolumeSnapshotsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DownloadBackupOutput(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarmpy.v1.Control/DownloadBackupOutput',
+            swarmpy_dot_pb_dot_backups__pb2.DownloadBackupOutputRequest.SerializeToString,
+            swarmpy_dot_pb_dot_backups__pb2.BackupOutputChunk.FromString,
             options,
             channel_credentials,
             insecure,

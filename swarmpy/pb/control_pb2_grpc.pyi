@@ -146,6 +146,8 @@ class ControlStub:
     SnapshotVolume: _grpc.UnaryStreamMultiCallable[_backups_pb2.SnapshotVolumeRequest, _backups_pb2.BackupProgress]
     """Backs up a volume to a repository now. No task is restarted."""
     ListVolumeSnapshots: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ListVolumeSnapshotsRequest, _backups_pb2.ListVolumeSnapshotsResponse]
+    DownloadBackupOutput: _grpc.UnaryStreamMultiCallable[_backups_pb2.DownloadBackupOutputRequest, _backups_pb2.BackupOutputChunk]
+    """Streams what a volume's backup command has printed."""
     AddRepository: _grpc.UnaryUnaryMultiCallable[_backups_pb2.AddRepositoryRequest, _backups_pb2.AddRepositoryResponse]
     """Opens a restic repository, or creates it if the location has none, and stores its credentials."""
     ListRepositories: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ListRepositoriesRequest, _backups_pb2.ListRepositoriesResponse]
@@ -336,6 +338,8 @@ class ControlAsyncStub(ControlStub):
     SnapshotVolume: _aio.UnaryStreamMultiCallable[_backups_pb2.SnapshotVolumeRequest, _backups_pb2.BackupProgress]  # type: ignore[assignment]
     """Backs up a volume to a repository now. No task is restarted."""
     ListVolumeSnapshots: _aio.UnaryUnaryMultiCallable[_backups_pb2.ListVolumeSnapshotsRequest, _backups_pb2.ListVolumeSnapshotsResponse]  # type: ignore[assignment]
+    DownloadBackupOutput: _aio.UnaryStreamMultiCallable[_backups_pb2.DownloadBackupOutputRequest, _backups_pb2.BackupOutputChunk]  # type: ignore[assignment]
+    """Streams what a volume's backup command has printed."""
     AddRepository: _aio.UnaryUnaryMultiCallable[_backups_pb2.AddRepositoryRequest, _backups_pb2.AddRepositoryResponse]  # type: ignore[assignment]
     """Opens a restic repository, or creates it if the location has none, and stores its credentials."""
     ListRepositories: _aio.UnaryUnaryMultiCallable[_backups_pb2.ListRepositoriesRequest, _backups_pb2.ListRepositoriesResponse]  # type: ignore[assignment]
@@ -1003,6 +1007,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _backups_pb2.ListVolumeSnapshotsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.ListVolumeSnapshotsResponse, _abc.Awaitable[_backups_pb2.ListVolumeSnapshotsResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def DownloadBackupOutput(
+        self,
+        request: _backups_pb2.DownloadBackupOutputRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_backups_pb2.BackupOutputChunk], _abc.AsyncIterator[_backups_pb2.BackupOutputChunk]]:
+        """Streams what a volume's backup command has printed."""
 
     @_abc_1.abstractmethod
     def AddRepository(

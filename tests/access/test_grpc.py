@@ -155,6 +155,7 @@ EXPECTED = {
     **rows("edit", "CreateNetwork CreateVolume", lambda ns: {"spec": {"name": f"{ns}_new"}}),
     **rows("edit", "RemoveNetwork", named("network", "default")),
     **rows("edit", "RemoveVolume ReattachVolume BackupVolume RestoreVolume", named("volume", "db")),
+    **rows("edit", "DownloadBackupOutput", named("volume", "db")),
     **rows("edit", "SnapshotVolume RestoreSnapshot CancelVolumeRestore", named("volume", "db")),
     **rows("edit", "CreateLoadBalancer", balancer("new")),
     **rows("edit", "UpdateLoadBalancer", balancer("lb")),

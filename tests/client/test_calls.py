@@ -379,7 +379,7 @@ async def test_a_volume_archive_that_was_damaged_in_transit_is_not_saved(
 
 @calls(
     "AddRepository ListRepositories VerifyRepository SnapshotVolume ListVolumeSnapshots "
-    "RestoreSnapshot CancelVolumeRestore RemoveRepository"
+    "DownloadBackupOutput RestoreSnapshot CancelVolumeRestore RemoveRepository"
 )
 async def test_repositories(client: Client, swarm: ServedSwarm) -> None:
     await create_data(client, swarm)
@@ -390,6 +390,8 @@ async def test_repositories(client: Client, swarm: ServedSwarm) -> None:
     saved = await client.snapshot_volume("data")
     listed = (await client.volume_snapshots("data")).snapshots
     assert [item.id.startswith(saved.snapshot.id) for item in listed] == [True]
+    with pytest.raises(NotFound, match="has files"):
+        await client.download_backup_output("data", io.BytesIO())
     await client.remove_service("db")
     swarm.simulation.world.repositories["/backups"].transfer_s = 3600
     started = await client.restore_snapshot("data", wait=False, force=True)

@@ -66,6 +66,6 @@ def control_handlers(
         Dashboard(ctx),
         SingleSignOn(ctx),
         VolumeMoves(ctx),
-        VolumeRestores(ctx),
+        VolumeRestores(ctx, leader_state),
         Audit(ctx, transport),
     ]

@@ -78,6 +78,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "BackupVolumeRequest": "volume live",
         "RestoreSnapshotRequest": "volume repository snapshot_id not_after_ms into force",
         "CancelVolumeRestoreRequest": "volume",
+        "DownloadBackupOutputRequest": "volume repository snapshot_id not_after_ms",
         "SnapshotVolumeRequest": "volume repository",
         "RestoreVolumeFrame": "volume force data end cancel",
         "ExecRequest": "task_id container",

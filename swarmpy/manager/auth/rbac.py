@@ -214,9 +214,7 @@ def _for_restore_snapshot(view: View, request: Any) -> Iterator[AccessQuestion]:
     if not request.into:
         yield from _on_volume_data("restore")(view, request)
         return
-    for read in _for_list_snapshots(view, request):
-        read.verb, read.resource = "create", "persistentvolumeclaims/backup"
-        yield read
+    yield from _to_read_snapshot(view, request)
     if (row := volume_finder(view)(request.into)) is not None:
         yield permission_for(view, "create", "persistentvolumeclaims/restore", row)
         return
@@ -228,6 +226,12 @@ def _for_restore_snapshot(view: View, request: Any) -> Iterator[AccessQuestion]:
             namespace=create.namespace,
             name=create.name,
         )
+
+
+def _to_read_snapshot(view: View, request: Any) -> Iterator[AccessQuestion]:
+    for read in _for_list_snapshots(view, request):
+        read.verb, read.resource = "create", "persistentvolumeclaims/backup"
+        yield read
 
 
 def _for_list_snapshots(view: View, request: Any) -> Iterator[AccessQuestion]:
@@ -596,6 +600,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "BackupVolume": _on_volume_data("backup"),
     "RestoreSnapshot": _for_restore_snapshot,
     "CancelVolumeRestore": _on_volume_data("restore"),
+    "DownloadBackupOutput": _to_read_snapshot,
     "SnapshotVolume": _on_volume_data("backup"),
     "ListVolumeSnapshots": _for_list_snapshots,
     "RestoreVolume": _on_volume_data("restore"),

@@ -7,6 +7,9 @@ import re
 import grpc
 import pytest
 
+from swarmpy.core.storage.backups.snapshots import Snapshot
+from swarmpy.pb.backups_pb2 import BackupOutputChunk
+
 
 @pytest.fixture
 def volume_and_repository(run, tmp_path):
@@ -65,3 +68,52 @@ def test_a_lost_leader_is_named_as_the_cause(run, swarm, endpoint):
     endpoint.wrappers["SnapshotVolume"] = lose_the_connection
     result = run("volume", "backup", "data")
     assert (result.exit_code, "lost the leader during the backup" in result.stderr) == (1, True)
+
+
+@pytest.fixture
+def dumps(run, swarm, volume_and_repository):
+    """The volume's snapshots are: a with files, and b and c with the output of a command."""
+    del volume_and_repository
+    run("volume", "backup", "data")
+    stored = swarm.simulation.world.repositories["/backups"]
+    [made] = [item for item in stored.snapshots.values() if "volume" in item.tags]
+    del stored.snapshots[made.id]
+    for day, (key, content) in enumerate({"a": "files", "b": "output", "c": "output"}.items()):
+        tags = {**made.tags, "content": content}
+        stored.snapshots[key * 64] = Snapshot(key * 64, (day + 1) * 86_400_000, tags)
+        stored.files[key * 64] = {"output": f"rows of {key}".encode()}
+    return stored
+
+
+@pytest.mark.usefixtures("dumps")
+def test_the_output_of_a_backup_command_is_downloaded_by_the_printed_command(run, tmp_path):
+    restore, file = ("volume", "restore", "data"), tmp_path / "dump.sql"
+    refused = " ".join(run(*restore, "--into", "copy").stderr.split())
+    printed = re.search(r"swarmpy (volume restore .* --output) FILE", refused)[1]
+    assert run(*printed.split(), str(file)).exit_code == 0
+    assert (file.read_text(), file.stat().st_mode & 0o777) == ("rows of c", 0o600)
+    assert "copy" not in run("volume", "ls").stdout
+
+    assert run(*restore, "--output", "-", "--snapshot", "bb").stdout == "rows of b"
+    assert run(*restore, "--output", "-", "--at", "1970-01-03T12:00Z").stdout == "rows of b"
+    assert "has files" in run(*restore, "--output", "-", "--snapshot", "aa").stderr
+    run("service", "rm", "db")
+    assert run("volume", "rm", "data").exit_code == 0
+    assert run(*restore, "--output", "-").stdout == "rows of c"
+
+
+@pytest.mark.usefixtures("dumps")
+def test_an_interrupted_download_keeps_the_previous_file(run, endpoint, tmp_path):
+    async def break_off(_handler, _request, context):
+        await context.write(BackupOutputChunk(data=b"ro").SerializeToString())
+
+    (file := tmp_path / "dump.sql").write_text("previous")
+    endpoint.wrappers["DownloadBackupOutput"] = break_off
+    result = run("volume", "restore", "data", "--output", str(file))
+    assert (result.exit_code > 0, "ended early" in result.stderr) == (True, True)
+    assert (file.read_text(), list(tmp_path.glob("*.partial"))) == ("previous", [])
+
+
+@pytest.mark.parametrize("flags", [("",), ("f", "--force"), ("f", "--into", "x"), ("f", "a.tar")])
+def test_a_download_does_not_mix_with_a_restore(run, flags):
+    assert run("volume", "restore", "data", "--output", *flags).exit_code == 2

@@ -12,12 +12,18 @@ from typing import Annotated, BinaryIO, TextIO
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.commands.volume.snapshot_restore import RestoreFlags, restore_from_repository
+from swarmpy.cli.commands.volume.snapshot_restore import (
+    RestoreFlags,
+    parse_at,
+    restore_from_repository,
+)
 from swarmpy.cli.commands.volume.snapshots import back_up_to_repository
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import format_size
 from swarmpy.client.volume_archives import ArchiveProgress, OnProgress
+from swarmpy.core.model.events import format_utc_time
+from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.volume_archive_pb2 import VolumeArchiveSummary
 
@@ -92,6 +98,9 @@ def restore(
     replaced only after all of it has been verified. The tasks that use the volume are stopped for
     that and started again.
     """
+    if file is None and flags.output is not None:
+        _download_output(volume, flags.output, flags)
+        return
     if file is None:
         restore_from_repository(volume, flags)
         return
@@ -102,6 +111,30 @@ def restore(
     with _terminable(), SyncClient.connect() as client, _progress() as report:
         summary = client.restore_volume(volume, source, force=force, node=node, on_progress=report)
     _print_summary(summary, f"restored volume {summary.volume} on {summary.hostname}", sys.stdout)
+
+
+def _download_output(volume: str, file: str, flags: RestoreFlags) -> None:
+    if flags.force or flags.node or flags.into or flags.cancel:
+        raise InvalidInput(
+            "only --repository, --snapshot and --at can be combined with --output",
+            remedy="omit the other flags: a download does not change the volume",
+        )
+    if not file:
+        raise InvalidInput("--output is empty", remedy="name a file, or - for stdout")
+    not_after_ms = parse_at(flags.at)
+    target = _standard_stream(sys.stdout, "write a backup to") if file == "-" else file
+    with _terminable(), SyncClient.connect() as client:
+        snapshot = client.download_backup_output(
+            volume,
+            target,
+            repository=flags.repository,
+            snapshot_id=flags.snapshot,
+            not_after_ms=not_after_ms,
+        )
+    render.note(
+        f"✔ wrote the output in snapshot {snapshot.id[:SHORT_ID_LENGTH]} of "
+        f"{format_utc_time(snapshot.at_ms)} to {'stdout' if file == '-' else file}"
+    )
 
 
 def _standard_stream(stream: TextIO, action: str) -> BinaryIO:

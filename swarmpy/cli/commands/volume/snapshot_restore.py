@@ -61,12 +61,26 @@ class RestoreFlags:
     cancel: Annotated[
         bool, typer.Option("--cancel", help="Cancel the volume's restore from a repository.")
     ] = False
+    output: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE",
+            help="Download the output of the volume's backup command, and leave the volume as it "
+            "is; - for stdout.",
+        ),
+    ] = None
+
+
+def parse_at(text: str) -> int:
+    """Return the time of `--at` in milliseconds, or 0 if it is not given."""
+    not_after_ms = time.past_ms(text) if text else 0
+    if text and not_after_ms <= 0:
+        raise typer.BadParameter(f"invalid time {text!r}: it is before 1970")
+    return not_after_ms
 
 
 def restore_from_repository(volume: str, flags: RestoreFlags) -> None:
-    not_after_ms = time.past_ms(flags.at) if flags.at else 0
-    if flags.at and not_after_ms <= 0:
-        raise typer.BadParameter(f"invalid time {flags.at!r}: it is before 1970")
+    not_after_ms = parse_at(flags.at)
     with SyncClient.connect() as client:
         if flags.cancel:
             name = client.cancel_volume_restore(volume).spec.name

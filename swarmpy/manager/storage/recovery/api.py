@@ -1,12 +1,15 @@
-"""Handlers that start and cancel restores of volumes from repositories."""
+"""Handlers that start and cancel restores from repositories, and download a command's output."""
 
 from __future__ import annotations
 
 import asyncio
 import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import aclosing, contextmanager
 from typing import Final
 
 from swarmpy.core.storage.backups.repositories import repository_for
+from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, volume_snapshot
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
@@ -14,9 +17,19 @@ from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.server import Send
 from swarmpy.manager.storage.backups.api import not_retried, snapshot_selector
+from swarmpy.manager.storage.volumes.archives import stall_timeout
 from swarmpy.manager.storage.volumes.controllers import cluster_state
-from swarmpy.pb.backups_pb2 import CancelVolumeRestoreRequest, RestoreSnapshotRequest, VolumeRestore
+from swarmpy.pb.backups_pb2 import (
+    BackupOutputChunk,
+    CancelVolumeRestoreRequest,
+    DownloadBackupOutputRequest,
+    Repository,
+    RestoreSnapshotRequest,
+    VolumeRestore,
+)
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.store.transaction import Transaction
@@ -26,11 +39,38 @@ MAX_TIME_MS: Final = 253_402_300_799_000
 """The end of the year 9999."""
 LOOKUP_S: Final = 20.0
 """If a repository takes longer to list its snapshots, the restore starts without that check."""
+CONCURRENT_DOWNLOADS: Final = 2
+"""Each download is a restic process on the leader."""
 
 
 class VolumeRestores:
-    def __init__(self, ctx: ManagerContext) -> None:
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
         self._ctx = ctx
+        self._leader_state = leader_state
+        self._downloads = asyncio.Semaphore(CONCURRENT_DOWNLOADS)
+
+    async def download_backup_output(
+        self, request: DownloadBackupOutputRequest, send: Send
+    ) -> None:
+        """Send the output in the snapshot that a restore would choose. It needs no other node."""
+        from swarmpy.core.storage.recovery.volume_restore import choose_snapshot  # noqa: PLC0415  seldom used
+
+        _validate(request)
+        view, engine = await self._ctx.read(), self._ctx.backup_engine()
+        source, selector = snapshot_selector(view, request.volume)
+        repository = repository_for(source, view.repositories, request.repository)
+        wanted = Volume(restore=_selection(request, repository, selector))
+        # A prune would remove the files that restic is about to read.
+        async with self._downloads, self._leader_state().backups.locks[repository.id].shared():
+            with not_retried(), _as_plain_not_found():
+                found = await engine.snapshots(repository.access, selector)
+                snapshot = choose_snapshot(found, wanted, view.cluster.id, is_output=True)
+                chunks = engine.dump(repository.access, snapshot.id, OUTPUT_FILE)
+                async with aclosing(chunks):
+                    async for data in chunks:
+                        async with stall_timeout():
+                            await send(BackupOutputChunk(data=data))
+        await send(BackupOutputChunk(snapshot=volume_snapshot(snapshot, repository.name)))
 
     async def restore_snapshot(self, request: RestoreSnapshotRequest) -> Volume:
         """Start a restore, which the leader continues. The result has it in `restore`.
@@ -52,18 +92,10 @@ class VolumeRestores:
             repository = repository_for(source, view.repositories, request.repository)
             row = self._target(tx, request)
             check_available(row, replaces_restore=bool(row.restore.error))
-            restore = VolumeRestore(
-                id=ctx.ids.new_id(),
-                repository=repository.name,
-                owner_id=repository.owner_id,
-                namespace=selector.get("namespace", ""),
-                source=selector["volume"],
-                snapshot_id=request.snapshot_id,
-                not_after_ms=request.not_after_ms,
-                force=request.force,
-                has_requested_node=bool(request.node),
-                created_volume=row.id not in view.volumes,
-            )
+            restore = _selection(request, repository, selector)
+            restore.id, restore.force = ctx.ids.new_id(), request.force
+            restore.has_requested_node = bool(request.node)
+            restore.created_volume = row.id not in view.volumes
             with tx.volumes.edit(row.id) as volume:
                 volume.restore.CopyFrom(restore)
                 requested = find_node(view, request.node) if request.node else None
@@ -80,10 +112,8 @@ class VolumeRestores:
         from swarmpy.manager.storage.recovery.restores import find_snapshot  # noqa: PLC0415  seldom used
 
         async def look_up() -> None:
-            try:
+            with _as_plain_not_found():
                 await find_snapshot(self._ctx, row)
-            except NotFound as error:  # clients do not know its subclass NoSnapshot
-                raise NotFound(error.message, remedy=error.remedy) from error
 
         with not_retried():
             async with raising_first_error() as group:
@@ -139,7 +169,32 @@ class VolumeRestores:
         return await self._ctx.write(decide)
 
 
-def _validate(request: RestoreSnapshotRequest) -> None:
+def _selection(
+    request: RestoreSnapshotRequest | DownloadBackupOutputRequest,
+    repository: Repository,
+    selector: Mapping[str, str],
+) -> VolumeRestore:
+    """Return the fields of a restore that choose its snapshot."""
+    return VolumeRestore(
+        repository=repository.name,
+        owner_id=repository.owner_id,
+        namespace=selector.get("namespace", ""),
+        source=selector["volume"],
+        snapshot_id=request.snapshot_id,
+        not_after_ms=request.not_after_ms,
+    )
+
+
+@contextmanager
+def _as_plain_not_found() -> Iterator[None]:
+    """Clients do not know the subclass NoSnapshot."""
+    try:
+        yield
+    except NotFound as error:
+        raise NotFound(error.message, remedy=error.remedy) from error
+
+
+def _validate(request: RestoreSnapshotRequest | DownloadBackupOutputRequest) -> None:
     if request.snapshot_id and request.not_after_ms:
         raise InvalidInput("a restore takes a time or a snapshot id, not both")
     if not 0 <= request.not_after_ms <= MAX_TIME_MS:

@@ -115,7 +115,7 @@ class _Upload:
         await send(VolumeArchiveEvent(phase=VOLUME_ARCHIVE_PHASE_COPYING))
         self._is_running, size = True, 0
         while True:
-            async with _stall_timeout():
+            async with stall_timeout():
                 frame = await self._next()
             if frame.cancel:
                 raise InvalidInput("the client cancelled the restore")
@@ -175,7 +175,7 @@ class _Session:
             if not following:
                 # The last frame has the checksum. Without it, an invalid copy cannot be restored.
                 await self._hold.check()
-            async with _stall_timeout():
+            async with stall_timeout():
                 await self._send(VolumeArchiveEvent(data=data))
             self.summary.archive_bytes += len(data)
             data = following
@@ -240,7 +240,7 @@ class _Session:
 
 
 @asynccontextmanager
-async def _stall_timeout() -> AsyncIterator[None]:
+async def stall_timeout() -> AsyncIterator[None]:
     try:
         async with asyncio.timeout(CLIENT_STALL_S):
             yield
