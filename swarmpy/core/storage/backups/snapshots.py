@@ -23,7 +23,8 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, unquote
 
-from swarmpy.pb.backups_pb2 import Repository, VolumeSnapshot
+from swarmpy.errors import NotFound
+from swarmpy.pb.backups_pb2 import Repository, VolumeRestore, VolumeSnapshot
 from swarmpy.pb.objects_pb2 import Volume
 
 FORMAT_TAG: Final[Mapping[str, str]] = {"swarmpy": "1"}
@@ -85,4 +86,25 @@ def volume_snapshot(snapshot: Snapshot, repository: str) -> VolumeSnapshot:
         is_empty=EMPTY_TAG in tags,
         owner_id=tags.get("owner", ""),
         is_manual=tags.get("trigger") == "manual",
+    )
+
+
+def content_error(
+    snapshot: Snapshot, restore: VolumeRestore, *, is_output: bool
+) -> NotFound | None:
+    """Return the error if a snapshot has a command's output instead of files, or the reverse."""
+    if volume_snapshot(snapshot, "").is_output == is_output:
+        return None
+    short_id, source = snapshot.id[:SHORT_ID_LENGTH], restore.source
+    arguments = f"{source} --repository {restore.repository}"
+    if is_output:
+        return NotFound(
+            f"snapshot {short_id} of volume {source} has files, and no output of a backup command",
+            remedy="restore it with --into instead, or choose another with --snapshot: "
+            f"swarmpy volume snapshots {arguments}",
+        )
+    return NotFound(
+        f"snapshot {short_id} of volume {source} has the output of its backup command and no files "
+        f"(get it with: swarmpy volume restore {arguments} --snapshot {short_id} --output FILE)",
+        remedy="load that output with the application's own tool, such as psql",
     )

@@ -8,7 +8,7 @@ from typing import Final
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import is_per_node
-from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, SHORT_ID_LENGTH, Snapshot
+from swarmpy.core.storage.backups.snapshots import Snapshot, content_error
 from swarmpy.core.storage.volumes.archive_node import restore_node
 from swarmpy.core.storage.volumes.move_plan import (
     ClusterState,
@@ -27,11 +27,13 @@ class NoSnapshot(NotFound):
     """The repository has no snapshot from which the volume's files can be restored."""
 
 
-def choose_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) -> Snapshot:
+def choose_snapshot(
+    snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str, *, is_output: bool = False
+) -> Snapshot:
     """Return the snapshot for `volume.restore`. `snapshots` have its source's name, oldest first.
 
     Raises:
-        NoSnapshot: none matches, or the newest has the output of a command.
+        NoSnapshot: none matches, or it has a command's output instead of files, or the reverse.
         Ambiguous: the id matches several, or only several other swarms have snapshots.
     """
     restore = volume.restore
@@ -52,13 +54,8 @@ def choose_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str
             f"repository {restore.repository} has no {_wanted(restore)} of volume {restore.source}",
             remedy=listing,
         )
-    if found[-1].tags.get("content") == "output":
-        short_id = found[-1].id[:SHORT_ID_LENGTH]
-        raise NoSnapshot(
-            f"snapshot {short_id} of volume {restore.source} has the output of its backup command "
-            f"and no files (get it with: restic dump {short_id} {OUTPUT_FILE})",
-            remedy="load that output with the application's own tool, such as psql",
-        )
+    if error := content_error(found[-1], restore, is_output=is_output):
+        raise NoSnapshot(error.message, remedy=error.remedy)
     return found[-1]
 
 
