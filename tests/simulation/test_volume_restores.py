@@ -13,10 +13,18 @@ from swarmpy.core.storage.recovery.state_snapshots import (
     image_id,
     key_id,
 )
-from swarmpy.errors import Ambiguous, NotFound, PermissionDenied, Unavailable
+from swarmpy.errors import Ambiguous, NotFound, PermissionDenied, StorageFull, Unavailable
 from swarmpy.pb import backups_pb2 as pb
+from swarmpy.pb.control_pb2 import (
+    CreateServiceRequest,
+    CreateVolumeRequest,
+    GetVolumeRequest,
+    ListVolumesRequest,
+)
+from swarmpy.pb.specs_pb2 import MOUNT_TYPE_VOLUME
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO
 from swarmpy.security.backup_file import EncryptedBackup
+from swarmpy.testing.builders import service_spec
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_backups import BackupSite
@@ -97,6 +105,59 @@ def test_a_restore_without_a_snapshot_creates_no_volume():
         with pytest.raises(NotFound, match="has no snapshot up to 1970"):
             await restore(site, into="copy", not_after_ms=1)
         assert not site.view.volumes.by("name", "copy")
+
+    simulate(scenario)
+
+
+async def listed_names(site):
+    listed = await site.call("ListVolumes", ListVolumesRequest())
+    return [item.volume.spec.name for item in listed.volumes]
+
+
+async def begin_restore_into_copy(site):
+    site.bucket.transfer_s = 2
+    await restore(site, then_s=1, into="copy")
+    return site.view.volumes.resolve("copy").id
+
+
+@pytest.mark.parametrize("error", [None, StorageFull("disk full"), Unavailable("no route")])
+def test_a_failed_or_cancelled_restore_removes_the_volume_that_it_created(error):
+    async def scenario(site):
+        key, site.bucket.error = await begin_restore_into_copy(site), error
+        if error is None:
+            await site.call("CancelVolumeRestore", pb.CancelVolumeRestoreRequest(volume="copy"))
+        await site.swarm.run_for(10)
+        assert await listed_names(site) == ["data"]
+        followed = await site.call("GetVolume", GetVolumeRequest(volume=key))
+        assert (error.message if error else "cancelled") in followed.volume.last_restore.error
+
+        site.bucket.error = None
+        await restore(site, into="copy")
+        assert (key in site.view.volumes, await listed_names(site)) == (False, ["data", "copy"])
+
+    simulate(scenario)
+
+
+def test_a_failed_restore_keeps_a_volume_that_existed_before():
+    async def scenario(site):
+        await site.call("CreateVolume", CreateVolumeRequest(spec={"name": "copy"}))
+        key, site.bucket.error = await begin_restore_into_copy(site), StorageFull("disk full")
+        await site.swarm.run_for(20)
+        row = site.view.volumes.get(key)
+        assert (row.last_restore.error, row.removing, row.missing) == ("disk full", False, "")
+
+    simulate(scenario)
+
+
+def test_a_service_that_awaits_a_failed_restore_does_not_start_empty():
+    async def scenario(site):
+        key, spec = await begin_restore_into_copy(site), service_spec("reader")
+        spec.task.containers[0].mounts.add(type=MOUNT_TYPE_VOLUME, source="copy", target="/data")
+        await site.call("CreateService", CreateServiceRequest(spec=spec))
+        site.bucket.error = StorageFull("disk full")
+        await site.swarm.run_for(20)
+        assert "disk full" in site.view.volumes.get(key).missing
+        assert [task.node_id for task in site.view.tasks if task.service_name == "reader"] == [""]
 
     simulate(scenario)
 

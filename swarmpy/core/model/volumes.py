@@ -181,6 +181,15 @@ def is_held(volume: Volume) -> bool:
     return volume.HasField("hold") and not volume.hold.live
 
 
+def is_discarded(volume: Volume) -> bool:
+    """Return whether a failed restore has removed the volume that it had created.
+
+    The row stays for a moment, unlisted, because clients read the restore's error from it.
+    """
+    last = volume.last_restore
+    return volume.removing and last.created_volume and bool(last.error) and not volume.node_ids
+
+
 def is_moving(volume: Volume) -> bool:
     """Return whether the volume has a move that has not finished (core/storage/volumes/move.py)."""
     return is_before_switch(volume.move) or volume.move.phase == MOVE_PHASE_STARTING

@@ -10,6 +10,7 @@ from typing import Final
 
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.volumes import is_discarded
 from swarmpy.core.storage.backups import transfers as kinds
 from swarmpy.core.storage.backups.repositories import (
     find_repository,
@@ -279,7 +280,9 @@ def snapshot_selector(view: View, reference: str) -> tuple[Volume, dict[str, str
     """Return a volume, which is empty if it does not exist, and the tags of its snapshots."""
     namespaces = Namespaces(view)
     try:
-        volume = find_volume(view, reference)
+        if is_discarded(volume := find_volume(view, reference)):
+            reference = volume.spec.name
+            raise NotFound.named("volume", reference)
     except NotFound:
         if not re.fullmatch(r"[\w.-]+", reference):
             raise

@@ -22,6 +22,7 @@ from swarmpy.manager.server import Send
 from swarmpy.manager.storage.backups.api import not_retried, snapshot_selector
 from swarmpy.manager.storage.volumes.archives import stall_timeout
 from swarmpy.manager.storage.volumes.controllers import cluster_state
+from swarmpy.manager.storage.volumes.restored import record_not_restored
 from swarmpy.pb.backups_pb2 import (
     BackupOutputChunk,
     CancelVolumeRestoreRequest,
@@ -95,7 +96,7 @@ class VolumeRestores:
             restore = _selection(request, repository, selector)
             restore.id, restore.force = ctx.ids.new_id(), request.force
             restore.has_requested_node = bool(request.node)
-            restore.created_volume = row.id not in view.volumes
+            restore.created_volume = row.id not in view.volumes or row.restore.created_volume
             with tx.volumes.edit(row.id) as volume:
                 volume.restore.CopyFrom(restore)
                 requested = find_node(view, request.node) if request.node else None
@@ -140,7 +141,7 @@ class VolumeRestores:
         return tx.volumes.create(volume)
 
     async def cancel_volume_restore(self, request: CancelVolumeRestoreRequest) -> Volume:
-        """End a restore. The volume keeps the data that it has.
+        """End a restore. The volume keeps the data that it has; one that it created is removed.
 
         Raises:
             WrongState: it has no restore.
@@ -162,7 +163,7 @@ class VolumeRestores:
                 last.error, last.remedy, last.error_class = "the restore was cancelled", "", ""
                 last.finished_at_ms = self._ctx.now_ms
                 if row.restore.created_volume:
-                    volume.missing = f"it was not restored: {last.error}"
+                    record_not_restored(tx.view, volume, last.error)
                 volume.ClearField("restore")
                 return volume
 

@@ -1,4 +1,4 @@
-"""Records that a node has replaced a volume's data, from an archive or a repository."""
+"""Records the effect of a restore on its volume, from an archive or a repository."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from swarmpy.core.model.volumes import is_per_node
 from swarmpy.core.storage.volumes.reattach import reattach
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.storage.users import workloads_mounting
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 
 def record_restored(
@@ -29,3 +31,18 @@ def record_restored(
         actions = reattach(row, node, tx.view.nodes.by_id(), tasks, ctx.now_ms)
         apply_actions(tx, actions, ctx.ids, ctx.now_ms)
     apply_actions(tx, [SetVolumeIdentity(row.id, identity)], ctx.ids, ctx.now_ms)
+
+
+def record_not_restored(view: View, volume: Volume, reason: str) -> None:
+    """Remove a volume that its failed `restore` has created. No node deletes anything for that.
+
+    One that may have data, or that a stack or a workload has come to use, stays as missing: tasks
+    would otherwise start on a new, empty one.
+    """
+    restore = volume.restore
+    is_declared = bool(volume.stack_id) and not volume.standalone
+    is_needed = volume.node_ids or restore.is_committing or is_declared
+    if restore.created_volume and not (is_needed or workloads_mounting(view, volume)):
+        volume.removing = True
+    elif restore.created_volume or restore.is_automatic:
+        volume.missing = f"it was not restored: {reason}"
