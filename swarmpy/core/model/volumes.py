@@ -60,6 +60,7 @@ VolumeLookup: TypeAlias = Callable[[str], Volume | None]
 """Looks up a volume by name, ignoring volumes that are being removed."""
 EXTERNAL_IDENTITY = "external:"
 """Starts the identity of a volume that the swarm did not create, and that `volume rm` keeps."""
+DISCARDED_VOLUME_MS = 15_000
 ANY_IDENTITY: Final = "any"
 """`Volume.identity` of data that must exist, but whose identity is unknown."""
 GENERATED_NAME: Final = re.compile(r"[0-9a-f]{64}")
@@ -184,7 +185,7 @@ def is_held(volume: Volume) -> bool:
 def is_discarded(volume: Volume) -> bool:
     """Return whether a failed restore has removed the volume that it had created.
 
-    The row stays for a moment, unlisted, because clients read the restore's error from it.
+    The row stays for DISCARDED_VOLUME_MS, unlisted, because clients read the error from it.
     """
     last = volume.last_restore
     return volume.removing and last.created_volume and bool(last.error) and not volume.node_ids

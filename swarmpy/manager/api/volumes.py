@@ -12,6 +12,7 @@ from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.model.volumes import (
     is_before_switch,
     is_derived,
+    is_discarded,
     is_slot_volume,
     mounted_volumes,
     with_template_changes,
@@ -98,6 +99,7 @@ class Volumes:
         """Return the volumes that match every filter, with their users."""
         view = await self._ctx.read()
         rows = [row for row in view.volumes if request.host_paths or not row.HasField("host_path")]
+        rows = [row for row in rows if not is_discarded(row)]
         if request.stack:
             stack_id = view.stacks.resolve(request.stack).id
             rows = [row for row in rows if row.stack_id == stack_id]

@@ -11,6 +11,7 @@ from typing import ClassVar
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import has_node, has_released_slot
+from swarmpy.core.model.volumes import DISCARDED_VOLUME_MS, is_discarded
 from swarmpy.core.orchestrator.reaper import reap, reap_stack, reap_volume
 from swarmpy.core.stack.objects import KINDS
 from swarmpy.core.storage.volumes.reattach import owner_id, reconcile, stop_waiting
@@ -119,6 +120,9 @@ class VolumeController(Controller):
         volume = view.volumes.find(key)
         if volume is None:
             return NO_ACTION
+        due_ms = volume.last_restore.finished_at_ms + DISCARDED_VOLUME_MS
+        if is_discarded(volume) and now_ms < due_ms:
+            return Decision(requeue_at_ms=due_ms)
         service = view.services.find(volume.service_id)
         tasks = view.tasks.by("service_id", volume.service_id) if volume.service_id else []
         removal = reap_volume(volume, view.nodes.by_id(), service, tasks)

@@ -33,7 +33,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.manager.storage.volumes.holds import Hold, hold_volume
-from swarmpy.manager.storage.volumes.restored import record_restored
+from swarmpy.manager.storage.volumes.restored import record_not_restored, record_restored
 from swarmpy.pb.backups_pb2 import SnapshotSource
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.volume_archive_pb2 import VolumeArchiveStart
@@ -189,8 +189,7 @@ class RestoreJob:
                 if restore.is_automatic and not row.node_ids:  # no task had used it
                     volume.ClearField("restore")
                     return
-                if restore.is_automatic or restore.created_volume:
-                    volume.missing = f"it was not restored: {error.message}"
+                record_not_restored(tx.view, volume, error.message)
                 _finish(volume, self._ctx.now_ms)
             event = volume_event(row, "VolumeRestoreFailed", error.message, warning=True)
             apply_actions(tx, [event], self._ctx.ids, self._ctx.now_ms)
