@@ -54,7 +54,7 @@ class VolumeRestores:
         self, request: DownloadBackupOutputRequest, send: Send
     ) -> None:
         """Send the output in the snapshot that a restore would choose. It needs no other node."""
-        from swarmpy.core.storage.recovery.volume_restore import choose_snapshot  # noqa: PLC0415  seldom used
+        from swarmpy.manager.storage.recovery.restores import find_snapshot  # noqa: PLC0415  seldom used
 
         _validate(request)
         view, engine = await self._ctx.read(), self._ctx.backup_engine()
@@ -64,8 +64,7 @@ class VolumeRestores:
         # A prune would remove the files that restic is about to read.
         async with self._downloads, self._leader_state().backups.locks[repository.id].shared():
             with not_retried(), _as_plain_not_found():
-                found = await engine.snapshots(repository.access, selector)
-                snapshot = choose_snapshot(found, wanted, view.cluster.id, is_output=True)
+                snapshot = await find_snapshot(self._ctx, wanted, is_output=True)
                 chunks = engine.dump(repository.access, snapshot.id, OUTPUT_FILE)
                 async with aclosing(chunks):
                     async for data in chunks:

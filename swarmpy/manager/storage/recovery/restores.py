@@ -210,13 +210,13 @@ class RestoreJob:
         return row
 
 
-async def find_snapshot(ctx: ManagerContext, row: Volume) -> Snapshot:
+async def find_snapshot(ctx: ManagerContext, row: Volume, *, is_output: bool = False) -> Snapshot:
     """Return the snapshot for `row.restore`. Raises as `choose_snapshot`."""
     access = find_repository(ctx.store.view.repositories, row.restore.repository).access
     selector = volume_selector(row.restore.namespace, row.restore.source)
     selector = {key: value for key, value in selector.items() if value}  # as in a listing
     snapshots = await ctx.backup_engine().snapshots(access, selector)
-    return choose_snapshot(snapshots, row, ctx.store.view.cluster.id)
+    return choose_snapshot(snapshots, row, ctx.store.view.cluster.id, is_output=is_output)
 
 
 def _clear_error(volume: Volume) -> None:
