@@ -8,7 +8,8 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
-from swarmpy.cli.flags.parse import read_input_file, variables
+from swarmpy.cli.flags.credentials import read_credentials
+from swarmpy.cli.flags.parse import read_input_file
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
@@ -49,7 +50,7 @@ EnvFileOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="FILE",
-        help="File with the storage's credentials, as NAME=VALUE lines, such as "
+        help="File with the storage's credentials, as NAME=VALUE lines for a shell, such as "
         "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
     ),
 ]
@@ -119,7 +120,8 @@ def add(  # noqa: PLR0913, PLR0917
 
     Nothing is stored unless it can be opened. Repeat the command to change its credentials.
     """
-    password, environment = read_password(password_file), variables(env or (), env_file or ())
+    password = read_password(password_file)
+    environment = read_credentials(env or (), env_file or ())
     with SyncClient.connect() as client:
         added = client.add_repository(
             name,
