@@ -23,8 +23,8 @@ from swarmpy.cli.commands.volume.snapshot_restore import (
     describe_step,
 )
 from swarmpy.cli.flags.base import with_flags
+from swarmpy.cli.flags.credentials import read_credentials
 from swarmpy.cli.flags.node import NodeFlags
-from swarmpy.cli.flags.parse import variables
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.prompts import prompt_secret
@@ -96,7 +96,7 @@ def restore(  # noqa: PLR0913, PLR0917
     access = RepositoryAccess(
         location=repository,
         password=read_password(password_file) if password_file else "the recovery key",
-        environment=variables(env or (), env_file or ()),
+        environment=read_credentials(env or (), env_file or ()),
     )
     validate_repository("restored", access, node_credentials=node_credentials)
     if not password_file:
