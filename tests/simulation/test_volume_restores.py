@@ -21,8 +21,9 @@ from swarmpy.pb.control_pb2 import (
     GetVolumeRequest,
     ListVolumesRequest,
 )
-from swarmpy.pb.specs_pb2 import MOUNT_TYPE_VOLUME
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
 from swarmpy.security.backup_file import EncryptedBackup
 from swarmpy.testing.builders import service_spec
 from swarmpy.testing.simulation import Swarm
@@ -140,7 +141,8 @@ def test_a_failed_or_cancelled_restore_removes_the_volume_that_it_created(error)
 
 def test_a_failed_restore_keeps_a_volume_that_existed_before():
     async def scenario(site):
-        await site.call("CreateVolume", CreateVolumeRequest(spec={"name": "copy"}))
+        spec = {"name": "copy", "scope": VOLUME_SCOPE_PINNED}
+        await site.call("CreateVolume", CreateVolumeRequest(spec=spec))
         key, site.bucket.error = await begin_restore_into_copy(site), StorageFull("disk full")
         await site.swarm.run_for(20)
         row = site.view.volumes.get(key)

@@ -60,7 +60,7 @@ VolumeLookup: TypeAlias = Callable[[str], Volume | None]
 """Looks up a volume by name, ignoring volumes that are being removed."""
 EXTERNAL_IDENTITY = "external:"
 """Starts the identity of a volume that the swarm did not create, and that `volume rm` keeps."""
-DISCARDED_VOLUME_MS = 15_000
+DISCARDED_VOLUME_MS: Final = 15_000
 ANY_IDENTITY: Final = "any"
 """`Volume.identity` of data that must exist, but whose identity is unknown."""
 GENERATED_NAME: Final = re.compile(r"[0-9a-f]{64}")

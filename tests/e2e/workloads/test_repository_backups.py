@@ -122,6 +122,25 @@ def test_the_output_of_a_command_is_saved_on_schedule_and_old_snapshots_expire(s
     site.swarm.must("volume", "backup", "t_dump")
     output = site.restic("dump", "latest", "--tag", "volume=t_dump,trigger=manual", "/output")
     assert len(output) == 20_000_000
+    site.swarm.must("volume", "restore", "t_dump", "--output", str(site.directory / "dump"))
+    assert (site.directory / "dump").read_bytes() == output
+
+
+def test_a_restore_from_a_damaged_repository_leaves_no_volume_and_no_file(site, tmp_path):
+    site.add("damaged", location=tmp_path / "repository", flags=["--state-schedule", "off"])
+    for volume in ("t_data", "t_dump"):
+        site.swarm.must("volume", "backup", volume, "--repository", "damaged")
+    for pack in tmp_path.glob("repository/data/*/*"):
+        if (size := pack.stat().st_size) > 1 << 20:
+            pack.write_bytes(bytes(size))
+    for arguments in (("t_data", "--into", "t_copy"), ("t_dump", "--output", f"{tmp_path}/dump")):
+        result = site.swarm.run("volume", "restore", *arguments, "--repository", "damaged")
+        assert (result.returncode, "damaged" in result.stderr) == (1, True), result.stderr
+        print(result.stderr)
+    assert "t_copy" not in site.swarm.must("volume", "ls") + site.swarm.run("status").stdout
+    assert "t_copy" not in subprocess.check_output(["docker", "volume", "ls"], text=True)
+    assert [path.name for path in tmp_path.iterdir()] == ["repository"]
+    site.swarm.must("repository", "rm", "damaged")
 
 
 def test_a_failed_command_leaves_no_snapshot_and_is_a_problem(site):

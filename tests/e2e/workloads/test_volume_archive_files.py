@@ -75,7 +75,7 @@ def test_a_failed_read_cancels_the_restore(client):
                 return data
             raise OSError(5, "Input/output error")
 
-    with pytest.raises(InvalidInput, match="cannot read the archive: Input/output error"):
+    with pytest.raises(InvalidInput, match="cannot read the stream: Input/output error"):
         client.restore_volume("data", Failing(plain_tar({"other": b""})), force=True)
 
 
@@ -90,7 +90,7 @@ def test_a_closed_pipe_fails_the_backup(swarm):
     with start(swarm, "volume", "backup", "data", "-", stdout=subprocess.PIPE) as backup:
         backup.stdout.read(512)
         backup.stdout.close()
-        assert backup.stderr.readline() == b"error: cannot write the archive: Broken pipe\n"
+        assert backup.stderr.readline() == b"error: cannot write the stream: Broken pipe\n"
     assert backup.returncode == 1
 
 
