@@ -90,6 +90,7 @@ def _value(text: str, start: int, known: Mapping[str, str], where: str) -> tuple
             remedy="export the variable in your shell, and pass its name with --env",
         )
     is_literal = not _END.match(text, start + len(word))
+    has_dollar = False
 
     def replace(match: re.Match[str]) -> str:
         nonlocal has_dollar
@@ -107,7 +108,6 @@ def _value(text: str, start: int, known: Mapping[str, str], where: str) -> tuple
             return part[1].strip("\n")
         return known.get("HOME", "~") if part == "~" else part[1:-1]
 
-    has_dollar = False
     value = literal if is_literal else _UNQUOTED.sub(replace, word)
     if is_literal or has_dollar:
         warn(f"{where} is taken literally; put it in single quotes for a shell to read the same")

@@ -95,7 +95,8 @@ class VolumeRestores:
             restore = _selection(request, repository, selector)
             restore.id, restore.force = ctx.ids.new_id(), request.force
             restore.has_requested_node = bool(request.node)
-            restore.created_volume = row.id not in view.volumes or row.restore.created_volume
+            is_still_new = row.restore.created_volume and not row.restore.is_committing
+            restore.created_volume = row.id not in view.volumes or is_still_new
             with tx.volumes.edit(row.id) as volume:
                 volume.restore.CopyFrom(restore)
                 requested = find_node(view, request.node) if request.node else None
