@@ -20,18 +20,18 @@ from swarmpy.errors import InvalidInput
 
 _NAME: Final = r"[A-Za-z_][A-Za-z0-9_]*+"
 _BLANK: Final = r"[^\S\n]"
-_SKIPPED: Final = re.compile(r"(?:\s|;|\\\n|#.*|set [-+].*)*+")
+_SKIPPED: Final = re.compile(r"(?:\s|;|\\\n|#.*|set [-+].*)*")
 _START: Final = re.compile(rf"(?:export{_BLANK}++)?({_NAME})(?:{_BLANK}*+(=)(?:{_BLANK}++(?!#))?)?")
-_QUOTED: Final = r"""'[^']*+'|"(?:[^"\\]|\\[\s\S])*+\""""
+_QUOTED: Final = r"""'[^']*+'|"(?:[^"\\]|\\[\s\S])*\""""
 _WORD: Final = re.compile(
-    rf"""(?:{_QUOTED})?(?:[^\s'"\\;&|<>()]|\\[^\w\n]|'[^'\n]*+'|"[^"\n]*+")*+"""
+    rf"""(?:{_QUOTED})?(?:[^\s'"\\;&|<>()]|\\[^\w\n]|'[^'\n]*+'|"[^"\n]*+")*"""
 )
 """Only the first quotes may span lines."""
 _END: Final = re.compile(
     rf"{_BLANK}*+(?:;{_BLANK}*+)?(?:$|(?<=\s)(?:#|\\$|export\s|{_NAME}=))|;export\s", re.MULTILINE
 )
 _EXPORTED_NAMES: Final = re.compile(
-    rf"export(?:{_BLANK}++{_NAME})++{_BLANK}*+(?:#.*)?$", re.MULTILINE
+    rf"export(?:{_BLANK}++{_NAME})+{_BLANK}*+(?:#.*)?$", re.MULTILINE
 )
 _REFERENCE: Final = rf"\$(?:\{{({_NAME})(?::-([^}}]*+))?\}}|({_NAME}))?"
 _IN_DOUBLE_QUOTES: Final = re.compile(rf"""{_REFERENCE}|\\[$`"\\\n]""")

@@ -135,8 +135,7 @@ def test_a_restore_from_a_damaged_repository_leaves_no_volume_and_no_file(site, 
             pack.write_bytes(bytes(size))
     for arguments in (("t_data", "--into", "t_copy"), ("t_dump", "--output", f"{tmp_path}/dump")):
         result = site.swarm.run("volume", "restore", *arguments, "--repository", "damaged")
-        assert (result.returncode, "damaged" in result.stderr) == (1, True), result.stderr
-        print(result.stderr)
+        assert (result.returncode, "it is damaged" in result.stderr) == (1, True), result.stderr
     assert "t_copy" not in site.swarm.must("volume", "ls") + site.swarm.run("status").stdout
     assert "t_copy" not in subprocess.check_output(["docker", "volume", "ls"], text=True)
     assert [path.name for path in tmp_path.iterdir()] == ["repository"]

@@ -134,3 +134,11 @@ def test_a_deployment_warns_if_the_repository_does_not_exist():
     assert note.is_warning
     assert note.text.startswith("volume data is not backed up: the swarm has no backup repository")
     assert "swarmpy repository add" in note.text
+
+
+def test_a_plan_says_that_keep_has_no_effect_in_an_append_only_repository():
+    repository = Repository(name="main", is_default=True, append_only=True)
+    volume = backed_up(0)
+    volume.spec.backup.keep.last = 3
+    [note] = policy_notes(volume, NODES, [repository])
+    assert "append-only, so backup.keep has no effect" in note.text

@@ -67,7 +67,8 @@ _CAUSES: Final[Sequence[tuple[str, type[SwarmPyError], str, str]]] = (
         "check the location; a directory must be mounted on every node that uses it",
     ),
     (
-        "repository contains errors|ciphertext verification failed|invalid data returned",
+        "repository contains errors|ciphertext verification failed|invalid data returned"
+        "|nonce is invalid",
         StorageCorrupt,
         "it is damaged",
         "add a new repository for further backups, and see restic's manual on repairs",
