@@ -150,6 +150,8 @@ class ControlStub:
     SnapshotVolume: _grpc.UnaryStreamMultiCallable[_backups_pb2.SnapshotVolumeRequest, _backups_pb2.BackupProgress]
     """Backs up a volume to a repository now. No task is restarted."""
     ListVolumeSnapshots: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ListVolumeSnapshotsRequest, _backups_pb2.ListVolumeSnapshotsResponse]
+    DownloadBackupOutput: _grpc.UnaryStreamMultiCallable[_backups_pb2.DownloadBackupOutputRequest, _backups_pb2.BackupOutputChunk]
+    """Streams what a volume's backup command has printed."""
     AddRepository: _grpc.UnaryUnaryMultiCallable[_backups_pb2.AddRepositoryRequest, _backups_pb2.AddRepositoryResponse]
     """Opens a restic repository, or creates it if the location has none, and stores its credentials."""
     ListRepositories: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ListRepositoriesRequest, _backups_pb2.ListRepositoriesResponse]
@@ -344,6 +346,8 @@ class ControlAsyncStub(ControlStub):
     SnapshotVolume: _aio.UnaryStreamMultiCallable[_backups_pb2.SnapshotVolumeRequest, _backups_pb2.BackupProgress]  # type: ignore[assignment]
     """Backs up a volume to a repository now. No task is restarted."""
     ListVolumeSnapshots: _aio.UnaryUnaryMultiCallable[_backups_pb2.ListVolumeSnapshotsRequest, _backups_pb2.ListVolumeSnapshotsResponse]  # type: ignore[assignment]
+    DownloadBackupOutput: _aio.UnaryStreamMultiCallable[_backups_pb2.DownloadBackupOutputRequest, _backups_pb2.BackupOutputChunk]  # type: ignore[assignment]
+    """Streams what a volume's backup command has printed."""
     AddRepository: _aio.UnaryUnaryMultiCallable[_backups_pb2.AddRepositoryRequest, _backups_pb2.AddRepositoryResponse]  # type: ignore[assignment]
     """Opens a restic repository, or creates it if the location has none, and stores its credentials."""
     ListRepositories: _aio.UnaryUnaryMultiCallable[_backups_pb2.ListRepositoriesRequest, _backups_pb2.ListRepositoriesResponse]  # type: ignore[assignment]
@@ -1027,6 +1031,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _backups_pb2.ListVolumeSnapshotsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.ListVolumeSnapshotsResponse, _abc.Awaitable[_backups_pb2.ListVolumeSnapshotsResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def DownloadBackupOutput(
+        self,
+        request: _backups_pb2.DownloadBackupOutputRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_backups_pb2.BackupOutputChunk], _abc.AsyncIterator[_backups_pb2.BackupOutputChunk]]:
+        """Streams what a volume's backup command has printed."""
 
     @_abc_1.abstractmethod
     def AddRepository(

@@ -60,6 +60,7 @@ VolumeLookup: TypeAlias = Callable[[str], Volume | None]
 """Looks up a volume by name, ignoring volumes that are being removed."""
 EXTERNAL_IDENTITY = "external:"
 """Starts the identity of a volume that the swarm did not create, and that `volume rm` keeps."""
+DISCARDED_VOLUME_MS: Final = 15_000
 ANY_IDENTITY: Final = "any"
 """`Volume.identity` of data that must exist, but whose identity is unknown."""
 GENERATED_NAME: Final = re.compile(r"[0-9a-f]{64}")
@@ -179,6 +180,15 @@ def has_external_storage(volume: Volume) -> bool:
 def is_held(volume: Volume) -> bool:
     """Return whether a hold keeps the volume's tasks from running (storage/volumes/hold.py)."""
     return volume.HasField("hold") and not volume.hold.live
+
+
+def is_discarded(volume: Volume) -> bool:
+    """Return whether a failed restore has removed the volume that it had created.
+
+    The row stays for DISCARDED_VOLUME_MS, unlisted, because clients read the error from it.
+    """
+    last = volume.last_restore
+    return volume.removing and last.created_volume and bool(last.error) and not volume.node_ids
 
 
 def is_moving(volume: Volume) -> bool:

@@ -127,7 +127,7 @@ def _deletion(expiring: Expiry | None) -> str:
     if expiring is None:
         return f"after its next backup, the new keep deletes the snapshots beyond it; {remedy}"
     if not (deleted := expiring.deleted):
-        return f"fewer snapshots are kept; none of its {expiring.total} is beyond the new keep yet"
+        return "it keeps fewer snapshots, but the new keep deletes none yet"
     times = dict.fromkeys(format_utc_time(one.at_ms) for one in (deleted[0], deleted[-1]))
     return (
         f"after its next backup, the new keep deletes at least {len(deleted)} of its "

@@ -31,6 +31,9 @@ async def expiring_snapshots(ctx: ManagerContext, spec: StackSpec) -> dict[str, 
                     continue
                 validate_volume(new)
                 repository = repository_for(Volume(spec=new), view.repositories)
+                if repository.append_only:
+                    found[new.name] = Expiry((), 0)
+                    continue
                 if repository.id not in listings:
                     tags, engine = owner_tags(view.cluster.id, repository), ctx.backup_engine()
                     listings[repository.id] = await engine.snapshots(repository.access, tags)

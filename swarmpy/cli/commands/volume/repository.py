@@ -8,7 +8,8 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import ListFlags, with_flags
-from swarmpy.cli.flags.parse import read_input_file, variables
+from swarmpy.cli.flags.credentials import read_credentials
+from swarmpy.cli.flags.parse import read_input_file
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import Columns
@@ -41,6 +42,7 @@ _COLUMNS: Columns[Repository] = {
     "LOCATION": lambda row: row.access.location,
     "STATE BACKUP": _state_backup,
     "LAST CHECK": _last_check,
+    "APPEND-ONLY": lambda row: "yes" if row.append_only else "",
 }
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME")]
@@ -48,7 +50,7 @@ EnvFileOption = Annotated[
     list[str] | None,
     typer.Option(
         metavar="FILE",
-        help="File with the storage's credentials, as NAME=VALUE lines, such as "
+        help="File with the storage's credentials, as NAME=VALUE lines for a shell, such as "
         "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
     ),
 ]
@@ -104,12 +106,22 @@ def add(  # noqa: PLR0913, PLR0917
     new_recovery_key: Annotated[
         bool, typer.Option("--new-recovery-key", help="Replace the recovery key, and print it.")
     ] = False,
+    append_only: Annotated[
+        bool | None,
+        typer.Option(
+            "--append-only/--no-append-only",
+            help="Let no snapshot expire and prune nothing, for storage that forbids deletions. "
+            "Default: as before.",
+            show_default=False,
+        ),
+    ] = None,
 ) -> None:
     """Add a repository, and create it if the location has none.
 
     Nothing is stored unless it can be opened. Repeat the command to change its credentials.
     """
-    password, environment = read_password(password_file), variables(env or (), env_file or ())
+    password = read_password(password_file)
+    environment = read_credentials(env or (), env_file or ())
     with SyncClient.connect() as client:
         added = client.add_repository(
             name,
@@ -120,10 +132,11 @@ def add(  # noqa: PLR0913, PLR0917
             node_credentials=node_credentials,
             state_schedule=state_schedule,
             new_recovery_key=new_recovery_key,
+            append_only=append_only,
         )
     row = added.repository
     verb = "updated" if added.updated else "created" if added.initialized else "added existing"
-    suffix = " (default)" if row.is_default else ""
+    suffix = " (default)" * row.is_default + " (append-only)" * row.append_only
     render.echo(f"✔ {verb} repository {row.name} at {row.access.location}{suffix}")
     if added.recovery_key:
         render.echo(

@@ -8,12 +8,7 @@ from typing import Final
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import is_per_node
-from swarmpy.core.storage.backups.snapshots import (
-    OUTPUT_FILE,
-    SHORT_ID_LENGTH,
-    Snapshot,
-    volume_selector,
-)
+from swarmpy.core.storage.backups.snapshots import Snapshot, content_error, volume_selector
 from swarmpy.core.storage.volumes.archive_node import restore_node
 from swarmpy.core.storage.volumes.move_plan import (
     ClusterState,
@@ -32,16 +27,13 @@ class NoSnapshot(NotFound):
     """The repository has no snapshot from which the volume's files can be restored."""
 
 
-def choose_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) -> Snapshot:
-    """Return `matching_snapshot`. Raises as that, and NoSnapshot if it has a command's output."""
+def choose_snapshot(
+    snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str, *, is_output: bool = False
+) -> Snapshot:
+    """Return `matching_snapshot`. Raises as that, and NoSnapshot if it has the other content."""
     snapshot = matching_snapshot(snapshots, volume, swarm_id)
-    if is_output(snapshot):
-        short_id = snapshot.id[:SHORT_ID_LENGTH]
-        raise NoSnapshot(
-            f"snapshot {short_id} of volume {volume.restore.source} has the output of its backup "
-            f"command and no files (get it with: restic dump {short_id} {OUTPUT_FILE})",
-            remedy="load that output with the application's own tool, such as psql",
-        )
+    if error := content_error(snapshot, volume.restore, is_output=is_output):
+        raise NoSnapshot(error.message, remedy=error.remedy)
     return snapshot
 
 

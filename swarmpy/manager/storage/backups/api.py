@@ -10,6 +10,7 @@ from typing import Final
 
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.volumes import is_discarded
 from swarmpy.core.storage.backups import transfers as kinds
 from swarmpy.core.storage.backups.repositories import (
     find_repository,
@@ -103,13 +104,15 @@ class Repositories:
                     previous.is_default = False
             if own is None:
                 new = Repository(id=new_id, name=name, access=access, owner_id=new_id)
-                new.is_default = is_default
+                new.is_default, new.append_only = is_default, request.append_only
                 set_state_backups(new, request.state_schedule, key)
                 tx.repositories.create(new)
                 return new_id
             with tx.repositories.edit(own.id) as edited:
                 edited.access.CopyFrom(access)
                 edited.is_default = is_default
+                if request.HasField("append_only"):
+                    edited.append_only = request.append_only
                 set_state_backups(edited, request.state_schedule, key)
             return own.id
 
@@ -277,7 +280,9 @@ def snapshot_selector(view: View, reference: str) -> tuple[Volume, dict[str, str
     """Return a volume, which is empty if it does not exist, and the tags of its snapshots."""
     namespaces = Namespaces(view)
     try:
-        volume = find_volume(view, reference)
+        if is_discarded(volume := find_volume(view, reference)):
+            reference = volume.spec.name
+            raise NotFound.named("volume", reference)
     except NotFound:
         if not re.fullmatch(r"[\w.-]+", reference):
             raise

@@ -67,7 +67,8 @@ _CAUSES: Final[Sequence[tuple[str, type[SwarmPyError], str, str]]] = (
         "check the location; a directory must be mounted on every node that uses it",
     ),
     (
-        "repository contains errors|ciphertext verification failed|invalid data returned",
+        "repository contains errors|ciphertext verification failed|invalid data returned"
+        "|nonce is invalid",
         StorageCorrupt,
         "it is damaged",
         "add a new repository for further backups, and see restic's manual on repairs",
@@ -103,6 +104,12 @@ def detail(line: str, access: RepositoryAccess) -> str:
 def is_item_error(line: str) -> bool:
     """Return whether a line of `restic backup --json` says that a file is left out."""
     return line.startswith('{"message_type":"error"')
+
+
+def retried_open_error(line: str) -> str:
+    """Return the fatal error that 0.14 prints instead of this line about a retry, or ""."""
+    retry = re.match(r"Stat\(<config/\w*>\) returned error, retrying after \S+: (.*)", line)
+    return f"Fatal: unable to open config file: {retry[1]}" if retry else ""
 
 
 def _text_of(line: str) -> str:
