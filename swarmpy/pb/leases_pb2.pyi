@@ -27,23 +27,104 @@ class SyncLeasesRequest(_message.Message):
 
     HELD_FIELD_NUMBER: _builtins.int
     WITNESSED_FIELD_NUMBER: _builtins.int
+    STOP_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def held(self) -> _containers.RepeatedCompositeFieldContainer[Global___HeldLease]: ...
     @_builtins.property
     def witnessed(self) -> _containers.RepeatedCompositeFieldContainer[Global___WitnessedLease]: ...
+    @_builtins.property
+    def stop(self) -> Global___PlannedStop:
+        """set while the daemon stops or restarts on purpose"""
+
     def __init__(
         self,
         *,
         held: _abc.Iterable[Global___HeldLease] | None = ...,
         witnessed: _abc.Iterable[Global___WitnessedLease] | None = ...,
+        stop: Global___PlannedStop | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["stop", b"stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["held", b"held", "witnessed", b"witnessed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["held", b"held", "stop", b"stop", "witnessed", b"witnessed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SyncLeasesRequest: _TypeAlias = SyncLeasesRequest  # noqa: Y015
+
+@_typing.final
+class PlannedStop(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    BEGIN_VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    RELEASES_FIELD_NUMBER: _builtins.int
+    STOPS_RENEWING_FIELD_NUMBER: _builtins.int
+    releases: _builtins.bool
+    """end the leases that the node holds, and cancel the handovers of volume_ids"""
+    stops_renewing: _builtins.bool
+    """end the leases that the node renews as a standby"""
+    @_builtins.property
+    def volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the volumes whose handover is to be reported"""
+
+    @_builtins.property
+    def begin_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those of them that are to fail over now"""
+
+    def __init__(
+        self,
+        *,
+        volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        begin_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        releases: _builtins.bool = ...,
+        stops_renewing: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["begin_volume_ids", b"begin_volume_ids", "releases", b"releases", "stops_renewing", b"stops_renewing", "volume_ids", b"volume_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PlannedStop: _TypeAlias = PlannedStop  # noqa: Y015
+
+@_typing.final
+class Handover(_message.Message):
+    """The state of the planned failover of a volume whose node stops."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOLUME_ID_FIELD_NUMBER: _builtins.int
+    VOLUME_NAME_FIELD_NUMBER: _builtins.int
+    IS_MOVING_FIELD_NUMBER: _builtins.int
+    NEW_NODE_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    MAY_RETRY_FIELD_NUMBER: _builtins.int
+    volume_id: _builtins.str
+    volume_name: _builtins.str
+    is_moving: _builtins.bool
+    """a move from the node has begun, and its tasks are not healthy yet"""
+    new_node: _builtins.str
+    """the name of the volume's node, if that is another one now"""
+    error: _builtins.str
+    may_retry: _builtins.bool
+    """it has not begun, for a reason that ends by itself"""
+    def __init__(
+        self,
+        *,
+        volume_id: _builtins.str = ...,
+        volume_name: _builtins.str = ...,
+        is_moving: _builtins.bool = ...,
+        new_node: _builtins.str = ...,
+        error: _builtins.str = ...,
+        may_retry: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "is_moving", b"is_moving", "may_retry", b"may_retry", "new_node", b"new_node", "volume_id", b"volume_id", "volume_name", b"volume_name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Handover: _TypeAlias = Handover  # noqa: Y015
 
 @_typing.final
 class SyncLeasesResponse(_message.Message):
@@ -53,6 +134,7 @@ class SyncLeasesResponse(_message.Message):
     RELEASED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     LOST_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     WITNESSED_FIELD_NUMBER: _builtins.int
+    HANDOVERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def grants(self) -> _containers.RepeatedCompositeFieldContainer[Global___LeaseGrant]: ...
     @_builtins.property
@@ -67,6 +149,8 @@ class SyncLeasesResponse(_message.Message):
     def witnessed(self) -> _containers.RepeatedCompositeFieldContainer[Global___WitnessedLease]:
         """all leases that the node renews as a standby"""
 
+    @_builtins.property
+    def handovers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Handover]: ...
     def __init__(
         self,
         *,
@@ -74,10 +158,11 @@ class SyncLeasesResponse(_message.Message):
         released_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         lost_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         witnessed: _abc.Iterable[Global___WitnessedLease] | None = ...,
+        handovers: _abc.Iterable[Global___Handover] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["grants", b"grants", "lost_volume_ids", b"lost_volume_ids", "released_volume_ids", b"released_volume_ids", "witnessed", b"witnessed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["grants", b"grants", "handovers", b"handovers", "lost_volume_ids", b"lost_volume_ids", "released_volume_ids", b"released_volume_ids", "witnessed", b"witnessed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -150,10 +235,13 @@ class WitnessedLease(_message.Message):
     TERMS_FIELD_NUMBER: _builtins.int
     REVOKED_BY_FIELD_NUMBER: _builtins.int
     SILENT_S_FIELD_NUMBER: _builtins.int
+    SUSPENDED_FIELD_NUMBER: _builtins.int
     revoked_by: _builtins.str
     """the id of a failover; in a request, the node has stored it durably"""
     silent_s: _builtins.float
     """only in a request: the time since the node may last have renewed it"""
+    suspended: _builtins.bool
+    """not in a response: either node has stopped on purpose since the last renewal"""
     @_builtins.property
     def terms(self) -> _standby_pb2.LeaseTerms: ...
     def __init__(
@@ -162,10 +250,11 @@ class WitnessedLease(_message.Message):
         terms: _standby_pb2.LeaseTerms | None = ...,
         revoked_by: _builtins.str = ...,
         silent_s: _builtins.float = ...,
+        suspended: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["revoked_by", b"revoked_by", "silent_s", b"silent_s", "terms", b"terms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["revoked_by", b"revoked_by", "silent_s", b"silent_s", "suspended", b"suspended", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -178,16 +267,20 @@ class LeaseRenewal(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     LEASE_IDS_FIELD_NUMBER: _builtins.int
+    IS_STOPPING_FIELD_NUMBER: _builtins.int
+    is_stopping: _builtins.bool
+    """the source's daemon stops on purpose; the response confirms it"""
     @_builtins.property
     def lease_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         lease_ids: _abc.Iterable[_builtins.str] | None = ...,
+        is_stopping: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["lease_ids", b"lease_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_stopping", b"is_stopping", "lease_ids", b"lease_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

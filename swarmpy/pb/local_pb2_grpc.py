@@ -49,6 +49,11 @@ class LocalStub:
                 request_serializer=swarmpy_dot_pb_dot_local__pb2.GetStatusRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_local__pb2.GetStatusResponse.FromString,
                 _registered_method=True)
+        self.LocalLogs = channel.unary_stream(
+                '/swarmpy.v1.Local/LocalLogs',
+                request_serializer=swarmpy_dot_pb_dot_local__pb2.LocalLogsRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_local__pb2.LocalLogsResponse.FromString,
+                _registered_method=True)
 
 
 class LocalServicer:
@@ -72,6 +77,13 @@ class LocalServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def LocalLogs(self, request, context):
+        """Streams the logs of this node's tasks. Refused while the node has a session with a leader.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LocalServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -89,6 +101,11 @@ def add_LocalServicer_to_server(servicer, server):
                     servicer.GetStatus,
                     request_deserializer=swarmpy_dot_pb_dot_local__pb2.GetStatusRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_local__pb2.GetStatusResponse.SerializeToString,
+            ),
+            'LocalLogs': grpc.unary_stream_rpc_method_handler(
+                    servicer.LocalLogs,
+                    request_deserializer=swarmpy_dot_pb_dot_local__pb2.LocalLogsRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_local__pb2.LocalLogsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -172,6 +189,33 @@ class Local:
             '/swarmpy.v1.Local/GetStatus',
             swarmpy_dot_pb_dot_local__pb2.GetStatusRequest.SerializeToString,
             swarmpy_dot_pb_dot_local__pb2.GetStatusResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LocalLogs(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/swarmpy.v1.Local/LocalLogs',
+            swarmpy_dot_pb_dot_local__pb2.LocalLogsRequest.SerializeToString,
+            swarmpy_dot_pb_dot_local__pb2.LocalLogsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -34,6 +34,8 @@ class LocalStub:
     GetLock: _grpc.UnaryUnaryMultiCallable[_local_pb2.GetLockRequest, _local_pb2.GetLockResponse]
     Unlock: _grpc.UnaryUnaryMultiCallable[_local_pb2.UnlockRequest, _local_pb2.UnlockResponse]
     GetStatus: _grpc.UnaryUnaryMultiCallable[_local_pb2.GetStatusRequest, _local_pb2.GetStatusResponse]
+    LocalLogs: _grpc.UnaryStreamMultiCallable[_local_pb2.LocalLogsRequest, _local_pb2.LocalLogsResponse]
+    """Streams the logs of this node's tasks. Refused while the node has a session with a leader."""
 
 @_typing.type_check_only
 class LocalAsyncStub(LocalStub):
@@ -41,6 +43,8 @@ class LocalAsyncStub(LocalStub):
     GetLock: _aio.UnaryUnaryMultiCallable[_local_pb2.GetLockRequest, _local_pb2.GetLockResponse]  # type: ignore[assignment]
     Unlock: _aio.UnaryUnaryMultiCallable[_local_pb2.UnlockRequest, _local_pb2.UnlockResponse]  # type: ignore[assignment]
     GetStatus: _aio.UnaryUnaryMultiCallable[_local_pb2.GetStatusRequest, _local_pb2.GetStatusResponse]  # type: ignore[assignment]
+    LocalLogs: _aio.UnaryStreamMultiCallable[_local_pb2.LocalLogsRequest, _local_pb2.LocalLogsResponse]  # type: ignore[assignment]
+    """Streams the logs of this node's tasks. Refused while the node has a session with a leader."""
 
 class LocalServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -63,5 +67,13 @@ class LocalServicer(metaclass=_abc_1.ABCMeta):
         request: _local_pb2.GetStatusRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_local_pb2.GetStatusResponse, _abc.Awaitable[_local_pb2.GetStatusResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def LocalLogs(
+        self,
+        request: _local_pb2.LocalLogsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_local_pb2.LocalLogsResponse], _abc.AsyncIterator[_local_pb2.LocalLogsResponse]]:
+        """Streams the logs of this node's tasks. Refused while the node has a session with a leader."""
 
 def add_LocalServicer_to_server(servicer: LocalServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -320,6 +320,7 @@ class VolumeLease(_message.Message):
     REMEDY_FIELD_NUMBER: _builtins.int
     TERMS_FIELD_NUMBER: _builtins.int
     ENDED_FOR_FIELD_NUMBER: _builtins.int
+    RELEASED_FIELD_NUMBER: _builtins.int
     armed_epoch: _builtins.int
     """the epoch for which the source has confirmed its fence; 0: none"""
     error: _builtins.str
@@ -327,6 +328,8 @@ class VolumeLease(_message.Message):
     remedy: _builtins.str
     ended_for: _builtins.str
     """the id of the failover for which the lease has certainly ended"""
+    released: _builtins.bool
+    """the source has given up its lease, because its daemon stops or restarts"""
     @_builtins.property
     def terms(self) -> Global___LeaseTerms:
         """unset: the source needs no lease"""
@@ -339,10 +342,11 @@ class VolumeLease(_message.Message):
         remedy: _builtins.str = ...,
         terms: Global___LeaseTerms | None = ...,
         ended_for: _builtins.str = ...,
+        released: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["armed_epoch", b"armed_epoch", "ended_for", b"ended_for", "error", b"error", "remedy", b"remedy", "terms", b"terms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["armed_epoch", b"armed_epoch", "ended_for", b"ended_for", "error", b"error", "released", b"released", "remedy", b"remedy", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

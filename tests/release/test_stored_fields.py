@@ -37,6 +37,7 @@ SAFE_TO_IGNORE = {
     "Task.previous_listening": "as above",
     "TaskStatus.listening": "as above",
     "TaskStatus.has_health_check": "it watches all tasks for the same time",
+    "VolumeLease.released": "it reports the missing lease without its cause",
 }
 """New fields and enum values that a manager of release 0.3 may ignore -> why.
 
