@@ -33,6 +33,15 @@ def is_down(node: Node | None) -> bool:
     return node is not None and node.status.state == NODE_STATE_DOWN
 
 
+def as_recovered(node: Node) -> Node:
+    """Return a node without the conditions that end by themselves."""
+    recovered = Node()
+    recovered.CopyFrom(node)
+    recovered.status.state, recovered.in_maintenance = NODE_STATE_READY, False
+    recovered.status.engine_silence = recovered.status.disk_pressure = ""
+    return recovered
+
+
 def is_incompatible(node: Node) -> bool:
     """Return whether the node is down because its version was refused."""
     return is_down(node) and bool(node.status.incompatibility)

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from swarmpy.core.model.actions import SetPendingReason
-from swarmpy.core.model.node import is_down
+from swarmpy.core.model.node import as_recovered, is_down
 from swarmpy.core.model.service import is_job, runs_to_completion
 from swarmpy.core.model.slots import Slot, SlotKey, occupied_slots
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
@@ -42,7 +42,7 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     Task,
 )
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, NODE_STATE_READY, TASK_STATE_PENDING
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, TASK_STATE_PENDING
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +185,7 @@ class _Model:
         if service.volume_error and not (is_retried or self._place(tasks, gone, self._nodes())):
             return Fit((), service.volume_error, is_definite=True)  # only the data cannot follow
         gone.update(task.id for row in changing for task in capacity.tasks_of(row.id))
-        is_definite = bool(self._place(tasks, gone, map(_as_recovered, self._nodes())))
+        is_definite = bool(self._place(tasks, gone, map(as_recovered, self._nodes())))
         return Fit((), reason, is_definite)
 
     def _new_tasks(self, service: Service, slots: Iterable[Slot]) -> list[Task]:
@@ -250,12 +250,3 @@ def _is_updating(service: Service) -> bool:
 def _may_release_resources(service: Service) -> bool:
     is_advancing = _is_updating(service) and not service.rollout.unplaceable
     return is_advancing or service.removing or is_job(service) or runs_to_completion(service)
-
-
-def _as_recovered(node: Node) -> Node:
-    """Return a node without the conditions that end by themselves."""
-    recovered = Node()
-    recovered.CopyFrom(node)
-    recovered.status.state, recovered.in_maintenance = NODE_STATE_READY, False
-    recovered.status.engine_silence = recovered.status.disk_pressure = ""
-    return recovered

@@ -239,7 +239,7 @@ class _Nodes:
                 f"node {name} cannot store snapshots: {reason}",
                 remedy="see the requirements in docs/guides/standby.md",
             )
-        self.placement.check_node(node)
+        self.placement.check_takeover(node)
         for volume in self.volumes:
             if node.id in volume.candidate_node_ids:
                 raise existing_data(volume, name)

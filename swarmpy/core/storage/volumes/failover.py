@@ -56,10 +56,10 @@ def begin_failover(
         CannotBePlaced: the standby node cannot run the tasks.
         AlreadyExists: the standby node has other data under the volume's name.
     """
-    standby, source = _standby_node(volume, state), state.nodes.get(owner_id(volume))
+    source = state.nodes.get(owner_id(volume))
     is_reachable = source is not None and is_ready(source)
     if is_reachable and not any(row.missing for row in volumes_with(volume, state)):
-        return moves.begin(plan_move(volume, [standby], state, force=force), move_id, state)
+        return begin_planned(volume, state, move_id, force=force)
     plan = plan_unplanned(volume, state)
     if not force:
         _check_safe(plan, state, is_reachable=is_reachable)
@@ -68,6 +68,14 @@ def begin_failover(
         plan, move_id, MOVE_PHASE_STOPPING if is_reachable else phase, state
     )
     return move, [*_end_moves(plan.volumes, state), *actions]
+
+
+def begin_planned(
+    volume: Volume, state: ClusterState, move_id: str, *, force: bool = False
+) -> tuple[VolumeMove, list[Action]]:
+    """Return the failover that loses nothing, and its first actions. Raises as `begin_failover`."""
+    plan = plan_move(volume, [_standby_node(volume, state)], state, force=force, is_takeover=True)
+    return moves.begin(plan, move_id, state)
 
 
 def plan_unplanned(volume: Volume, state: ClusterState) -> MovePlan:
@@ -93,7 +101,7 @@ def plan_unplanned(volume: Volume, state: ClusterState) -> MovePlan:
         if standby.id in row.candidate_node_ids:
             raise existing_data(row, where)
     group.check_users()
-    group.check_node(standby)
+    group.check_takeover(standby)
     return MovePlan(volumes, owner_id(volume), standby.id, MOVE_KIND_FAILOVER)
 
 
@@ -169,6 +177,11 @@ def _check_safe(plan: MovePlan, state: ClusterState, *, is_reachable: bool) -> N
             f"the standby copies of {names} are from different times; {loss}",
             remedy=f"to use them anyway: {command}",
         )
+
+
+def needs_source(move: VolumeMove) -> bool:
+    """Return whether a move is in progress, and cannot finish without its source."""
+    return is_before_switch(move) and not _goes_on(move)
 
 
 def _goes_on(move: VolumeMove) -> bool:

@@ -8,14 +8,16 @@ job would create.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from copy import deepcopy
 from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, require_capability
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.events import node_name
-from swarmpy.core.model.node import is_ready, is_schedulable
+from swarmpy.core.model.node import as_recovered, is_ready, is_schedulable
 from swarmpy.core.model.service import (
     desired_slots,
     is_current_version,
@@ -47,7 +49,7 @@ from swarmpy.core.storage.volumes.hold import TaskLookup, check_available
 from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id
 from swarmpy.errors import AlreadyExists, CannotBePlaced, SwarmPyError, WrongState
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
-from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, TASK_STATE_PENDING
 from swarmpy.pb.volume_move_pb2 import MOVE_KIND_COPY, MOVE_KIND_FAILOVER, MoveKind, VolumeMove
 
 
@@ -93,11 +95,17 @@ _User: TypeAlias = tuple[Task, list[Volume]]
 
 
 def plan_move(
-    volume: Volume, targets: Sequence[Node], state: ClusterState, *, force: bool = False
+    volume: Volume,
+    targets: Sequence[Node],
+    state: ClusterState,
+    *,
+    force: bool = False,
+    is_takeover: bool = False,
 ) -> MovePlan:
     """Return the move of a volume to the least loaded of `targets` that can run its tasks.
 
-    Its standby node comes first, and makes the move a planned failover.
+    Its standby node comes first, and makes the move a planned failover. With `is_takeover`, the
+    target is checked as in `GroupPlacement.check_takeover`.
 
     Raises:
         WrongState: this volume, or one that has to move with it, cannot be moved.
@@ -132,7 +140,8 @@ def plan_move(
             for member in filter(is_subvolume, group.volumes):
                 check_can_store(member, target, state)
             _check_no_data(group, target, state)
-            _check_placement(group, infos[target.id], infos, state)
+            check = _check_takeover if is_takeover else _check_placement
+            check(group, infos[target.id], infos, state)
         except SwarmPyError as error:
             errors.append(error)
         else:
@@ -177,6 +186,10 @@ class GroupPlacement:
         """Raise CannotBePlaced unless the scheduler would assign all the tasks to the node."""
         _check_placement(self._group, self._infos[node.id], self._infos, self._state)
 
+    def check_takeover(self, node: Node) -> None:
+        """Like `check_node`, but a version that no node could run is not required."""
+        _check_takeover(self._group, self._infos[node.id], self._infos, self._state)
+
 
 def check_restarts(volume: Volume, state: ClusterState) -> None:
     """Raise CannotBePlaced unless the volume's own node would start its tasks again."""
@@ -203,6 +216,11 @@ def volumes_with(
 def tasks_with(volumes: Sequence[Volume], state: ClusterState) -> Sequence[Task]:
     """Return the tasks that run or wait to run with these volumes, which are on one node."""
     return _group_of(volumes[0], state, also=volumes).tasks
+
+
+def placeable_task_ids(volumes: Sequence[Volume], state: ClusterState) -> Collection[str]:
+    """Return those of `tasks_with` that some node could run."""
+    return _placeable(_group_of(volumes[0], state, also=volumes), state)[1].keys()
 
 
 def check_movable(volume: Volume) -> None:
@@ -255,7 +273,8 @@ def check_unchanged(
             raise WrongState(f"its tasks now also use volume {volume.spec.name}")
     _check_users(group, state, force=True)
     infos = _node_infos(group, state)
-    _check_placement(group, infos[move.target_node_id], infos, state)
+    check = _check_takeover if move.kind == MOVE_KIND_FAILOVER else _check_placement
+    check(group, infos[move.target_node_id], infos, state)
     return group.tasks
 
 
@@ -377,11 +396,13 @@ def existing_data(volume: Volume, where: str) -> AlreadyExists:
     )
 
 
-def _node_infos(group: _Group, state: ClusterState) -> dict[str, NodeInfo]:
+def _node_infos(
+    group: _Group, state: ClusterState, nodes: Iterable[Node] | None = None
+) -> dict[str, NodeInfo]:
     """Return the nodes as they will be without the group's tasks and the stopping ones."""
     moving = {task.id for task in group.tasks}
     others = (task for task in state.tasks if task.id not in moving and occupies_slot(task))
-    return build_node_infos(state.nodes.values(), others, state.now_ms)
+    return build_node_infos(nodes or state.nodes.values(), others, state.now_ms)
 
 
 def _rank(info: NodeInfo) -> tuple[bool, int, str]:
@@ -392,9 +413,60 @@ def _check_placement(
     group: _Group, info: NodeInfo, infos: Mapping[str, NodeInfo], state: ClusterState
 ) -> None:
     """Raise CannotBePlaced unless the scheduler would assign all the group's tasks to the node."""
-    for template in (*group.templates, Task()):
-        _require(NODE_FILTERS, template, TaskRequirements.of(template), info)
     probes = {task.id: _next_version(task, state) for task in group.tasks}
+    _check_tasks(group.templates, probes, info, infos, state)
+
+
+def _check_takeover(
+    group: _Group, info: NodeInfo, infos: Mapping[str, NodeInfo], state: ClusterState
+) -> None:
+    try:
+        _check_placement(group, info, infos, state)
+    except CannotBePlaced:
+        _check_tasks(*_placeable(group, state), info, infos, state)
+
+
+def _placeable(group: _Group, state: ClusterState) -> tuple[list[Task], dict[str, Task]]:
+    """Return the templates and the new tasks that a failover has to provide for.
+
+    A task keeps its version if the next one fits on no node, even once all have recovered. One that
+    has no node and fits nowhere is left out, because it waits in any case.
+    """
+    repaired = _node_infos(group, state, map(_as_available, state.nodes.values()))
+
+    def fits_somewhere(templates: Sequence[Task], probes: dict[str, Task]) -> bool:
+        for other in repaired.values():
+            with suppress(CannotBePlaced):
+                _check_tasks(templates, probes, other, repaired, state)
+                return True
+        return False
+
+    probes = {}
+    for task in group.tasks:
+        if fits_somewhere((), {task.id: _next_version(task, state)}):
+            probes[task.id] = _next_version(task, state)
+        elif has_node(task) or fits_somewhere((), {task.id: successor(task)}):
+            probes[task.id] = successor(task)
+    return [one for one in group.templates if fits_somewhere([one], {})], probes
+
+
+def _as_available(node: Node) -> Node:
+    available = as_recovered(node)
+    available.spec.availability = AVAILABILITY_ACTIVE
+    return available
+
+
+def _check_tasks(
+    templates: Iterable[Task],
+    probes: Mapping[str, Task],
+    info: NodeInfo,
+    infos: Mapping[str, NodeInfo],
+    state: ClusterState,
+) -> None:
+    """`probes` are new tasks, by the id of the task that each replaces."""
+    for template in (*templates, Task()):
+        _require(NODE_FILTERS, template, TaskRequirements.of(template), info)
+    probes = {key: deepcopy(probe) for key, probe in probes.items()}
     for task_id, probe in probes.items():
         probe.id, probe.node_id, probe.status.state = task_id, info.id, TASK_STATE_PENDING
     actions = place(probes.values(), infos, state.context)

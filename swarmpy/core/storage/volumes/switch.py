@@ -31,6 +31,7 @@ from swarmpy.core.storage.volumes.hold import writers
 from swarmpy.core.storage.volumes.move_plan import (
     ClusterState,
     mounts,
+    placeable_task_ids,
 )
 from swarmpy.core.storage.volumes.move_records import (
     copy_on,
@@ -49,6 +50,7 @@ from swarmpy.pb.volume_move_pb2 import (
     COPY_STATE_KEPT,
     COPY_STATE_OBSOLETE,
     MOVE_KIND_CONVERSION,
+    MOVE_KIND_FAILOVER,
     MOVE_PHASE_COMPLETED,
     MOVE_PHASE_STARTING,
     VolumeCopy,
@@ -66,7 +68,11 @@ def switch(
     """Yield the actions that make the target authoritative. `tasks` are waiting to start."""
     starting = in_phase(move, MOVE_PHASE_STARTING, state)
     starting.switched_at_ms = state.now_ms
-    starting.service_ids.extend(dict.fromkeys(task.service_id for task in tasks))
+    awaited = tasks
+    if move.kind == MOVE_KIND_FAILOVER:
+        placeable = placeable_task_ids(volumes, state)
+        awaited = [task for task in tasks if task.id in placeable] or tasks
+    starting.service_ids.extend(dict.fromkeys(task.service_id for task in awaited))
     for volume in volumes:
         incoming = incoming_copy(volume)
         is_used = any(mounts(task, volume, state) for task in tasks)
