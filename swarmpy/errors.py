@@ -132,6 +132,18 @@ class Unavailable(SwarmPyError):
     grpc_status = "UNAVAILABLE"
 
 
+def lost_managers_hint(*, on_manager: bool | None) -> str:
+    """Return how to continue without a quorum, on a manager, a worker or (None) any other host."""
+    manager = (
+        "run swarmpy stop and swarmpy init --force-new-cluster on a remaining manager, and then "
+        "swarmpy volume failover --force VOLUME for the volumes that swarmpy status names"
+    )
+    worker = "run swarmpy leave --force and swarmpy restore --repository REPOSITORY on a worker"
+    steps = {True: manager, False: worker, None: f"{manager}; with no manager left, {worker}"}
+    hosts = "all managers" if on_manager is False else "the missing managers"
+    return f"only if {hosts} are lost for good, {steps[on_manager]} (docs/guides/standby.md)"
+
+
 class NoLeader(Unavailable):
     """The managers cannot agree on a leader, so nothing can be written."""
 
@@ -140,7 +152,8 @@ class NoLeader(Unavailable):
         return cls(
             f"the swarm has no leader: {up} of {total} managers are reachable, "
             f"{total // 2 + 1} are needed",
-            remedy="start the other managers again; writes resume automatically",
+            remedy="start the other managers again; writes resume automatically; "
+            + lost_managers_hint(on_manager=True),
         )
 
 

@@ -10,7 +10,7 @@ from typing import TypeAlias
 
 import grpc
 
-from swarmpy.errors import DaemonUnreachable, PermissionDenied
+from swarmpy.errors import DaemonUnreachable, PermissionDenied, lost_managers_hint
 from swarmpy.rpc.grpc_channel import METADATA_MAX_BYTES, RESPONSE_MAX_BYTES
 
 Dial: TypeAlias = Callable[[str], grpc.aio.Channel]
@@ -75,7 +75,7 @@ async def reachable(channel: grpc.aio.Channel, address: str) -> None:
                 await channel.wait_for_state_change(state)
     except TimeoutError:
         pass
-    raise DaemonUnreachable(
-        f"cannot connect to {address.removeprefix('unix:')}",
-        remedy="check that the daemon is running: swarmpy doctor",
-    )
+    remedy = "check that the daemon is running: swarmpy doctor"
+    if not address.startswith("unix:"):
+        remedy += f"; {lost_managers_hint(on_manager=None)}"
+    raise DaemonUnreachable(f"cannot connect to {address.removeprefix('unix:')}", remedy=remedy)

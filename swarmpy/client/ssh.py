@@ -36,6 +36,7 @@ from swarmpy.errors import (
     NotLeader,
     SwarmPyError,
     WrongState,
+    lost_managers_hint,
 )
 from swarmpy.pb.control_pb2 import GetClusterRequest
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
@@ -61,6 +62,7 @@ NOTICE_S = 2.0
 """How long a login may take before ssh's messages are shown, such as a URL to authenticate at."""
 EXIT_S = 1.0
 CHUNK_BYTES = 256 * 1024
+_CHECK_HOST = "check that the host is up"
 MESSAGE_LINES = 8
 FIXED_OPTIONS = (
     *("-T", "-x", "-e", "none"),
@@ -162,7 +164,7 @@ class Ssh:
                 "the host refused the login: check the user name, load your key with ssh-add or "
                 f"install it with ssh-copy-id, and test it with: {self._login}"
             )
-        return lines, f"check that the host is up and that this works: {self._login}"
+        return lines, f"{_CHECK_HOST} and that this works: {self._login}"
 
     @property
     def _known_hosts_name(self) -> str:
@@ -355,11 +357,11 @@ class SshConnection(Connection):
         try:
             await super().open()
         except DaemonUnreachable as error:
-            if len(self._failures) < 2:
-                raise
-            failures = list(self._failures.values())
-            message = "\n".join(failure.message for failure in failures)
-            raise DaemonUnreachable(message, remedy=failures[0].remedy) from error
+            failures = list(self._failures.values()) if len(self._failures) > 1 else [error]
+            message, remedy = "\n".join(one.message for one in failures), failures[0].remedy
+            if self._context and remedy.startswith(_CHECK_HOST):
+                remedy += f"; {lost_managers_hint(on_manager=None)}"
+            raise DaemonUnreachable(message, remedy=remedy) from error
 
     def connected_node_id(self, nodes: Sequence[Node]) -> str:
         """Return the ID of the node at `address`, or "" if it is not known."""

@@ -22,7 +22,7 @@ from swarmpy.client.local import LocalClient
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.pb.local_pb2 import LOCK_KIND_NONE, LOCK_KIND_UNLOCK_KEY
-from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, NODE_ROLE_WORKER
+from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 
 
 def force_new_cluster(settings: Settings, advertise_address: str, *, foreground: bool) -> None:
@@ -43,7 +43,7 @@ def force_new_cluster(settings: Settings, advertise_address: str, *, foreground:
     settings = bootstrap.stored_settings(settings)
     changed = AddressChange(advertise_address).applied_to(settings)
     is_locked = _is_locked(settings)
-    if not is_locked:
+    if not is_locked and read_stored_identity(settings.state_dir).role == NODE_ROLE_MANAGER:
         with lock_state_dir(settings.state_dir):
             pass  # raises if the daemon is running, before any prompt
     manager = offline.open_manager(settings, prompt_for_key)
@@ -56,6 +56,7 @@ def force_new_cluster(settings: Settings, advertise_address: str, *, foreground:
     )
     if lost:
         render.echo("If one of them returns, run swarmpy leave --force on it, then join it again.")
+        render.echo("swarmpy status names the volumes that have to fail over or be restored.")
     if changed != settings:
         recovery.reconfigure(settings, changed, [])
     if foreground:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from contextlib import contextmanager
 
 import structlog
@@ -10,10 +10,15 @@ import structlog
 from swarmpy.agent.session import SessionState
 from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import SwarmPyError, lost_managers_hint
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dashboard_pb2 import DashboardSettings
-from swarmpy.pb.local_pb2 import GetStatusResponse, NodeCondition
+from swarmpy.pb.local_pb2 import (
+    GetStatusResponse,
+    LocalLogsRequest,
+    LocalLogsResponse,
+    NodeCondition,
+)
 
 log = structlog.get_logger()
 
@@ -23,6 +28,7 @@ WARN_AFTER_S = 60.0
 WARN_EVERY_S = 300.0
 
 Source = Callable[[], Iterable[NodeCondition]]
+LogReader = Callable[[LocalLogsRequest], AsyncGenerator[LocalLogsResponse, None]]
 
 
 class NodeStatus:
@@ -34,6 +40,8 @@ class NodeStatus:
         self._sources = list(sources)
         self._session: SessionState | None = None
         self._runtime: Runtime | None = None
+        self.logs: LogReader | None = None
+        """Reads the logs of the node's tasks while the agent runs."""
         self._dashboard: Callable[[], DashboardSettings] | None = None
         self._warn_at_s: dict[str, float] = {}
         """By reason, for the conditions that were present at the last check."""
@@ -60,9 +68,14 @@ class NodeStatus:
     def watch_agent(self, session: SessionState, runtime: Runtime) -> None:
         self._session, self._runtime = session, runtime
 
+    @property
+    def has_leader(self) -> bool:
+        """Whether the agent has a session."""
+        return self._session is not None and self._session.is_connected
+
     def forget_agent(self) -> None:
         """Stop querying the runtime, which is about to be closed."""
-        self._session = self._runtime = None
+        self._session = self._runtime = self.logs = None
 
     async def get(self) -> GetStatusResponse:
         """Return the node's readiness. Takes a few seconds if the engine hangs."""
@@ -78,8 +91,7 @@ class NodeStatus:
         """Log conditions until cancelled."""
         while True:
             # The agent logs an unavailable engine itself; check it only when it may be the cause.
-            is_connected = self._session is not None and self._session.is_connected
-            self._log(self._collect([] if is_connected else await self._engine()))
+            self._log(self._collect([] if self.has_leader else await self._engine()))
             await self._clock.sleep(CHECK_S)
 
     def _collect(self, engine: list[NodeCondition]) -> list[NodeCondition]:
@@ -128,7 +140,8 @@ def session_conditions(session: SessionState) -> Iterator[NodeCondition]:
         yield condition(
             Reason.NO_LEADER,
             "the managers have no leader",
-            "start a majority of the managers, and unlock them if autolock is on",
+            "start a majority of the managers, and unlock them if autolock is on; "
+            + lost_managers_hint(on_manager=None),
         )
     else:
         tried = f" (tried {', '.join(sorted(session.failures))})" if session.failures else ""
@@ -136,5 +149,6 @@ def session_conditions(session: SessionState) -> Iterator[NodeCondition]:
             Reason.MANAGER_UNREACHABLE,
             f"the leader has not responded{tried}",
             "start the managers and check that their API port is reachable; if their addresses "
-            "have changed: swarmpy start --manager ADDRESS",
+            "have changed: swarmpy start --manager ADDRESS; "
+            + lost_managers_hint(on_manager=False),
         )

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.keys.data_key_file import KeyFiles, KeyPrompt, RaftKeys, unlocker
 from swarmpy.daemon.settings import Settings, load
-from swarmpy.errors import StorageCorrupt, WrongState
+from swarmpy.errors import StorageCorrupt, WrongState, lost_managers_hint
 from swarmpy.ids import IdSource
 from swarmpy.pb.keys_pb2 import BackupContent
 from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY
@@ -66,7 +66,8 @@ def open_manager(settings: Settings, prompt: KeyPrompt) -> OfflineManager:
     if identity is None or identity.role != NODE_ROLE_MANAGER:
         raise WrongState(
             f"the node in {settings.state_dir} is not a manager",
-            remedy="run the command on a manager; only managers store the cluster state",
+            remedy="run the command on a manager; only managers store the cluster state; "
+            + lost_managers_hint(on_manager=False),
         )
     files = KeyFiles(disk, settings.state_dir, identity.node_id, identity.cluster_id, rng)
     node_key, _ = files.open_node(prompt)

@@ -33,7 +33,7 @@ from swarmpy.daemon.roles.raft_port import RaftPort
 from swarmpy.daemon.roles.threads import LoopThread
 from swarmpy.daemon.settings import Settings, record_capabilities
 from swarmpy.dataplane.overlay.lan import read_subnets
-from swarmpy.errors import NoLeader, NotLeader, SwarmPyError
+from swarmpy.errors import NoLeader, NotLeader, SwarmPyError, lost_managers_hint
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Disk
 from swarmpy.kubernetes.lazy import LazyBackend, preload_backend
@@ -208,7 +208,8 @@ class ManagerRole:
                 Reason.NO_LEADER,
                 error.message,
                 "start the other managers, and unlock them if autolock is on; if their addresses "
-                "have changed: swarmpy start --manager ADDRESS",
+                "have changed: swarmpy start --manager ADDRESS; "
+                + lost_managers_hint(on_manager=True),
             )
         elif self._has_moved():
             yield condition(

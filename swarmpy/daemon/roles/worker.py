@@ -10,7 +10,7 @@ import grpc
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.roles.locked import NotLocked, refuse_control, serve_lock
-from swarmpy.errors import WrongState
+from swarmpy.errors import WrongState, lost_managers_hint
 from swarmpy.rpc.grpc_transport import serve_local
 
 STOP_GRACE_S = 0.5
@@ -38,7 +38,7 @@ class WorkerRole:
 
     def _refusal(self) -> WrongState:
         managers = ", ".join(address.rpartition(":")[0] for address in self._known.api_addresses())
-        return WrongState(
-            "this node is a worker and cannot manage the swarm",
-            remedy=f"run the command on a manager ({managers or 'none is known'})",
-        )
+        remedy = f"run the command on a manager ({managers or 'none is known'})"
+        if not self._status.has_leader:
+            remedy += f"; no leader responds now; {lost_managers_hint(on_manager=False)}"
+        return WrongState("this node is a worker and cannot manage the swarm", remedy=remedy)

@@ -11,7 +11,7 @@ from typing import Final
 
 from swarmpy.core.model.events import node_name
 from swarmpy.core.notifications.tracker import CHECK_S, DELAY_S, Tracker
-from swarmpy.errors import NoLeader
+from swarmpy.errors import NoLeader, lost_managers_hint
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.notifications.outbox import RETRIES_AT_ONCE, Outbox
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, HealthProblem
@@ -73,8 +73,8 @@ class QuorumReporter:
             id=ctx.node_id,
             name=node_name(nodes.find(ctx.node_id), ctx.node_id),
             cause=f"as seen from this manager, {counts}; unreachable: {unreachable}",
-            remedy="start or unlock the other managers, or repair the network between them; if "
-            "they are lost, see docs/operations/recovery.md",
+            remedy="start or unlock the other managers, or repair the network between them; "
+            + lost_managers_hint(on_manager=True),
         )
         return [problem]
 
