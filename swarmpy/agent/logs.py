@@ -7,7 +7,7 @@ containers, and lines written while the engine was unavailable are all included.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -16,11 +16,13 @@ import structlog
 
 from swarmpy.core.container.log_cursor import LogCursor
 from swarmpy.core.container.state import Container
+from swarmpy.core.model.events import task_name
 from swarmpy.core.model.pod import SANDBOX
-from swarmpy.errors import SwarmPyError, TaskRefused
+from swarmpy.errors import NotFound, SwarmPyError, TaskRefused
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import LogChunk, LogLine, LogOptions, LogRequest
-from swarmpy.pb.objects_pb2 import TaskStatus
+from swarmpy.pb.local_pb2 import LocalLogsRequest, LocalLogsResponse
+from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.task_group import TaskGroup
@@ -100,6 +102,33 @@ async def publish_logs(stub: DispatcherAsyncStub, source: LogSource, request: Lo
         except SwarmPyError as error:
             log.debug("logs_ended", request=request.id, reason=error.message)
         lines.close()  # gRPC does not stop its task that waits for chunks when the manager responds
+        reading.cancel()
+
+
+async def local_logs(
+    source: LogSource, tasks: Sequence[Task], hostname: str, request: LocalLogsRequest
+) -> AsyncGenerator[LocalLogsResponse, None]:
+    """Yield the logs of those of the node's tasks that a request names. Raises NotFound."""
+    target = request.target
+    found = [one for one in tasks if target in {one.service_name, task_name(one)}] or [
+        one for one in tasks if one.id.startswith(target) or one.service_id.startswith(target)
+    ]
+    if not (target and found):
+        raise NotFound(f"this node has no task of {target!r}")
+    node_id = found[0].node_id
+    names = {node_id: hostname} | {one.id: task_name(one, {node_id: hostname}) for one in found}
+    yield LocalLogsResponse(names=names)
+    lines = LineBuffer("")
+    wanted = LogRequest(task_ids=[one.id for one in found], options=request.options)
+    reading = asyncio.create_task(_read_all(source, wanted, lines))  # noqa: TID251  a TaskGroup cannot span a yield
+    reading.add_done_callback(lambda _: lines.close())
+    try:
+        async for chunk in lines.chunks():
+            for line in chunk.lines:
+                line.node_id = node_id
+            yield LocalLogsResponse(chunk=chunk)
+        await reading
+    finally:
         reading.cancel()
 
 

@@ -19,7 +19,7 @@ from swarmpy.cli.flags.base import (
 )
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.logs import LogFlags, print_logs
+from swarmpy.cli.output.logs import LogFlags, print_logs_of
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import show_services
@@ -187,8 +187,7 @@ def inspect(
 @with_flags
 def logs(service: ServiceArgument, flags: LogFlags) -> None:
     """Fetch the logs of a service, merged in time order."""
-    with SyncClient.connect() as client:
-        print_logs(client, client.service(service), flags)
+    print_logs_of(service, lambda client: client.service(service), flags)
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags.base import InspectFlags, ListFlags, with_flags
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render
-from swarmpy.cli.output.logs import LogFlags, print_logs
+from swarmpy.cli.output.logs import LogFlags, print_logs_of
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.terminal import exec_in_task
 
@@ -49,8 +49,7 @@ def inspect(task: TaskArgument, flags: InspectFlags) -> None:
 @with_flags
 def logs(task: TaskArgument, flags: LogFlags) -> None:
     """Fetch the logs of a task."""
-    with SyncClient.connect() as client:
-        print_logs(client, client.task(task), flags)
+    print_logs_of(task, lambda client: client.task(task), flags)
 
 
 @app.command(

@@ -18,9 +18,9 @@ from swarmpy.cli.output.messages import write_verbatim
 from swarmpy.cli.task_lookup import tasks_and_nodes
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.task import has_node
-from swarmpy.errors import SwarmPyError, Unavailable, WrongState
+from swarmpy.errors import NoLeader, SwarmPyError, Unavailable, WrongState
 from swarmpy.pb.control_pb2 import LogsResponse
-from swarmpy.pb.dispatcher_pb2 import LogLine
+from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import Service, Task
 
 SORT_BUFFER_LINES = 100_000
@@ -103,6 +103,31 @@ class LogOutcome:
             )
 
 
+def print_logs_of(
+    target: str, find: Callable[[SyncClient], Service | Task], flags: LogFlags
+) -> None:
+    """Print the logs of what `find` returns, or without a leader those on the local node."""
+    with SyncClient.connect() as client:
+        try:
+            source = find(client)
+        except (NoLeader, WrongState) as error:  # a worker refuses with WrongState
+            print_local_logs(client, target, flags, error)
+        else:
+            print_logs(client, source, flags)
+
+
+def print_local_logs(client: SyncClient, target: str, flags: LogFlags, cause: SwarmPyError) -> None:
+    """Print the logs of a target's tasks on the local node, or raise `cause`."""
+    from swarmpy.cli.output.local_logs import read_local_logs  # noqa: PLC0415  rarely needed
+
+    options = LogOptions(follow=flags.follow, tail=flags.tail, container=flags.container)
+    options.since_ms = time.past_ms(flags.since) if flags.since else 0
+    options.stdout = options.stderr = True
+    names, responses = read_local_logs(client, target, options, cause)
+    names = {} if flags.no_resolve else names
+    _print(responses, lambda line: _origin(line, names, names), flags)
+
+
 def print_logs(client: SyncClient, source: Service | Task, flags: LogFlags) -> None:
     """Print the logs of a service or task. Warnings go to stderr.
 
@@ -136,14 +161,24 @@ def print_logs(client: SyncClient, source: Service | Task, flags: LogFlags) -> N
         since_ms=since_ms,
         container=flags.container,
     )
+
+    def origin_of(line: LogLine) -> str:
+        if not flags.no_resolve and line.task_id not in names:
+            _resolve(client, line, names, hosts)
+        return _origin(line, names, hosts)
+
+    _print(responses, origin_of, flags)
+
+
+def _print(
+    responses: Iterable[LogsResponse], origin_of: Callable[[LogLine], str], flags: LogFlags
+) -> None:
     prefixes: dict[tuple[str, str, bool], str] = {}
 
     def prefix_of(line: LogLine) -> str:
         key = (line.task_id, line.container, line.stderr)
         if key not in prefixes:
-            if not flags.no_resolve and line.task_id not in names:
-                _resolve(client, line, names, hosts)
-            origin = _origin(line, names, hosts)
+            origin = origin_of(line)
             color = ORIGIN_COLORS[sum(origin.encode()) % len(ORIGIN_COLORS)]
             prefixes[key] = render.styled(f"{origin} | ", _stream_of(line), fg=color)
         return prefixes[key]

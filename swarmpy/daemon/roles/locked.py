@@ -7,7 +7,8 @@ the control API.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing
 from pathlib import Path
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -25,12 +26,15 @@ from swarmpy.pb.local_pb2 import (
     GetLockResponse,
     GetStatusRequest,
     GetStatusResponse,
+    LocalLogsRequest,
+    LocalLogsResponse,
     LockKind,
     NodeCondition,
     UnlockRequest,
     UnlockResponse,
 )
 from swarmpy.pb.local_pb2_grpc import LocalServicer, add_LocalServicer_to_server
+from swarmpy.rpc.call_metadata import IMPERSONATE
 from swarmpy.rpc.grpc_transport import serve_local
 from swarmpy.rpc.peer import peer_of
 
@@ -91,6 +95,18 @@ class _Service(LocalServicer):
     ) -> GetLockResponse:
         del request, context
         return GetLockResponse(kind=self._lock.kind)
+
+    async def LocalLogs(  # noqa: N802  gRPC names it
+        self, request: LocalLogsRequest, context: grpc.aio.ServicerContext[Any, Any]
+    ) -> AsyncIterator[LocalLogsResponse]:
+        """Without a leader there are no permissions to check, so only the socket's owner may."""
+        if not peer_of(context).local or IMPERSONATE in dict(context.invocation_metadata() or ()):
+            raise PermissionDenied("without a leader, only a node's administrator can read logs")
+        if self._status.has_leader or self._status.logs is None or self._lock.kind:
+            raise WrongState("this node serves logs only while it is unlocked and has no leader")
+        async with aclosing(self._status.logs(request)) as responses:
+            async for response in responses:
+                yield response
 
     async def Unlock(  # noqa: N802  gRPC names it
         self, request: UnlockRequest, context: grpc.aio.ServicerContext[Any, Any]

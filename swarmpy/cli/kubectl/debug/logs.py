@@ -16,9 +16,9 @@ from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, Select
 from swarmpy.cli.kubectl.objects import find_pods
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.logs import ALL, LogFlags, LogOutcome, print_logs
+from swarmpy.cli.output.logs import ALL, LogFlags, LogOutcome, print_local_logs, print_logs
 from swarmpy.cli.task_lookup import find_native
-from swarmpy.errors import InvalidInput, NotFound
+from swarmpy.errors import InvalidInput, NoLeader, NotFound, WrongState
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.selectors import Selection
 from swarmpy.kubernetes.pod_logs import find_run, read_run
@@ -97,6 +97,11 @@ def logs(
             if row is None:
                 raise
             print_logs(client, row, _native_flags(flags))
+            return
+        except (NoLeader, WrongState) as error:  # a worker refuses with WrongState
+            if flags.previous or not pod:
+                raise
+            print_local_logs(client, pod, _native_flags(flags), error)
             return
         if pod and len(pods) > 1 and not flags.all_pods:
             name = pods[0]["metadata"]["name"]
