@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -17,6 +17,7 @@ import structlog
 from swarmpy.agent.description import NodeDescriber
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.images.lazy import PushedImages
+from swarmpy.agent.logs import LogSource, local_logs
 from swarmpy.agent.network.diagnostics import ConnectivityChecker
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.gossip_sync import GossipSync
@@ -32,6 +33,7 @@ from swarmpy.agent.restart import announce_restart
 from swarmpy.agent.session import Session, SessionComponents, SessionState
 from swarmpy.agent.storage.backups.handlers import NodeBackups
 from swarmpy.agent.storage.leases.lazy import Leases
+from swarmpy.agent.storage.leases.parts import StopNote
 from swarmpy.agent.storage.standby.lazy import serve_standbys
 from swarmpy.agent.storage.volumes.archives import VolumeArchives
 from swarmpy.agent.storage.volumes.inventory import VolumeSync
@@ -70,6 +72,7 @@ from swarmpy.interfaces.ingress import DashboardRelay
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
+from swarmpy.pb.local_pb2 import LocalLogsRequest, LocalLogsResponse
 from swarmpy.pb.objects_pb2 import ManagerStatus, Network, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NodeRole
@@ -174,6 +177,7 @@ class Agent:
     task_added: asyncio.Event = field(init=False, default_factory=asyncio.Event)
     """See `Worker.task_added`."""
     _worker: Worker | None = field(init=False, default=None)
+    _leases: Leases | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
         self.transfers = NodeTransfers(self.transport, self.clock, self.transfer_port)
@@ -185,6 +189,12 @@ class Agent:
     def tasks_matching(self, matches: Callable[[TaskSpec], bool]) -> list[Task]:
         """Like `tasks`, for those whose spec matches."""
         return [] if self._worker is None else self._worker.tasks_matching(matches)
+
+    def logs(self, request: LocalLogsRequest) -> AsyncGenerator[LocalLogsResponse, None]:
+        """Return the logs of local tasks, without a manager."""
+        worker = self._worker
+        source = LogSource(self.runtime, self.clock, worker.status if worker else lambda _: None)
+        return local_logs(source, self.tasks(), self.hostname or self.address, request)
 
     def networks(self) -> list[Network]:
         """Return the networks of the local tasks."""
@@ -351,6 +361,15 @@ class Agent:
             group.create_task(session, name="session")
             group.create_task(self._report_serving(routes), name="serving")
 
+    async def before_stop(self) -> list[StopNote]:
+        """Hand standby volumes over or keep them here. Call it while the whole node still runs."""
+        return [] if self._leases is None else await self._leases.before_stop()
+
+    async def before_restart(self) -> None:
+        """Release the leases of volumes. Call it while the whole node still runs."""
+        if self._leases is not None:
+            await self._leases.before_restart()
+
     async def detach(self) -> None:
         """End the session and stop changing anything. Traffic is served while `run` lasts."""
         self._detach_requested.set()
@@ -388,7 +407,7 @@ class Agent:
     def _create_leases(self, dependencies: DependencyCache) -> Leases | None:
         if self.create_fence is None or self.lease_port is None:
             return None
-        leases = Leases(
+        self._leases = leases = Leases(
             node_id=self.node_id,
             runtime=self.runtime,
             create_fence=self.create_fence,

@@ -57,15 +57,11 @@ async def run(state_dir: Path) -> None:
 
 async def _run(node: Node) -> None:
     loop = asyncio.get_running_loop()
-    running = asyncio.current_task()
-    assert running is not None
-
+    stop_requested = asyncio.Event()
     for signum in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(signum, running.cancel)
+        loop.add_signal_handler(signum, stop_requested.set)
     try:
-        await node.run()
-    except asyncio.CancelledError:
-        return
+        await node.run(stop_requested)
     except BaseExceptionGroup as failures:
         expected, others = failures.split(SwarmPyError)
         if others is not None or expected is None:

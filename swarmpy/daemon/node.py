@@ -25,6 +25,7 @@ from swarmpy.daemon.heap import trim_heap
 from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
+from swarmpy.daemon.lifecycle import stop_report
 from swarmpy.daemon.lifecycle.overlap import Overlap
 from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.backends import (
@@ -112,12 +113,21 @@ class Node:
     def _identity(self) -> NodeIdentity:
         return self._renewal.identity
 
-    async def run(self) -> None:
-        """Run until cancelled, or until a requested restart no longer needs this daemon."""
-        async with TaskGroup() as group:
-            running = group.create_task(self._run(), name="node")
+    async def run(self, stop_requested: asyncio.Event) -> None:
+        """Run until a requested stop is prepared, or a restart no longer needs this daemon."""
+
+        async def restart() -> None:
             await self._overlap.restart_requested.wait()
             await self._hand_over()
+            stop_requested.set()
+
+        async with TaskGroup() as group:
+            running = group.create_task(self._run(), name="node")
+            restarting = group.create_task(restart(), name="restart")
+            await stop_requested.wait()
+            restarting.cancel()
+            if not self._overlap.restart_requested.is_set():
+                await self._prepare_stop()
             running.cancel()
 
     async def _run(self) -> None:
@@ -221,6 +231,7 @@ class Node:
             agent.apply_address_change()
             addresses.change_applied()
         self._status.watch_agent(agent.session_state, runtime)
+        self._status.logs = agent.logs
         self._docker_api = docker_api = DockerApi(settings, agent, self._is_manager)
         log.info("node_started", node=node_id, role=self._role_name())
         try:
@@ -264,7 +275,14 @@ class Node:
         cluster_id, rng = self._identity.cluster_id, random.SystemRandom()
         return DnsThread(DnsServer(cluster_id, self._clock, rng, sockets=self._overlap.sockets))
 
-    # Planned restarts
+    # Planned stops and restarts
+
+    async def _prepare_stop(self) -> None:
+        notes = [] if self._agent is None else await self._agent.before_stop()
+        for text, is_warning in notes:
+            (log.warning if is_warning else log.info)("volume_at_stop", outcome=text)
+        if notes:
+            stop_report.write(self._settings.state_dir, notes)
 
     async def _finish_takeover(self, agent: Agent) -> None:
         """Keep the node from being ready until it serves all ports; then end any takeover."""
@@ -287,6 +305,7 @@ class Node:
         if agent.session_state.is_connected:
             await self._overlap.wait_for_takeover()
         log.info("restarting")
+        await agent.before_restart()
         # A leader transfers its leadership here, so the announcement reaches the next leader.
         await cancel_and_wait(self._control_tasks)
         await agent.detach()

@@ -20,6 +20,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from swarmpy.daemon.lifecycle.processes import STOP_TIMEOUT_S
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.security import systemd_credential
@@ -121,6 +122,8 @@ SuccessExitStatus=140 143
 # Tasks outlive the daemon. On a restart, the daemon serves until the next one has taken over.
 KillMode=process
 RestartKillSignal=SIGUSR2
+# A stop hands volumes over to their standbys, before Docker and the network stop.
+TimeoutStopSec={STOP_TIMEOUT_S:g}
 Delegate=yes
 OOMPolicy=continue
 OOMScoreAdjust=-500

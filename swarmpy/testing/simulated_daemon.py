@@ -94,8 +94,10 @@ class Daemon:
             group.create_task(self.running_agent.run(), name=f"{host.name}/agent")
 
     async def prepare_restart(self) -> None:
-        """Transfer leadership, end the session and announce the restart, as a real daemon does."""
+        """Take the steps of a real daemon before a restart, in their order."""
         raft, agent = self.raft, self.running_agent
+        if agent is not None:
+            await agent.before_restart()
         if raft is not None and raft.leadership.is_self and len(raft.members()) > 1:
             with contextlib.suppress(SwarmPyError, TimeoutError):
                 async with asyncio.timeout(TRANSFER_S):

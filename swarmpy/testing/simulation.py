@@ -159,9 +159,13 @@ class Swarm:
         await self.hosts[node].cut_power()
 
     async def stop(self, node: str) -> None:
-        """Stop a host's daemon. Its containers keep running."""
+        """Stop a host's daemon as `swarmpy stop` does, which may hand standby volumes over."""
         self.story.tell("FAULT stop", node=node)
-        await self.hosts[node].stop_daemon()
+        host = self.hosts[node]
+        if host.daemon is not None and host.daemon.running_agent is not None:
+            for note in await host.daemon.running_agent.before_stop():
+                self.story.tell("volume_at_stop", node=node, outcome=note.text)
+        await host.stop_daemon()
 
     async def stop_for_restart(self, node: str) -> None:
         """Stop a host's daemon after it has announced a restart. `restart` starts the next one."""

@@ -22,6 +22,7 @@ from swarmpy.testing.story import Broken
 from tests.simulation.standby_scene import Scene, simulate
 
 DELAY_S = 20
+FAULTS = ("crash", "kill", "stop", "stop_for_restart", "cut", "cut", "cut", "pairs")
 MANAGERS = ("m1", "m2", "m3")
 
 
@@ -61,6 +62,13 @@ def cut(scene: Scene, node, others=None):
         scene.swarm.partition(node, other)
 
 
+async def end_daemon(scene: Scene, fault, node):
+    if fault == "kill":
+        await scene.swarm.hosts[node].stop_daemon()
+    else:
+        await getattr(scene.swarm, fault)(node)
+
+
 def writers(scene: Scene):
     return scene.journals[0].writers()
 
@@ -83,16 +91,16 @@ async def fails_over(scene: Scene, standby, within_s=DELAY_S + 15):
     assert "AutomaticFailover" in scene.reasons()
 
 
-@pytest.mark.parametrize("fault", ["crash", "stop", "isolate"])
+@pytest.mark.parametrize("fault", ["crash", "kill", "isolate"])
 def test_a_lost_source_is_replaced_and_returns_as_the_standby(fault):
-    """A stopped daemon leaves its task running, as a frozen one does."""
+    """A killed daemon leaves its task running, as a frozen one does."""
 
     async def scenario(scene: Scene):
         source, standby = scene.source, scene.standby
         if fault == "isolate":
             cut(scene, source)
         else:
-            await getattr(scene.swarm, fault)(source)
+            await end_daemon(scene, fault, source)
         await fails_over(scene, standby)
         assert scene.swarm.hosts[source].fence.kills == (fault != "crash")
         scene.swarm.heal()
@@ -127,7 +135,7 @@ async def test_lost_quorum_stops_nothing_even_if_both_daemons_restart(scene: Sce
         await scene.swarm.crash(manager)
     for node in nodes:
         await keeps_writing(scene, DELAY_S)
-        await scene.swarm.stop(node)
+        await end_daemon(scene, "kill", node)
         await keeps_writing(scene, 4)
         scene.swarm.restart(node)
     await keeps_writing(scene, DELAY_S)
@@ -146,7 +154,7 @@ async def test_another_volume_without_a_lease_does_not_end_it_after_a_restart(sc
     await scene.swarm.run_for(10)
     source = scene.source
     for node in (*MANAGERS, source):
-        await scene.swarm.stop(node)
+        await end_daemon(scene, "kill", node)
     scene.swarm.restart(source)
     await keeps_writing(scene, DELAY_S)
 
@@ -198,7 +206,7 @@ async def test_a_fenced_task_starts_again_only_when_its_lease_returns(scene: Sce
 @automatic(prepare=lambda scene: setattr(scene.policy, "max_age_s", 30))
 async def test_an_outdated_copy_needs_a_user(scene: Scene):
     source, standby = scene.source, scene.standby
-    await scene.swarm.stop(standby)
+    await end_daemon(scene, "kill", standby)
     await scene.swarm.run_for(40)
     await scene.swarm.crash(source)
     scene.swarm.restart(standby)
@@ -341,7 +349,7 @@ def test_random_faults_never_give_two_writers(seed):
         for _ in range(8):
             row = scene.journals[0].committed
             involved = [row.node_ids[0], row.node_ids[0], row.standby.node_id or "m1", *MANAGERS]
-            node, fault = rng.choice(involved), rng.choice(["crash", "stop", "cut", "cut", "pairs"])
+            node, fault = rng.choice(involved), rng.choice(FAULTS)
             if fault == "pairs":
                 for a, b in itertools.permutations(names, 2):
                     if rng.random() < 0.2:
@@ -349,7 +357,7 @@ def test_random_faults_never_give_two_writers(seed):
             elif fault == "cut":
                 cut(scene, node, rng.choice([names, MANAGERS, rng.sample(names, 2)]))
             elif swarm.hosts[node].is_up:
-                await getattr(swarm, fault)(node)
+                await end_daemon(scene, fault, node)
             await swarm.run_for(rng.choice([rng.uniform(0, 5), DELAY_S + rng.uniform(-6, 8)]))
             if rng.random() < 0.6:
                 await recover(scene, rng.uniform(0, 20))

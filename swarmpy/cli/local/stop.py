@@ -16,15 +16,21 @@ def stop(state_dir: StateDirOption = None) -> None:
     Its containers keep running, but its ingress and DNS stop. The managers declare the node down
     within seconds and replace its tasks on other nodes; to avoid that, use swarmpy restart. With
     systemd, the node starts again at the next boot.
+
+    Volumes with failover: auto first move to their standby nodes without loss, which can take a
+    minute. One that cannot move stays on this node, and does not fail over automatically.
     """
     from swarmpy.daemon import bootstrap, recovery  # noqa: PLC0415  # keeps --help fast
+    from swarmpy.daemon.lifecycle import stop_report  # noqa: PLC0415
 
     settings = bootstrap.stored_settings(settings_of(state_dir))
     was_running = recovery.is_running(settings)
-    bootstrap.stop(settings)
-    bootstrap.stop_foreground(settings)
+    with stop_report.printed(settings.state_dir, render.echo, render.warn) as volumes:
+        bootstrap.stop(settings)
+        bootstrap.stop_foreground(settings)
+    containers = "other containers" if volumes else "containers"
     render.echo(
-        "✔ the daemon has stopped; its containers keep running"
+        f"✔ the daemon has stopped; its {containers} keep running"
         if was_running
         else "the daemon is not running"
     )

@@ -15,7 +15,8 @@ from typing import Final
 
 from swarmpy.errors import PermissionDenied, TimedOut
 
-STOP_TIMEOUT_S: Final = 30.0
+STOP_TIMEOUT_S: Final = 90.0
+"""A stop can include the handover of volumes (agent/storage/leases/planned_stop.py)."""
 PREVIOUS_STOP_TIMEOUT_S: Final = 3.0
 """How long a previous daemon may finish its connections when the node is stopped."""
 POLL_S: Final = 0.05

@@ -44,6 +44,8 @@ class Lease:
     standby_seen_s: float = 0.0
     has_standby: bool = False
     """The standby has renewed it at least once."""
+    is_suspended: bool = False
+    """The standby knows that this daemon stops, and prevents an automatic failover."""
 
 
 class Guards:

@@ -6,9 +6,10 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from swarmpy.agent.storage.leases.parts import FILE_NAME, LeaseParts, no_lease
+from swarmpy.agent.storage.leases.parts import FILE_NAME, LeaseParts, StopNote, no_lease, stays_note
 from swarmpy.core.container.state import Container
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.core.model.standby import fails_over_automatically
+from swarmpy.pb.objects_pb2 import Task, Volume
 
 if TYPE_CHECKING:
     from swarmpy.agent.storage.leases.node import NodeLeases
@@ -46,6 +47,31 @@ class Leases(LeaseParts):
         """Complete the fence of the containers that have started."""
         if self._node is not None:
             await self._node.source.guards.observed(task, containers)
+
+    async def before_restart(self) -> None:
+        """Release the node's leases, so that the next daemon may take any time to start."""
+        if self._node is not None:
+            from swarmpy.agent.storage.leases.planned_stop import Stop  # noqa: PLC0415
+
+            await Stop(self, self._node).restart()
+
+    async def before_stop(self) -> list[StopNote]:
+        """Hand over the volumes with automatic failover, and report on all that have a standby."""
+        automatic = {volume.id for volume in self._own() if fails_over_automatically(volume)}
+        notes = []
+        if automatic or self._node is not None:
+            from swarmpy.agent.storage.leases.planned_stop import Stop  # noqa: PLC0415
+
+            node = self._loaded()
+            automatic.update(key for key, one in node.source.leases.items() if not one.is_lost)
+            notes = await Stop(self, node).stop(automatic)
+        manual = sorted(volume.spec.name for volume in self._own() if volume.id not in automatic)
+        return notes + [StopNote(f"volume {x} stays on this node. {stays_note(x)}") for x in manual]
+
+    def _own(self) -> list[Volume]:
+        """Return this node's volumes that have a standby."""
+        volumes = (volume for volume in self.volumes.values() if volume.spec.HasField("standby"))
+        return [volume for volume in volumes if self.node_id in volume.node_ids]
 
     def _loaded(self) -> NodeLeases:
         if self._node is None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
+from copy import deepcopy
 from typing import Final
 
 import grpc
@@ -17,7 +18,7 @@ from swarmpy.agent.storage.leases.witness import Witness
 from swarmpy.core.storage.leases.terms import renewal_interval_s
 from swarmpy.errors import StorageCorrupt, SwarmPyError
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
-from swarmpy.pb.leases_pb2 import StoredLeases, SyncLeasesRequest, SyncLeasesResponse
+from swarmpy.pb.leases_pb2 import PlannedStop, StoredLeases, SyncLeasesRequest, SyncLeasesResponse
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.task_group import TaskGroup
 
@@ -56,9 +57,12 @@ class NodeLeases:
         except FileNotFoundError:
             self._stored = StoredLeases(format=FORMAT)
         self.source = Source(parts, self._stored.held)
-        self._witness = Witness(parts.clock)
-        self._witness.replace(self._stored.witnessed)
+        self.witness = Witness(parts.clock)
+        self.witness.replace(deepcopy(one) for one in self._stored.witnessed)
+        self.stop: PlannedStop | None = None
+        """Sent with every call, once the daemon gives up its leases."""
         self._leader: grpc.aio.Channel | None = None
+        self._exchanging = asyncio.Lock()
 
     async def run(self) -> None:
         await self.source.load()
@@ -66,45 +70,52 @@ class NodeLeases:
             async with TaskGroup() as group:
                 group.create_task(self.source.run(), name="held leases")
                 while True:
-                    is_witness = bool(self._witness.leases)
+                    is_witness = bool(self.witness.leases)
                     with ExitStack() as stack:
                         if is_witness:
-                            stack.enter_context(self._parts.port.renewing(self._witness.renew))
-                        while is_witness == bool(self._witness.leases):
+                            stack.enter_context(self._parts.port.renewing(self.witness.renew))
+                        while is_witness == bool(self.witness.leases):
                             await self._sync()
         finally:
             await self._forget_leader()
+
+    async def exchange(self, stop: PlannedStop | None = None) -> SyncLeasesResponse | None:
+        """Call the leader once, and apply its response. Return None if no leader responds."""
+        async with self._exchanging:  # responses must be applied in order
+            self.store()
+            request = SyncLeasesRequest(
+                held=self.source.report(self._stored.held),
+                witnessed=self.witness.report(self._stored.witnessed),
+                stop=stop or self.stop,
+            )
+            asked_s = self._parts.clock.monotonic()
+            if (response := await self._ask(request)) is not None:
+                self.source.apply(response, asked_s)
+                self.witness.replace(response.witnessed)
+                if self.store():
+                    self._parts.sync_due.set()
+            return response
 
     async def _sync(self) -> None:
         """Call the leader, and wait until the next call is due."""
         parts = self._parts
         parts.sync_due.clear()
-        self._store()
-        request = SyncLeasesRequest(
-            held=self.source.report(self._stored.held),
-            witnessed=self._witness.report(self._stored.witnessed),
-        )
-        asked_s = parts.clock.monotonic()
-        response = await self._ask(request)
-        if response is None:
+        if (response := await self.exchange()) is None:
             await parts.clock.sleep(RETRY_S)
             return
-        self.source.apply(response, asked_s)
-        self._witness.replace(response.witnessed)
-        if self._store():
-            parts.sync_due.set()
         terms = [one.terms for one in response.grants] + [one.terms for one in response.witnessed]
         idle_s = CALL_TIMEOUT_S if self.source.leases else None
         if not terms and idle_s is None:
-            await self._forget_leader()
+            async with self._exchanging:
+                await self._forget_leader()
         await parts.clock.sleep(MIN_INTERVAL_S)
         with suppress(TimeoutError):
             async with asyncio.timeout(min(map(renewal_interval_s, terms), default=idle_s)):
                 await parts.sync_due.wait()
 
-    def _store(self) -> bool:
+    def store(self) -> bool:
         """Write the leases if they have changed, and return whether that was done."""
-        held, witnessed = self.source.to_store(), self._witness.leases.values()
+        held, witnessed = self.source.to_store(), self.witness.leases.values()
         current = StoredLeases(format=FORMAT, held=held, witnessed=witnessed)
         if current == self._stored:
             return False

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from swarmpy.interfaces import Clock, Disk, Runtime
 from swarmpy.pb.objects_pb2 import Task, Volume
@@ -23,6 +24,20 @@ def no_lease(volume_name: str) -> str:
     return (
         f"waiting for volume {volume_name}: neither the leader nor its standby has renewed the "
         "lease of this node"
+    )
+
+
+class StopNote(NamedTuple):
+    """What became of a volume with a standby when its node stopped."""
+
+    text: str
+    is_warning: bool = False
+
+
+def stays_note(volume_name: str) -> str:
+    return (
+        "There is no automatic failover while this node is stopped, and swarmpy volume failover "
+        f"{shlex.quote(volume_name)} would lose the writes since the last copy"
     )
 
 

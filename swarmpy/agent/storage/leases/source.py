@@ -36,6 +36,8 @@ class Source:
         self.leases = {grant.volume_id: self._adopted(grant) for grant in stored}
         """By volume id."""
         self.guards = Guards(parts, self.leases)
+        self.is_stopping = False
+        """The daemon stops or restarts: no fence is confirmed, and no new lease is enforced."""
         self._renewed = asyncio.Event()
         self._added = asyncio.Event()
         self._enforce_due = asyncio.Event()
@@ -48,7 +50,7 @@ class Source:
 
     async def run(self) -> None:
         async with TaskGroup() as group:
-            group.create_task(self._ask_standbys(), name="standby renewals")
+            group.create_task(self._keep_asking_standbys(), name="standby renewals")
             group.create_task(self._enforce(), name="new leases")
             while True:
                 await self._renewed.wait()
@@ -58,9 +60,13 @@ class Source:
     def to_store(self) -> list[LeaseGrant]:
         return [lease.grant for _, lease in sorted(self.leases.items()) if lease.is_complete]
 
+    def fenced_ids(self) -> set[str]:
+        """Return the ids of the node's volumes whose containers are killed when a lease ends."""
+        return {key for key, one in self.leases.items() if one.is_enforced and not one.is_lost}
+
     def report(self, stored: Collection[LeaseGrant]) -> list[HeldLease]:
         """A fence is confirmed only if the next daemon will find its lease among `stored`."""
-        durable = {grant.terms.id for grant in stored}
+        durable = {grant.terms.id for grant in stored if not self.is_stopping}
         report = []
         for volume_id, lease in self.leases.items():
             lease_id = lease.grant.terms.id
@@ -102,20 +108,27 @@ class Source:
         lease.until_s = max(lease.until_s or 0.0, asked_s + duration_s(lease.grant.terms))
         self._renewed.set()
 
-    async def _ask_standbys(self) -> None:
+    async def ask_standbys(self) -> None:
+        """Ask for one renewal of each lease."""
+        leases = self._renewable()
+        async with TaskGroup() as group:
+            for address in dict.fromkeys(lease.grant.standby_address for lease in leases):
+                of_node = [lease for lease in leases if lease.grant.standby_address == address]
+                group.create_task(self._ask_standby(of_node))
+
+    def _renewable(self) -> list[Lease]:
+        return [one for one in self.leases.values() if one.grant.terms.id and not one.is_lost]
+
+    async def _keep_asking_standbys(self) -> None:
         while True:
             self._added.clear()
             self._log_ends()
-            leases = [one for one in self.leases.values() if one.grant.terms.id and not one.is_lost]
-            async with TaskGroup() as group:
-                for address in dict.fromkeys(lease.grant.standby_address for lease in leases):
-                    of_node = [lease for lease in leases if lease.grant.standby_address == address]
-                    group.create_task(self._ask_standby(of_node))
+            await self.ask_standbys()
             intervals = (
                 renewal_interval_s(lease.grant.terms)
                 if lease.has_standby or lease.standby_failure
                 else FIRST_RENEWAL_S
-                for lease in leases
+                for lease in self._renewable()
             )
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(intervals, default=None)):
@@ -123,7 +136,9 @@ class Source:
 
     async def _ask_standby(self, leases: Sequence[Lease]) -> None:
         grant, asked_s = leases[0].grant, self._parts.clock.monotonic()
-        request = LeaseRenewal(lease_ids=[lease.grant.terms.id for lease in leases])
+        request = LeaseRenewal(
+            lease_ids=[lease.grant.terms.id for lease in leases], is_stopping=self.is_stopping
+        )
         response, cause = LeaseRenewal(), "it does not know the lease"
         try:
             async with asyncio.timeout(CALL_TIMEOUT_S):
@@ -136,6 +151,7 @@ class Source:
             if lease.grant.terms.id in response.lease_ids:
                 self._renew(lease, asked_s)
                 lease.has_standby, lease.standby_seen_s, lease.standby_failure = True, asked_s, None
+                lease.is_suspended = response.is_stopping
                 self._enforce_due.set()
             elif asked_s - lease.standby_seen_s > STANDBY_GRACE_S:
                 effect = "; without a leader, its tasks would stop" if lease.is_enforced else ""
@@ -151,7 +167,8 @@ class Source:
             self._enforce_due.clear()
             new = [one for one in self.leases.values() if one.has_standby and not one.is_complete]
             for lease in new:
-                await self._complete(lease)
+                if not self.is_stopping:
+                    await self._complete(lease)
             if any(lease.fence_failure for lease in new):
                 await self._parts.clock.sleep(FENCE_RETRY_S)
 

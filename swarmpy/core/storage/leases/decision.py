@@ -45,6 +45,18 @@ def is_overdue(volume: Volume, silence: Silence, nodes: Mapping[str, Node]) -> b
     return is_lost and bool(terms.id) and silence.leader_s >= terms.failover_after_s
 
 
+def stop_obstacle(volume: Volume, nodes: Mapping[str, Node]) -> Obstacle:
+    """Return why there is no automatic failover after a deliberate stop."""
+    source = node_name(nodes.get(owner_id(volume)), owner_id(volume))
+    who = f"node {source}" if volume.standby.lease.released else f"node {source} or its standby"
+    taken_at_ms = volume.standby.snapshot.taken_at_ms
+    copy = f"the last copy ({format_utc_time(taken_at_ms)})" if taken_at_ms else "the last copy"
+    return Obstacle(
+        f"{who} was stopped on purpose; a manual failover would lose the writes since {copy}",
+        f"start {source}; if it is lost for good: swarmpy volume failover {volume.spec.name}",
+    )
+
+
 def failover_obstacle(
     volume: Volume, silence: Silence, nodes: Mapping[str, Node], now_ms: int
 ) -> Obstacle | None:
@@ -62,6 +74,8 @@ def failover_obstacle(
             f"node {source} is unreachable, and so is the standby node {standby}",
             "start one of them",
         )
+    if report.suspended:
+        return stop_obstacle(volume, nodes)
     if report.silent_s < status.lease.terms.failover_after_s:
         return Obstacle(
             f"node {source} does not reach the leader, but may still hold a lease from {standby}",

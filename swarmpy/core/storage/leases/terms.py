@@ -142,6 +142,11 @@ def has_terms(volume: Volume, terms: LeaseTerms | None) -> bool:
     return volume.standby.lease.terms == (LeaseTerms() if terms is None else terms)
 
 
+def after_release(volume: Volume) -> VolumeLease:
+    """Return the lease to store when its source gives it up for a stop or a restart."""
+    return volume.standby.lease if revoked_by(volume) else VolumeLease(released=True)
+
+
 def after_report(
     volume: Volume, wanted: LeaseTerms | None, held: HeldLease | None, new_id: Callable[[], str]
 ) -> VolumeLease:

@@ -12,9 +12,15 @@ import structlog
 from swarmpy.core.cluster.capabilities import VOLUME_STANDBYS, has_capability
 from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import node_name, volume_event
+from swarmpy.core.model.node import is_down
 from swarmpy.core.model.standby import fails_over_automatically
 from swarmpy.core.storage.leases import terms as rules
-from swarmpy.core.storage.leases.decision import failover_obstacle, has_ended, is_overdue
+from swarmpy.core.storage.leases.decision import (
+    failover_obstacle,
+    has_ended,
+    is_overdue,
+    stop_obstacle,
+)
 from swarmpy.core.storage.leases.terms import Obstacle, concerns_leases
 from swarmpy.core.storage.volumes.failover import begin_failover, plan_unplanned
 from swarmpy.core.storage.volumes.reattach import owner_id
@@ -103,7 +109,10 @@ class LeaseKeeper:
             lease.CopyFrom(volume.standby.lease)
         obstacle, actions = None, list[Action]()
         if fails_over_automatically(volume) and not volume.removing and volume.node_ids:
-            if lease.terms.id and is_overdue(volume, silence, view.nodes.by_id()):
+            lease.released = volume.standby.lease.released
+            if lease.released and (source is None or is_down(source)):
+                obstacle = stop_obstacle(volume, view.nodes.by_id())
+            elif lease.terms.id and is_overdue(volume, silence, view.nodes.by_id()):
                 obstacle, actions = self._fail_over(view, volume)
             else:
                 obstacle = self._foreseen_obstacle(view, volume)
@@ -169,10 +178,11 @@ class LeaseKeeper:
     def _ask_nodes_to_call(self, view: View, volume: Volume) -> None:
         """A node that has a lease calls by itself, but only every few seconds."""
         terms, silence = volume.standby.lease.terms, self._renewals.silence(volume)
-        wanted = rules.wanted_terms(volume, obstacle_of(view, volume))
+        wanted = self._renewals.wanted_terms(view, volume)
         node_ids = []
         is_silent = terms.id and self._renewals.report_of(terms.source_node_id) is None
-        if not rules.revoked_by(volume) and (is_silent or not rules.has_terms(volume, wanted)):
+        is_outdated = volume.standby.lease.released or not rules.has_terms(volume, wanted)
+        if not rules.revoked_by(volume) and (is_silent or is_outdated):
             node_ids.append(owner_id(volume))
         is_due = silence.leader_s > terms.failover_after_s - URGENT_S or rules.revoked_by(volume)
         if terms.id and (silence.standby is None or is_due):

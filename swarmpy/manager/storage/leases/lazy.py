@@ -56,7 +56,14 @@ class LeaseHandler:
         require_node(self._ctx.store.view, peer)
         require_valid(self._ctx.store.view, peer.certificate)
         await leases.renewals.record(peer.node_id, request)
+        handovers = []
+        if request.stop.volume_ids:
+            from swarmpy.manager.storage.leases.handover import hand_over  # noqa: PLC0415
+
+            handovers = await hand_over(self._ctx, peer.node_id, request.stop)
         view = await self._ctx.read()
         if self._leases() is not leases:  # the next term would not know of this renewal
             raise self._ctx.not_leader()
-        return leases.renewals.respond(view, peer.node_id, request)
+        response = leases.renewals.respond(view, peer.node_id, request)
+        response.handovers.extend(handovers)
+        return response

@@ -16,7 +16,7 @@ from swarmpy.errors import Conflict, StorageFull
 from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.leases_pb2 import SyncLeasesRequest, SyncLeasesResponse
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.pb.standby_pb2 import VolumeLease
+from swarmpy.pb.standby_pb2 import LeaseTerms, VolumeLease
 from swarmpy.rpc.address import join_address
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -72,6 +72,13 @@ class Renewals:
             next((one for one in witnessed if one.terms.id == terms.id), None),
         )
 
+    def wanted_terms(self, view: View, volume: Volume) -> LeaseTerms | None:
+        """A standby that has announced its stop could not renew a lease."""
+        report = self.report_of(volume.standby.node_id)
+        if report is not None and report.request.stop.stops_renewing:
+            return None
+        return rules.wanted_terms(volume, obstacle_of(view, volume))
+
     def forget_others(self, view: View) -> None:
         """Forget the leases and nodes that are no longer stored."""
         ids = {volume.standby.lease.terms.id for volume in view.volumes}
@@ -119,9 +126,13 @@ class Renewals:
         held = {one.volume_id: one for one in request.held}
         for volume in view.volumes.by("node_id", node_id):
             if concerns_leases(volume) and owner_id(volume) == node_id:
-                wanted = rules.wanted_terms(volume, obstacle_of(view, volume))
-                lease = rules.after_report(
-                    volume, wanted, held.get(volume.id), self._ctx.ids.new_id
+                wanted = self.wanted_terms(view, volume)
+                lease = (
+                    rules.after_release(volume)
+                    if request.stop.releases
+                    else rules.after_report(
+                        volume, wanted, held.get(volume.id), self._ctx.ids.new_id
+                    )
                 )
                 if lease != volume.standby.lease:
                     yield volume, lease
