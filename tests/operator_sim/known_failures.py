@@ -14,8 +14,6 @@ EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
     # 3. Protection
-    "stop-loses-writes": "recovery-loses-more stop",
-    "standby-with-pending-update": "standby-unusable unplaceable-update",
     "standby-without-quorum": "standby-unusable no-quorum",
     "data-without-copy": "unannounced-loss",
     # 4. Status
