@@ -32,6 +32,7 @@ from swarmpy.pb.types_pb2 import (
     NodeRole,
     Taint,
 )
+from swarmpy.pb.what_if_pb2 import NodeLoss, NodeWhatIfRequest
 
 
 class NodeCalls(Calls):
@@ -52,6 +53,21 @@ class NodeCalls(Calls):
     async def node(self, ref: str) -> Node:
         """Return one node. Raises NotFound or Ambiguous."""
         return await self._connection.read(lambda c: c.GetNode, GetNodeRequest(node=ref))
+
+    async def node_what_if(self, ref: str) -> NodeLoss:
+        """Return what the loss of a node would cost now, and the commands that recover from it.
+
+        Raises:
+            NotFound, Ambiguous: `ref` does not name one node.
+            WrongState: a manager runs a version that cannot tell.
+        """
+        try:
+            return await self._connection.read(lambda c: c.NodeWhatIf, NodeWhatIfRequest(node=ref))
+        except WrongState as error:  # UNIMPLEMENTED
+            raise WrongState(
+                "a manager runs an older version that cannot predict the loss of a node",
+                remedy="upgrade and restart the managers, then repeat the command",
+            ) from error
 
     async def update_node(
         self,

@@ -169,6 +169,7 @@ class SyncClient:
     visible_nodes = _blocking(Client.visible_nodes)
     explain_network = _blocking(Client.explain_network)
     node = _blocking(Client.node)
+    node_what_if = _blocking(Client.node_what_if)
     update_node = _blocking(Client.update_node)
     taint_node = _blocking(Client.taint_node)
     maintain_node = _blocking(Client.maintain_node)

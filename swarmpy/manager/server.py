@@ -50,7 +50,8 @@ class Method:
     @property
     def is_read_only(self) -> bool:
         """Whether the RPC has no side effects, so that it is safe to retry."""
-        return self.name.startswith(("Get", "List", "Explain", "Watch", "Logs", "Check", "Resolve"))
+        prefixes = ("Get", "List", "Explain", "Watch", "Logs", "Check", "Resolve", "NodeWhatIf")
+        return self.name.startswith(prefixes)
 
 
 Behaviour: TypeAlias = Callable[..., Awaitable[Any]]

@@ -2591,7 +2591,7 @@ class DeployStackResponse(_message.Message):
 
     @_builtins.property
     def volume_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """dry run only: where the data of its volumes will be"""
+        """where its data will be; except in a dry run, only new data without a backup"""
 
     @_builtins.property
     def bind_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

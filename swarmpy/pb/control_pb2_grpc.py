@@ -19,6 +19,7 @@ from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
 from swarmpy.pb import users_pb2 as swarmpy_dot_pb_dot_users__pb2
 from swarmpy.pb import volume_archive_pb2 as swarmpy_dot_pb_dot_volume__archive__pb2
 from swarmpy.pb import volume_move_pb2 as swarmpy_dot_pb_dot_volume__move__pb2
+from swarmpy.pb import what_if_pb2 as swarmpy_dot_pb_dot_what__if__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -138,6 +139,11 @@ class ControlStub:
                 '/swarmpy.v1.Control/GetNode',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.GetNodeRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Node.FromString,
+                _registered_method=True)
+        self.NodeWhatIf = channel.unary_unary(
+                '/swarmpy.v1.Control/NodeWhatIf',
+                request_serializer=swarmpy_dot_pb_dot_what__if__pb2.NodeWhatIfRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_what__if__pb2.NodeLoss.FromString,
                 _registered_method=True)
         self.UpdateNode = channel.unary_unary(
                 '/swarmpy.v1.Control/UpdateNode',
@@ -820,6 +826,13 @@ class ControlServicer:
 
     def GetNode(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def NodeWhatIf(self, request, context):
+        """changes nothing
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -1640,6 +1653,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.GetNode,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.GetNodeRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_objects__pb2.Node.SerializeToString,
+            ),
+            'NodeWhatIf': grpc.unary_unary_rpc_method_handler(
+                    servicer.NodeWhatIf,
+                    request_deserializer=swarmpy_dot_pb_dot_what__if__pb2.NodeWhatIfRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_what__if__pb2.NodeLoss.SerializeToString,
             ),
             'UpdateNode': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateNode,
@@ -2693,6 +2711,33 @@ class Control:
             '/swarmpy.v1.Control/GetNode',
             swarmpy_dot_pb_dot_control__pb2.GetNodeRequest.SerializeToString,
             swarmpy_dot_pb_dot_objects__pb2.Node.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def NodeWhatIf(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/NodeWhatIf',
+            swarmpy_dot_pb_dot_what__if__pb2.NodeWhatIfRequest.SerializeToString,
+            swarmpy_dot_pb_dot_what__if__pb2.NodeLoss.FromString,
             options,
             channel_credentials,
             insecure,

@@ -23,6 +23,7 @@ from swarmpy.pb import storage_pb2 as _storage_pb2
 from swarmpy.pb import users_pb2 as _users_pb2
 from swarmpy.pb import volume_archive_pb2 as _volume_archive_pb2
 from swarmpy.pb import volume_move_pb2 as _volume_move_pb2
+from swarmpy.pb import what_if_pb2 as _what_if_pb2
 import abc as _abc_1
 import grpc as _grpc
 import sys
@@ -73,6 +74,8 @@ class ControlStub:
     RevokeToken: _grpc.UnaryUnaryMultiCallable[_control_pb2.RevokeTokenRequest, _control_pb2.RevokeTokenResponse]
     ListNodes: _grpc.UnaryUnaryMultiCallable[_control_pb2.ListNodesRequest, _control_pb2.ListNodesResponse]
     GetNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.GetNodeRequest, _objects_pb2.Node]
+    NodeWhatIf: _grpc.UnaryUnaryMultiCallable[_what_if_pb2.NodeWhatIfRequest, _what_if_pb2.NodeLoss]
+    """changes nothing"""
     UpdateNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateNodeRequest, _objects_pb2.Node]
     RemoveNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.RemoveNodeResponse]
     Rebalance: _grpc.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]
@@ -263,6 +266,8 @@ class ControlAsyncStub(ControlStub):
     RevokeToken: _aio.UnaryUnaryMultiCallable[_control_pb2.RevokeTokenRequest, _control_pb2.RevokeTokenResponse]  # type: ignore[assignment]
     ListNodes: _aio.UnaryUnaryMultiCallable[_control_pb2.ListNodesRequest, _control_pb2.ListNodesResponse]  # type: ignore[assignment]
     GetNode: _aio.UnaryUnaryMultiCallable[_control_pb2.GetNodeRequest, _objects_pb2.Node]  # type: ignore[assignment]
+    NodeWhatIf: _aio.UnaryUnaryMultiCallable[_what_if_pb2.NodeWhatIfRequest, _what_if_pb2.NodeLoss]  # type: ignore[assignment]
+    """changes nothing"""
     UpdateNode: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateNodeRequest, _objects_pb2.Node]  # type: ignore[assignment]
     RemoveNode: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.RemoveNodeResponse]  # type: ignore[assignment]
     Rebalance: _aio.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]  # type: ignore[assignment]
@@ -558,6 +563,14 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.GetNodeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_objects_pb2.Node, _abc.Awaitable[_objects_pb2.Node]]: ...
+
+    @_abc_1.abstractmethod
+    def NodeWhatIf(
+        self,
+        request: _what_if_pb2.NodeWhatIfRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_what_if_pb2.NodeLoss, _abc.Awaitable[_what_if_pb2.NodeLoss]]:
+        """changes nothing"""
 
     @_abc_1.abstractmethod
     def UpdateNode(

@@ -199,6 +199,7 @@ class Health(_message.Message):
     PROBLEMS_FIELD_NUMBER: _builtins.int
     TOTALS_FIELD_NUMBER: _builtins.int
     AT_MS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
     severity: Global___Severity.ValueType
     """the highest severity among the problems"""
     at_ms: _builtins.int
@@ -208,6 +209,10 @@ class Health(_message.Message):
 
     @_builtins.property
     def totals(self) -> Global___HealthTotals: ...
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedCompositeFieldContainer[Global___HealthProblem]:
+        """risks to data; they have no effect on the severity"""
+
     def __init__(
         self,
         *,
@@ -215,10 +220,11 @@ class Health(_message.Message):
         problems: _abc.Iterable[Global___HealthProblem] | None = ...,
         totals: Global___HealthTotals | None = ...,
         at_ms: _builtins.int = ...,
+        notes: _abc.Iterable[Global___HealthProblem] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["totals", b"totals"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "problems", b"problems", "severity", b"severity", "totals", b"totals"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "notes", b"notes", "problems", b"problems", "severity", b"severity", "totals", b"totals"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

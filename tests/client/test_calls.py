@@ -114,10 +114,11 @@ async def test_join_tokens(client: Client) -> None:
     assert await client.tokens() == []
 
 
-@calls("ListNodes GetNode UpdateNode Rebalance RemoveNode ExplainNetwork ListEvents")
+@calls("ListNodes GetNode UpdateNode Rebalance RemoveNode ExplainNetwork ListEvents NodeWhatIf")
 async def test_nodes(client: Client, swarm: ServedSwarm) -> None:
     assert {event.reason for event in await client.events()} == {"NodeReady"}
     assert (await client.explain_network()).silent_ids == []
+    assert (await client.node_what_if("w1")).commands == ["swarmpy node rm --force w1"]
     await client.update_node("w1", availability=AVAILABILITY_DRAIN)
     assert (await client.node("w1")).spec.availability == AVAILABILITY_DRAIN
     await client.create_service(web(replicas=2))

@@ -16,6 +16,7 @@ import { capitalize, count, plural } from "../format";
 import { useView } from "../live";
 import { href } from "../router";
 import { EventTable } from "./Events";
+import { NodeLoss } from "./NodeLoss";
 import { TaskTable } from "./Tasks";
 import { nodeTabs } from "./tabs";
 import type { Health, PageProps } from "./types";
@@ -41,6 +42,7 @@ interface NodeDetail extends NodeRow {
   platform: string;
   labels: string[];
   taints: string[];
+  shows_loss: boolean;
   offers: Offer[];
 }
 
@@ -183,6 +185,15 @@ export function NodePage({ id }: PageProps) {
             tabs={[
               { id: "tasks", label: "Tasks", render: () => <TaskTable node={node.id} /> },
               ...nodeTabs(node),
+              ...(node.shows_loss
+                ? [
+                    {
+                      id: "what-if",
+                      label: "If it is lost",
+                      render: () => <NodeLoss id={node.id} />,
+                    },
+                  ]
+                : []),
               { id: "events", label: "Events", render: () => <EventTable object={node.id} /> },
             ]}
           />

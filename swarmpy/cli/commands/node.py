@@ -12,6 +12,8 @@ from swarmpy.cli.commands.access.token import ROLES
 from swarmpy.cli.commands.volume.move import move_off_nodes
 from swarmpy.cli.flags.base import (
     ACCEPT_ADD_SUFFIX,
+    Format,
+    FormatOption,
     InspectFlags,
     ListFlags,
     StringList,
@@ -29,6 +31,7 @@ from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.volumes import listed_volumes, report_left_behind
+from swarmpy.cli.output.what_if import print_loss
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
 from swarmpy.core.model.node import is_incompatible
 from swarmpy.pb.control_pb2 import NodeGossip
@@ -49,7 +52,7 @@ from swarmpy.pb.types_pb2 import (
 
 app = group_app(
     "Manage nodes.\n\nNODE is an ID, a unique ID prefix or a hostname. "
-    "In inspect, ps and update, self is the local node."
+    "In inspect, ps, update and what-if, self is the local node."
 )
 
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE")]
@@ -174,6 +177,21 @@ def inspect(nodes: NodesArgument, flags: InspectFlags) -> None:
         gossip = {entry.node_id: entry for entry in client.nodes().gossip}
     details = [{**plain(node), "gossip": _gossip_to_dict(gossip.get(node.id))} for node in found]
     render.inspect_all(details, flags.output)
+
+
+@app.command("what-if")
+def what_if(node: NodeArgument, output: FormatOption = Format.TABLE) -> None:
+    """Show what the loss of a node would cost now, and how to recover.
+
+    It lists the node's data with the age of each copy, and changes nothing. The exit code is 0
+    whatever the cost is.
+    """
+    with SyncClient.connect() as client:
+        loss = client.node_what_if(resolve_self(client, node))
+    if output is Format.TABLE:
+        print_loss(loss)
+    else:
+        render.inspect(loss, output)
 
 
 def _gossip_to_dict(gossip: NodeGossip | None) -> dict[str, object] | None:

@@ -28,9 +28,11 @@ def leave(
 
     Stops this node's tasks and daemon, and deletes its swarm state.
     """
+    from swarmpy.cli.output.what_if import report_local_loss  # noqa: PLC0415
     from swarmpy.daemon import bootstrap  # noqa: PLC0415  # keeps --help fast
 
     settings = settings_of(state_dir)
+    report_local_loss(settings)
     if not force and _is_manager(settings):
         raise WrongState(
             "this node is a manager: leaving can cost the swarm its quorum, and the "

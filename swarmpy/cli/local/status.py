@@ -230,6 +230,8 @@ def _print(node: LocalNode | None, health: Health | None) -> None:
         mark = "✘" if problem.severity == SEVERITY_CRITICAL else "!"
         text = f"{mark} {problem.reason} {problem.kind} {problem.name}: {problem.cause}"
         _print_problem(text, problem.remedy)
+    for note in health.notes:
+        _print_problem(f"note: {note.cause}", note.remedy)
 
 
 def _lacks_replicas(health: Health) -> bool:

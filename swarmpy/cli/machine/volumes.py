@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.output import render
-from swarmpy.core.model.binds import sources_only_on
+from swarmpy.cli.output.what_if import paths_only_on, report_loss
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import (
     follows_tasks,
@@ -19,6 +19,7 @@ from swarmpy.pb.objects_pb2 import Node, Volume
 
 def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: bool) -> None:
     """Raise InUse if data would leave with the node. With `will_move`, a drain is yet to come."""
+    report_loss(client, node.id)
     staying = [
         volume
         for volume in _volumes_on(client, node)
@@ -50,11 +51,7 @@ def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: boo
 
 
 def _check_bind_sources(client: SyncClient, node: Node, *, force: bool) -> None:
-    specs = [row.spec.task for row in client.services().services]
-    specs += (item.cron_job.spec.job.task for item in client.cron_jobs())
-    rows = (item.volume for item in client.volumes(node=node.id, host_paths=True))
-    recorded = {row.host_path.path for row in rows if row.host_path.users}
-    paths = ", ".join(sorted(recorded.union(sources_only_on(node.id, specs))))
+    paths = ", ".join(paths_only_on(client, node.id))
     name = inventory.node_name(node)
     if paths and not force:
         raise InUse(

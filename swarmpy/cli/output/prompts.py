@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.core.model.binds import sources_only_on
+from swarmpy.cli.output.what_if import paths_only_on, report_loss
 from swarmpy.core.model.volumes import (
     follows_tasks,
     keeps_tasks_waiting,
@@ -66,12 +66,10 @@ def confirm_drain(client: SyncClient, nodes: Iterable[str], *, force: bool = Fal
 
 def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     """Warn about the volumes that stay on a node. Return whether any is bound to it."""
-    listed = [one for one in client.volumes(node=node, host_paths=True) if not one.volume.removing]
-    found = [one for one in listed if not one.volume.HasField("host_path")]
+    report_loss(client, node)
+    found = [one for one in client.volumes(node=node) if not one.volume.removing]
     tasks = client.tasks(node=node)
-    paths = {one.volume.host_path.path for one in listed if one.volume.host_path.users}
-    paths.update(sources_only_on(tasks[0].node_id, (task.spec for task in tasks)) if tasks else ())
-    for path in sorted(paths):
+    for path in paths_only_on(client, client.node(node).id):
         render.warn(f"{path} exists only on {node}: its tasks wait until the node is active again")
     node_local = volumes_empty_elsewhere([summary.volume for summary in found], tasks)
     for name, services in node_local.items():

@@ -50,6 +50,7 @@ RESPONSE_MAX_BYTES: Final = 3 << 20
 
 READ_PREFIXES: Final = (
     "Get", "List", "Explain", "Check", "Logs", "Watch", "Measure", "Resolve", "Convert",
+    "NodeWhatIf",
 )  # fmt: skip
 """Any other call counts as mutating, so a new one is audited unless it is listed here."""
 SECRET_READS: Final = frozenset({"GetSecret", "ListSecrets", "GetUnlockKey", "GetBackup"})

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,
@@ -48,3 +50,11 @@ def is_schedulable(node: Node) -> bool:
     is_paused = node.spec.availability == AVAILABILITY_PAUSE
     is_healthy = is_ready(node) and not node.status.engine_silence
     return is_healthy and not is_paused and not is_drained(node)
+
+
+def keeps_quorum(
+    members: Collection[str], reachable: Collection[str], removed: Collection[str] = ()
+) -> bool:
+    """Return whether a majority of the members that remain without `removed` is reachable."""
+    remaining = set(members) - set(removed)
+    return len(remaining & set(reachable)) > len(remaining) // 2

@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.standby import (
     failover_after_s,
@@ -21,12 +22,14 @@ from swarmpy.core.model.volumes import (
     engine_name,
     has_separate_copies,
     is_bound,
+    is_per_node,
     mount_sources,
 )
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.backups.repositories import repository_for
 from swarmpy.core.storage.host_paths import PathState, PathUse, keeps_own_model, running_tasks
 from swarmpy.core.storage.model import Location, data_of, overlaps
+from swarmpy.core.storage.protection import BACKUP_REMEDY, no_backup_text, quorum_obstacle
 from swarmpy.core.storage.standby.choice import failover_obstacle
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.binding import (
@@ -57,6 +60,8 @@ class Note(NamedTuple):
     is_warning: bool = False
     is_listed: bool = True
     """A plan lists it among its notes, and does not warn."""
+    is_news: bool = False
+    """A deployment lists it too."""
 
 
 def warning(text: str) -> Note:
@@ -299,11 +304,13 @@ def policy_notes(
     nodes: Collection[Node],
     repositories: Iterable[Repository],
     group: Iterable[Volume] = (),
+    users: Sequence[Service] = (),
 ) -> Iterator[Note]:
     """Yield what a volume's backup and standby settings mean. `group` is its `data_group`."""
     spec = volume.spec
     fields = " and ".join(field for field in POLICY_FIELDS if spec.HasField(field))
-    if fields and volume.binding == VOLUME_BINDING_PER_NODE:
+    is_used = volume.node_ids or any(concurrency(one) != 0 for one in users)
+    if fields and (volume.binding == VOLUME_BINDING_PER_NODE or (is_per_node(volume) and is_used)):
         text = (
             f"volume {spec.name} gets no {fields}, because each node has its own copy; set its "
             "x-swarmpy.scope to pinned"
@@ -330,6 +337,19 @@ def policy_notes(
         yield warning(text)
     else:
         yield Note(_standby_text(volume))
+    rules = [rule for user in users for rule in all_constraints(user.spec.task)]
+    bound = [node for node in nodes if node.id in volume.node_ids]
+    sources = bound or [node for node in nodes if matches(rules, node)]
+    if len(nodes) > 1 and (obstacle := quorum_obstacle(sources, nodes)):
+        condition = "" if bound else ", if it is placed on a manager"
+        yield warning(f"volume {spec.name}{condition}: {'; '.join(obstacle)}")
+
+
+def no_backup_notes(before: Collection[str], after: Collection[str]) -> Iterator[Note]:
+    """Yield one line for the data without a copy. The arguments are results of `unprotected`."""
+    if after:
+        is_news = any(name not in before for name in after)
+        yield Note(f"{no_backup_text(after)}; {BACKUP_REMEDY}", is_news=is_news)
 
 
 def _backup_note(volume: Volume, repositories: Iterable[Repository]) -> Note:

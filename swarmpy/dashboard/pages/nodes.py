@@ -6,6 +6,8 @@ import math
 from collections.abc import Iterator
 from functools import partial
 
+from google.protobuf.json_format import MessageToDict
+
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.enums import enum_value_name
@@ -132,8 +134,17 @@ async def node(ctx: ViewContext) -> Json:
             f"{item.key}={item.value}:{enum_value_name(TaintEffect.DESCRIPTOR, item.effect)}"
             for item in found.spec.taints
         ],
+        "shows_loss": await ctx.may_read(EVERYTHING),
         "offers": await permitted(ctx, row["name"], _offers(ctx.state, found)),
     }
+
+
+async def what_if(ctx: ViewContext) -> Json:
+    loss = await ctx.client.node_what_if(ctx.params.reference("id"))
+    loss.ClearField("at_ms")  # so that an unchanged answer is not sent again
+    return MessageToDict(
+        loss, always_print_fields_with_no_presence=True, preserving_proto_field_name=True
+    )
 
 
 async def usage(ctx: ViewContext) -> Json:
@@ -222,6 +233,7 @@ async def activate(client: Client, params: Params) -> Json:
 VIEWS = {
     "node_map": View(node_map, TABLES),
     "node_usage": View(usage, refresh_s=10),
+    "node_what_if": View(what_if, refresh_s=10),
     "new_node": View(new_node),
     "nodes": View(nodes, TABLES),
     "node": View(node, (*TABLES, "volumes")),

@@ -10,7 +10,7 @@ from swarmpy.manager.api.lookup import find_node, find_task
 from swarmpy.manager.auth.admission import CALLER
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.snapshot import take_snapshot
-from swarmpy.manager.health.summary import health_of
+from swarmpy.manager.health.summary import health_with_notes
 from swarmpy.manager.leader import LeaderState
 from swarmpy.pb.metric_history_pb2 import GetMetricHistoryRequest, MetricHistory, MetricSeries
 from swarmpy.pb.monitoring_pb2 import GetHealthRequest, Health
@@ -24,7 +24,9 @@ class HealthSummary:
         """Return the problems of the objects that the caller may read."""
         view, call = await self._ctx.read(), CALLER.get()
         rights = None if call is None else call.authorize(view)
-        return await self._ctx.executor(partial(health_of, take_snapshot(self._ctx), rights))
+        return await self._ctx.executor(
+            partial(health_with_notes, take_snapshot(self._ctx), rights)
+        )
 
 
 class Metrics:

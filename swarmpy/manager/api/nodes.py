@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 
 from swarmpy.core.model.actions import Evict
 from swarmpy.core.model.events import node_display_name
@@ -45,11 +47,14 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
     MaintenanceWindow,
 )
+from swarmpy.pb.what_if_pb2 import NodeLoss, NodeWhatIfRequest
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 DEFAULT_MAX_MOVES = 100
 """Default limit on the number of tasks that one request moves."""
+DEMOTION_WAIT_S = 10.0
+"""How long a removal waits for a demoted manager to leave the quorum."""
 
 
 class Rebalance:
@@ -119,6 +124,11 @@ class Nodes:
     async def get_node(self, request: GetNodeRequest) -> Node:
         return find_node(await self._ctx.read(), request.node)
 
+    async def node_what_if(self, request: NodeWhatIfRequest) -> NodeLoss:
+        from swarmpy.manager.storage.what_if import predict_loss  # noqa: PLC0415  seldom used
+
+        return await predict_loss(self._ctx, self._leader_state().storage, request.node)
+
     async def update_node(self, request: UpdateNodeRequest) -> Node:
         """Apply the fields that the request sets. After a role change, the node's certificate is
         renewed shortly afterwards.
@@ -159,6 +169,15 @@ class Nodes:
 
     async def remove_node(self, request: RemoveNodeRequest) -> RemoveNodeResponse:
         """Delete a node. From then on its certificate is rejected and its gossip is ignored."""
+        node_id = find_node(await self._ctx.read(), request.node).id
+
+        def is_settled(view: View) -> bool:
+            row = view.nodes.find(node_id)
+            return row is None or row.spec.role == NODE_ROLE_MANAGER or not row.HasField("manager")
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DEMOTION_WAIT_S):
+                await self._ctx.store.until(is_settled, ("nodes",))
 
         def decide(tx: Transaction) -> None:
             node = find_node(tx.view, request.node)

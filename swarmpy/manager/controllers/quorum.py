@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 import structlog
 
 from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.node import keeps_quorum
 from swarmpy.errors import WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import run_periodically
@@ -27,14 +28,6 @@ def members_to_remove(view: View, members: Collection[str]) -> list[str]:
         for member, node in nodes.items()
         if node is None or node.spec.role == NODE_ROLE_WORKER
     )
-
-
-def keeps_quorum(
-    members: Collection[str], reachable: Collection[str], removed: Collection[str]
-) -> bool:
-    """Return whether a majority of the members that remain without `removed` is reachable. Pure."""
-    remaining = set(members) - set(removed)
-    return len(remaining & set(reachable)) > len(remaining) // 2
 
 
 def require_quorum_without(ctx: ManagerContext, view: View, node: Node) -> None:

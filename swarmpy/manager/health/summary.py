@@ -17,13 +17,25 @@ from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus
 from swarmpy.core.status.volume import volume_problems
+from swarmpy.core.storage.anonymous import path_of
+from swarmpy.core.storage.protection import (
+    ANONYMOUS,
+    BACKUP_REMEDY,
+    anonymous_name,
+    is_protected,
+    kind_of,
+    no_backup_text,
+    quorum_obstacle,
+    unprotected,
+)
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
+from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.health.certificates import certificate_states, expiry_problems
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.manager.queries.service_status import service_statuses
-from swarmpy.manager.storage.users import services_mounting, workloads_mounting
+from swarmpy.manager.storage.users import all_workloads, services_mounting, workloads_mounting
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.monitoring_pb2 import (
     SEVERITY_CRITICAL,
@@ -33,7 +45,7 @@ from swarmpy.pb.monitoring_pb2 import (
     HealthProblem,
     HealthTotals,
 )
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Node, Service
 
 
 def health_of(
@@ -65,6 +77,13 @@ def health_of(
     totals.warnings = len(problems) - totals.critical
     severity = problems[0].severity if problems else SEVERITY_OK
     return Health(severity=severity, problems=problems, totals=totals, at_ms=snapshot.now_ms)
+
+
+def health_with_notes(snapshot: Snapshot, rights: Authorizer | None) -> Health:
+    """Like `health_of`, with the risks to data, which cause no notification and no metric."""
+    health = health_of(snapshot, rights)
+    health.notes.extend(_Summary(snapshot, rights).notes())
+    return health
 
 
 class _Summary:
@@ -126,6 +145,30 @@ class _Summary:
             )
             if problems and self._may_read("persistentvolumeclaims", volume):
                 self._add_for_row(problems, "volume", volume)
+
+    def notes(self) -> Iterator[HealthProblem]:
+        view, nodes = self._view, self._view.nodes.by_id()
+        visible = (row for row in all_workloads(view) if self._may_read_workload(row))
+        names = unprotected(visible, volume_finder(view))
+        for row in view.volumes:
+            is_anonymous = kind_of(row) == ANONYMOUS and not row.anonymous.superseded
+            sources = [nodes[key] for key in row.node_ids if row.standby.node_id and key in nodes]
+            obstacle = quorum_obstacle(sources, nodes.values()) if sources else None
+            if not ((is_anonymous or obstacle) and self._may_read("persistentvolumeclaims", row)):
+                continue
+            if is_anonymous and not (row.anonymous.empty or is_protected(row)):
+                names.add(anonymous_name(row.anonymous.workload, path_of(row.anonymous.target)))
+            if obstacle:
+                name, namespace = row.spec.name, namespace_of(view, row)
+                yield HealthProblem(
+                    reason="StandbyNeedsQuorum", kind="volume", id=row.id, name=name,
+                    namespace=namespace, cause=f"volume {name}: {obstacle[0]}", remedy=obstacle[1],
+                )  # fmt: skip
+        if names:
+            cause = no_backup_text(names)
+            yield HealthProblem(
+                reason="NoBackup", kind="cluster", name="swarm", cause=cause, remedy=BACKUP_REMEDY
+            )
 
     def add_repositories(self) -> None:
         for row in self._view.repositories if self._allows([EVERYTHING]) else ():
@@ -195,6 +238,12 @@ class _Summary:
                 namespace = namespace_of(self._view, routes[0]) if routes else ""
                 problems = expiry_problems(state, self._snapshot.now_ms)
                 self._add(problems, "certificate", state.id, state.name, namespace)
+
+    def _may_read_workload(self, workload: Service) -> bool:
+        cron_job = self._view.cron_jobs.find(workload.id)
+        return self._may_read(
+            "cronjobs" if cron_job else resource_of(workload), cron_job or workload
+        )
 
     def _may_read(self, resource: str, row: Any) -> bool:
         return self._allows(permission_for(self._view, verb, resource, row) for verb in READ)

@@ -21,6 +21,7 @@ from swarmpy.core.storage.anonymous import assign_volumes
 from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.core.storage.host_paths import locate_paths, path_uses
 from swarmpy.core.storage.model import written_keys
+from swarmpy.core.storage.protection import unprotected
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.storage.volumes.binding import VolumeUsers
@@ -171,7 +172,9 @@ class Preview:
             yield from notes.volume_notes(one, will_move=self._will_move(one.after))
             seeds = [one.after] if one.after.spec.HasField("standby") else []
             group = filter(None, map(self.find, group_of(seeds, state).keys))
-            yield from notes.policy_notes(one.after, nodes.values(), view.repositories, group)
+            yield from notes.policy_notes(
+                one.after, nodes.values(), view.repositories, group, one.users.services
+            )
         if self._paths is not None:
             uses = [
                 use for key, use in path_uses(self._path_state).items() if key[0] in self._after
@@ -182,6 +185,8 @@ class Preview:
         yield from (one for one in self._outside_writers() if isinstance(one, notes.Note))
         change = DataChange(self._before, self._after, self._stored, self.find, self._kept(), nodes)
         yield from map(notes.warning, data_warnings(change))
+        before = unprotected(self._before.values(), self._stored)
+        yield from notes.no_backup_notes(before, unprotected(self._after.values(), self.find))
 
     def _kept(self) -> list[Volume]:
         """Return the stack's anonymous volumes, and its other data that no other stack uses."""

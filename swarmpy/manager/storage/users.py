@@ -37,6 +37,11 @@ def is_workload(service: Service) -> bool:
     return not (is_leaving or service.cron_job_id or is_one_off(service))
 
 
+def all_workloads(view: View) -> list[Service]:
+    cron_jobs = (as_service(row) for row in view.cron_jobs if not row.removing)
+    return [*filter(is_workload, view.services), *cron_jobs]
+
+
 def workload_name(view: View, service: Service) -> str:
     """Return the name of the service or cron job whose data a service's tasks use."""
     cron_job = view.cron_jobs.find(service.cron_job_id) if service.cron_job_id else None

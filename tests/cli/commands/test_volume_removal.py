@@ -1,5 +1,6 @@
 """Commands that remove data, or leave it behind, say which and where."""
 
+import grpc
 import pytest
 
 from swarmpy import SyncClient
@@ -118,3 +119,16 @@ def test_machine_rm_warns_when_two_managers_remain(swarm, capsys, managers, warn
     with SyncClient.connect() as client:
         _warn_about_quorum(client, nodes[0])
     assert ("two managers remain" in capsys.readouterr().err) == warns
+
+
+def test_an_older_leader_cannot_answer_what_if_and_a_drain_still_warns(run, swarm, endpoint):
+    async def unimplemented(_handler, _request, context):
+        await context.abort(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
+
+    endpoint.wrappers["NodeWhatIf"] = unimplemented
+    put_volume(swarm, PINNED)
+    result = run("node", "what-if", "w1")
+    assert (result.exit_code, "runs an older version" in result.stderr) == (1, True)
+    result = run("node", "drain", "w1")
+    assert (result.exit_code, "volume data exists only on w1" in result.stderr) == (1, True)
+    assert "what-if" not in result.stderr

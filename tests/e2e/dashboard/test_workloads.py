@@ -336,6 +336,9 @@ def test_a_node_is_drained_and_activated(page: Page) -> None:
         [re.compile(rf"{kind}.*[\d.]+ ?\w* used( ·|$)") for kind in ("CPU", "Memory", "Disk")]
     )
     check_page(page, "node")
+    page.get_by_text("If it is lost", exact=True).click()
+    expect(page.get_by_text("swarmpy node rm --force n2")).to_be_visible()
+    page.locator(".tabs").get_by_text("Tasks", exact=True).click()
     page.get_by_role("button", name="Drain").click()
     confirm(page, "Drain")
     expect(page.get_by_text("No tasks.")).to_be_visible()

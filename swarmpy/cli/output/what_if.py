@@ -1,0 +1,103 @@
+"""Prints what the loss of a node would cost: in full, or briefly for a command that stops it."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from swarmpy import SyncClient
+from swarmpy.cli.output import render, time
+from swarmpy.client.identity import read_stored_identity
+from swarmpy.core.storage.protection import data_on, name_list
+from swarmpy.errors import SwarmPyError
+from swarmpy.pb.objects_pb2 import Service
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
+from swarmpy.pb.what_if_pb2 import DataCopy, LostData, NodeLoss
+
+if TYPE_CHECKING:
+    from swarmpy.daemon.settings import Settings
+
+LOCAL_TIMEOUT_S: Final = 3.0
+"""A node must be able to stop while the swarm has no leader."""
+
+
+def print_loss(loss: NodeLoss) -> None:
+    outcome = "keeps its quorum" if loss.keeps_quorum else "loses its quorum, and replaces no task"
+    render.echo(f"If {loss.node} is lost now, the swarm {outcome}.")
+    sections = {
+        "Data": [line for data in loss.data for line in _data_lines(data, loss.at_ms)] or ["none"],
+        "To protect data that has no copy": sorted({data.remedy for data in loss.data} - {""}),
+        "Only copies": [f"{one.kind} {one.name}: {one.remedy}" for one in loss.only_copies],
+        "Tasks that fit nowhere else": [
+            f"{one.service} ({one.count}): {one.reason}" for one in loss.unplaceable
+        ],
+        _commands_title(loss): loss.commands,
+        "Notes": loss.notes,
+    }
+    for title, lines in sections.items():
+        for line in ("", f"{title}:", *(f"  {line}" for line in lines)) if lines else ():
+            render.echo(line)
+
+
+def _commands_title(loss: NodeLoss) -> str:
+    if not loss.keeps_quorum:
+        return f"To recover if it is lost for good, run on {loss.commands_host or 'a new host'}"
+    wait = (
+        f"wait for the automatic failover (after {loss.wait_s:g} s), then " if loss.wait_s else ""
+    )
+    return f"To recover if it is lost for good, {wait}run"
+
+
+def _data_lines(data: LostData, now_ms: int) -> list[str]:
+    def describe(copy: DataCopy) -> str:
+        age = time.format_duration((now_ms - copy.taken_at_ms) / 1000)
+        what = "standby copy on" if copy.kind == "standby" else "backup in"
+        return f"{what} {copy.where}, {age} old"
+
+    used = next((copy for copy in data.copies if copy.is_usable), None)
+    outcome = "no usable copy" if data.copies else "no copy"
+    if used is not None:
+        outcome = f"{data.recovery.replace('-', ' ')} from the {describe(used)}"
+    return [
+        f"{data.name} ({data.kind}; {', '.join(data.services) or 'unused'}): {outcome}",
+        *(f"  not used: {describe(one)}: {one.obstacle}" for one in data.copies if one.obstacle),
+    ]
+
+
+def paths_only_on(client: SyncClient, node_id: str) -> list[str]:
+    """Return the host paths that keep workloads on a node. This also works with an older leader."""
+    jobs = (Service(spec=item.cron_job.spec.job) for item in client.cron_jobs())
+    rows = (item.volume for item in client.volumes(node=node_id, host_paths=True))
+    used = (row for row in rows if row.host_path.users)
+    return [data.name for data in data_on(node_id, used, (*client.services().services, *jobs))]
+
+
+def report_loss(client: SyncClient, node: str) -> None:
+    """Say briefly what depends on a node. An older leader cannot tell, so nothing is printed."""
+    with suppress(SwarmPyError):
+        _report(client.node_what_if(node), stops_manager=False)
+
+
+def report_local_loss(settings: Settings) -> None:
+    """Like `report_loss`, before the local node stops. Only a manager with a leader can tell."""
+    with suppress(SwarmPyError, OSError):  # which includes TimeoutError
+        identity = read_stored_identity(settings.state_dir)
+        if identity.role == NODE_ROLE_MANAGER and settings.socket_path.exists():
+            with SyncClient.connect(f"unix://{settings.socket_path}") as client:
+                call = client.client.node_what_if(identity.node_id)
+                _report(client.run(asyncio.wait_for(call, LOCAL_TIMEOUT_S)), stops_manager=True)
+
+
+def _report(loss: NodeLoss, *, stops_manager: bool) -> None:
+    node = loss.node
+    if stops_manager and not loss.keeps_quorum and loss.commands_host:
+        render.warn(f"without {node} the swarm has no quorum: no task is replaced or fails over")
+    if loss.unplaceable and (loss.keeps_quorum or not stops_manager):
+        render.warn(f"no other node can run {name_list(one.service for one in loss.unplaceable)}")
+    names = [data.name for data in loss.data if not data.copies]
+    names += (f"{one.kind} {one.name}" for one in loss.only_copies if one.kind != "standby")
+    if names:
+        details = f"see swarmpy node what-if {shlex.quote(node)}"
+        render.note(f"no copy of {name_list(names)} exists outside {node}; {details}")

@@ -1,0 +1,161 @@
+"""Lists the data on a node, and says which data no copy protects. what_if.py builds on it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final, NamedTuple
+
+from swarmpy.core.model.binds import sources_only_on
+from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.node import keeps_quorum
+from swarmpy.core.model.pod import mount_path
+from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.volumes import (
+    VolumeLookup,
+    bound_path,
+    is_dispensable,
+    is_per_node,
+    nonlocal_data_reason,
+    path_key,
+    workload_of,
+)
+from swarmpy.core.storage.model import Data, Location, classify, data_of
+from swarmpy.pb.objects_pb2 import (
+    VOLUME_BINDING_DISPOSABLE,
+    VOLUME_BINDING_PER_NODE,
+    VOLUME_BINDING_SHARED,
+    Node,
+    Service,
+    Task,
+    Volume,
+)
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, Mount
+
+VOLUME: Final = "volume"
+HOST_PATH: Final = "host-path"
+ANONYMOUS: Final = "anonymous"
+PER_NODE: Final = "per-node"
+NAMES_MAX: Final = 20
+BACKUP_REMEDY: Final = (
+    "keep it in a named volume with x-swarmpy.backup, or mark it as disposable in x-swarmpy.data"
+)
+
+
+class NodeData(NamedTuple):
+    """One piece of data on a node's own storage."""
+
+    name: str
+    kind: str
+    row: Volume | None
+    workloads: frozenset[str] = frozenset()
+    """Its users, if it has no row."""
+
+
+def kind_of(row: Volume) -> str:
+    """Return the kind of a row's data, or "" if it is shared, disposable or another row's."""
+    if row.removing or row.binding in {VOLUME_BINDING_SHARED, VOLUME_BINDING_DISPOSABLE}:
+        return ""
+    if row.HasField("anonymous"):
+        return "" if is_dispensable(row) else ANONYMOUS
+    if row.HasField("host_path"):
+        return PER_NODE if row.binding == VOLUME_BINDING_PER_NODE else HOST_PATH
+    mount = Mount(type=MOUNT_TYPE_VOLUME, source=row.spec.name)
+    if classify(mount, declared=row.spec).location is not Location.NODE:
+        return ""
+    if is_per_node(row):
+        return "" if bound_path(row.spec) else PER_NODE
+    return VOLUME
+
+
+def name_of(row: Volume) -> str:
+    return row.host_path.path or row.spec.name
+
+
+def local_writes(workload: Service, find: VolumeLookup) -> Iterator[tuple[Data, Volume | None]]:
+    """Yield the mounts in which a workload keeps data on its nodes, each with its row."""
+    for data in data_of(workload.spec.task, find):
+        source = data.mount.source
+        row = find(path_key(workload.spec.name, source)) if data.path else None
+        row = row or (find(source) if data.mount.type == MOUNT_TYPE_VOLUME and source else None)
+        is_local = row is None or row.binding != VOLUME_BINDING_SHARED
+        if data.is_written and data.location is Location.NODE and is_local:
+            yield data, row
+
+
+def data_on(
+    node_id: str,
+    rows: Iterable[Volume],
+    workloads: Iterable[Service],
+    tasks: Iterable[Task] = (),
+    find: VolumeLookup = lambda _name: None,
+) -> list[NodeData]:
+    """Return the data on a node, sorted by name. `tasks` are the node's.
+
+    Data without a row is a bind source that is only read, or a path on each node of a service.
+    """
+    own = [row for row in rows if node_id in row.node_ids and kind_of(row)]
+    recorded, running = set(map(name_of, own)), set(map(workload_of, filter(occupies_slot, tasks)))
+    others: dict[str, NodeData] = {}
+    for workload in workloads:
+        user = workload.spec.name
+        written = local_writes(workload, find) if user in running else ()
+        kinds = {data.key: PER_NODE for data, _ in written if data.key.startswith("/")}
+        kinds.update(dict.fromkeys(sources_only_on(node_id, [workload.spec.task]), HOST_PATH))
+        for path in kinds.keys() - recorded:
+            row = find(path_key(user, path))
+            if row is None or kind_of(row) == PER_NODE or kinds[path] == HOST_PATH:
+                known = others.get(path, NodeData(path, kinds[path], None))
+                others[path] = known._replace(workloads=known.workloads | {user})
+    found = [*(NodeData(name_of(row), kind_of(row), row) for row in own), *others.values()]
+    return sorted(found, key=lambda one: one.name)
+
+
+def is_protected(row: Volume | None) -> bool:
+    """Return whether data has a copy, or settings that make one. Their failures are problems."""
+    if row is None or (row.binding and is_per_node(row)) or nonlocal_data_reason(row.spec):
+        return False
+    return (
+        row.spec.HasField("backup") or row.spec.HasField("standby") or bool(row.backup.snapshot_id)
+    )
+
+
+def unprotected(workloads: Iterable[Service], find: VolumeLookup) -> set[str]:
+    """Return the names of the data without a copy that these workloads write to."""
+    return {
+        data.key or anonymous_name(workload.spec.name, data.mount.target)
+        for workload in workloads
+        for data, row in local_writes(workload, find)
+        if not is_protected(row)
+    }
+
+
+def anonymous_name(workload: str, target: str) -> str:
+    return f"{workload}:{mount_path(target)}"
+
+
+def name_list(names: Iterable[str]) -> str:
+    ordered = sorted(set(names))
+    more = f" and {len(ordered) - NAMES_MAX} more" if len(ordered) > NAMES_MAX else ""
+    return ", ".join(ordered[:NAMES_MAX]) + more
+
+
+def no_backup_text(names: Iterable[str]) -> str:
+    return f"no backup of {name_list(names)}: this data is lost if its node is"
+
+
+def quorum_obstacle(sources: Iterable[Node], nodes: Collection[Node]) -> tuple[str, str] | None:
+    """Return why a standby cannot take over from one of `sources`, and the remedy."""
+    managers = {node.id for node in nodes if node.HasField("manager")}
+    needed = [
+        node_display_name(node)
+        for node in sources
+        if node.id in managers and not keeps_quorum(managers, managers - {node.id})
+    ]
+    if not needed:
+        return None
+    role = "the only manager" if len(managers) == 1 else "one of two managers"
+    return (
+        f"its standby cannot take over from {' or '.join(sorted(needed))}, {role}, until the swarm "
+        "itself has been recovered by hand",
+        f"use three managers, or keep it on a worker; see swarmpy node what-if {min(needed)}",
+    )

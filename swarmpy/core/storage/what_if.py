@@ -1,0 +1,401 @@
+"""Predicts what the permanent loss of a node costs, with the functions that would recover from it.
+
+The commands are in this order, because each step needs the ones before it:
+
+1. Regain a leader, or remove the node.
+2. Restore or give up the volumes that do not fail over. Tasks need all their volumes on one node,
+   so these would keep the others from failing over.
+3. Fail over.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from copy import deepcopy
+from dataclasses import dataclass, replace
+
+from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.node import is_down, keeps_quorum
+from swarmpy.core.model.service import is_one_off
+from swarmpy.core.model.standby import failover_after_s
+from swarmpy.core.model.task import is_live, occupies_slot
+from swarmpy.core.model.volumes import is_bound, is_derived
+from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
+from swarmpy.core.storage import protection
+from swarmpy.core.storage.backups.repositories import local_path, shown_location
+from swarmpy.core.storage.leases.decision import Silence, failover_obstacle
+from swarmpy.core.storage.protection import ANONYMOUS, PER_NODE, VOLUME, NodeData
+from swarmpy.core.storage.recovery.volume_restore import choose_node
+from swarmpy.core.storage.survey import Survey
+from swarmpy.core.storage.volumes.archive_node import restore_node
+from swarmpy.core.storage.volumes.failover import begin_failover, plan_unplanned
+from swarmpy.core.storage.volumes.move_plan import ClusterState, volumes_with
+from swarmpy.errors import CannotBePlaced, SwarmPyError
+from swarmpy.pb.backups_pb2 import Repository
+from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
+from swarmpy.pb.images_pb2 import PushedImage
+from swarmpy.pb.leases_pb2 import WitnessedLease
+from swarmpy.pb.objects_pb2 import Node, Service, Volume
+from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
+from swarmpy.pb.what_if_pb2 import DataCopy, LostData, NodeLoss, OnlyCopy, UnplaceableTasks
+
+
+@dataclass(frozen=True, slots=True)
+class LossState:
+    cluster: ClusterState
+    managers: Collection[str]
+    reachable: Collection[str]
+    workloads: Sequence[Service]
+    """The services, and the cron jobs in that form."""
+    users_of: Callable[[Volume], Iterable[Service]]
+    repositories: Sequence[Repository]
+    images: Sequence[PushedImage]
+    survey: Survey
+    """With the facts about the directories of repositories."""
+
+
+def what_if(node: Node, state: LossState) -> NodeLoss:
+    """Return the cost of losing a node and its disks now. No argument is changed."""
+    return _Recovery(node, state).result()
+
+
+def _command(*words: str) -> str:
+    return shlex.join(("swarmpy", *words))
+
+
+class _Recovery:
+    def __init__(self, node: Node, state: LossState) -> None:
+        cluster = state.cluster
+        self._node, self._state = node, state
+        self._loss = NodeLoss(node=node_display_name(node), at_ms=cluster.now_ms)
+        self._loss.keeps_quorum = keeps_quorum(state.managers, set(state.reachable) - {node.id})
+        self._has_manager = bool(set(state.managers) - {node.id})
+        self._repositories = {row.name: row for row in state.repositories if self._outlives(row)}
+        tasks, find = cluster.tasks_on(node.id), cluster.find_volume
+        self._data = protection.data_on(node.id, cluster.volumes, state.workloads, tasks, find)
+        self._host = self._choose_host()
+        gone = {node.id} if self._loss.keeps_quorum else {*state.managers} - {self._host.id}
+        nodes = {key: _as_down(row) if key in gone else row for key, row in cluster.nodes.items()}
+        self._after = replace(cluster, nodes=nodes)
+        self._remaining = {key: deepcopy(row) for key, row in nodes.items() if key not in gone}
+        for row in () if self._has_manager else self._remaining.values():
+            row.spec.ClearField("labels")  # the hosts join a restored swarm as new nodes
+        self._new_nodes: dict[str, list[str]] = {}
+        """Volume id -> its `node_ids` after the commands so far."""
+        self._recovered = replace(self._after, find_volume=self._find_recovered)
+
+    def result(self) -> NodeLoss:
+        loss = self._loss
+        loss.commands.extend(self._swarm_commands())
+        entries = [(one, self._entry(one)) for one in self._data]
+        rows = [(one.row, entry) for one, entry in entries if one.row and one.kind != PER_NODE]
+        for row, entry in rows:
+            self._choose_copy(row, entry)
+        for row, entry in rows:
+            if entry.recovery != "failover":
+                self._recover_alone(row, entry)
+        for row, entry in rows:
+            if entry.recovery == "failover":
+                self._fail_over(row, entry)
+        for _, entry in entries:
+            entry.remedy = protection.BACKUP_REMEDY if not entry.copies else ""
+        if any(entry.commands and entry.recovery == "none" for _, entry in entries):
+            loss.notes.append(
+                "volume rm --force lets tasks start without their data; if you have an archive of "
+                "a volume, use swarmpy volume restore NAME FILE instead"
+            )
+        loss.data.extend(entry for _, entry in entries)
+        loss.only_copies.extend(self._only_copies())
+        loss.unplaceable.extend(self._unplaceable())
+        return loss
+
+    # --- the swarm
+
+    def _outlives(self, repository: Repository) -> bool:
+        """Return False for a directory on the node's own disk, even if others mount it."""
+        path, nodes = local_path(repository.access.location), self._state.cluster.nodes
+        facts = self._state.survey.of(path, nodes) if path else {}
+        found = {key: one for key, one in facts.items() if one.state == PATH_STATE_PRESENT}
+        if not found:
+            return not path or (self._node.id in facts and len(nodes) > 1)
+        return [key for key, one in found.items() if not one.shared] != [self._node.id]
+
+    def _choose_host(self) -> Node:
+        """Return where a swarm without quorum is recovered: where most standby copies are."""
+        state, lost_id = self._state, self._node.id
+        standbys = Counter(one.row.standby.node_id for one in self._data if one.row)
+        ids = state.managers if self._has_manager else state.cluster.nodes
+        nodes = (state.cluster.nodes[key] for key in ids if key in state.cluster.nodes)
+        return min(
+            (
+                node
+                for node in nodes
+                if node.id != lost_id and (self._has_manager or not is_down(node))
+            ),
+            key=lambda node: (is_down(node), -standbys[node.id], node_display_name(node)),
+            default=Node(),
+        )
+
+    def _state_backup(self) -> Repository | None:
+        saved = (row for row in self._repositories.values() if row.state_backup.snapshot_id)
+        return max(saved, key=lambda row: row.state_backup.snapshot_at_ms, default=None)
+
+    def _reference(self, node: Node) -> str:
+        """A host that has joined again shares its name with its former node."""
+        name, names = node_display_name(node), map(node_display_name, self._after.nodes.values())
+        return name if Counter(names)[name] == 1 else node.id
+
+    def _swarm_commands(self) -> Iterator[str]:
+        loss = self._loss
+        if loss.keeps_quorum:
+            name = self._reference(self._node)
+            if self._node.id in self._state.managers:
+                yield _command("node", "demote", name)
+            yield _command("node", "rm", "--force", name)
+            return
+        loss.commands_host = node_display_name(self._host) if self._host.id else ""
+        if self._has_manager:
+            loss.notes.append("the recovery removes all other managers; join new ones afterwards")
+            yield from (_command("stop"), _command("init", "--force-new-cluster"))
+        elif (repository := self._state_backup()) is None:
+            loss.notes.append(
+                "no repository elsewhere has a backup of the swarm's state, so its services and "
+                "secrets are lost unless you have a file from swarmpy backup; add a repository "
+                "with swarmpy repository add, or use three managers"
+            )
+        else:
+            yield from [_command("leave", "--force")] if self._host.id else ()
+            options = ("--env-file", "CREDENTIALS_FILE") if repository.access.environment else ()
+            location = shown_location(repository.access.location)
+            yield _command("restore", "--repository", location, *options)
+            loss.notes.extend(self._restore_notes())
+
+    def _restore_notes(self) -> Iterator[str]:
+        yield "the restore asks for the recovery key, and exits with 1 if a volume is not back"
+        if self._after.nodes.keys() - {self._node.id, self._host.id}:
+            yield "the restore removes all nodes and their labels; let the others leave and join"
+        rows = (row for row in self._after.volumes if protection.kind_of(row) == VOLUME)
+        if names := [row.spec.name for row in rows if set(row.node_ids) - {self._node.id}]:
+            yield (
+                f"to keep the current data of {protection.name_list(names)}, which is on other "
+                "nodes, choose it afterwards with swarmpy volume reattach"
+            )
+
+    # --- data
+
+    def _entry(self, data: NodeData) -> LostData:
+        row = data.row
+        is_used = row is not None and not row.anonymous.superseded
+        users = {user.spec.name for user in self._state.users_of(row)} if row and is_used else set()
+        services = sorted(users | data.workloads)
+        return LostData(name=data.name, kind=data.kind, services=services, recovery="none")
+
+    def _choose_copy(self, row: Volume, entry: LostData) -> None:
+        """List the copies of a volume, and decide which one its recovery uses."""
+        standby, backup = self._standby(row), self._backup(row)
+        if standby is not None and standby.is_usable:
+            entry.recovery = "failover" if self._has_manager else "restore"
+            if self._is_automatic(row):
+                entry.recovery = "automatic-failover"
+            elif all(map(self._prefers_backup, volumes_with(row, self._with_standbys(row)))):
+                entry.recovery = "restore"
+        elif backup is not None and backup.is_usable:
+            entry.recovery = "restore"
+        if (
+            backup
+            and backup.is_usable
+            and "failover" in entry.recovery
+            and self._prefers_backup(row)
+        ):
+            backup.is_usable, backup.obstacle = False, "the failover uses the standby copy"
+        copies = filter(None, (standby, backup))
+        entry.copies.extend(sorted(copies, key=lambda copy: -copy.taken_at_ms))
+
+    def _prefers_backup(self, row: Volume) -> bool:
+        backup = self._backup(row)
+        return bool(
+            backup and backup.is_usable and backup.taken_at_ms > row.standby.snapshot.taken_at_ms
+        )
+
+    def _with_standbys(self, row: Volume) -> ClusterState:
+        """Return the state without the lost volumes that have no copy on this one's standby."""
+
+        def find(name: str) -> Volume | None:
+            other = self._after.find_volume(name)
+            is_lost = other is not None and is_bound(other) and self._node.id in other.node_ids
+            stays = (
+                other and other.standby.snapshot.id and other.standby.node_id == row.standby.node_id
+            )
+            return None if is_lost and not stays else other
+
+        return replace(self._after, find_volume=find)
+
+    def _standby(self, row: Volume) -> DataCopy | None:
+        status, obstacle = row.standby, ""
+        if not status.snapshot.id:
+            return None
+        if self._has_manager:
+            try:
+                plan_unplanned(row, self._with_standbys(row))
+            except SwarmPyError as error:
+                obstacle = error.message
+        elif self._state_backup() is None:
+            obstacle = "no manager is left, and the swarm's state has no backup"
+        elif status.node_id != self._host.id:
+            obstacle = "a restore of the swarm uses only the standby copies on its own host"
+        return _copy(
+            "standby", self._after.name_of(status.node_id), status.snapshot.taken_at_ms, obstacle
+        )
+
+    def _backup(self, row: Volume) -> DataCopy | None:
+        status, obstacle = row.backup, ""
+        if not status.snapshot_id:
+            return None
+        if status.repository not in self._repositories:
+            is_known = any(one.name == status.repository for one in self._state.repositories)
+            obstacle = f"the repository {'is lost with the node' if is_known else 'was removed'}"
+        elif row.spec.backup.command.args:
+            download = _command("volume", "restore", row.spec.name, "--output", "FILE")
+            obstacle = (
+                f"it is a command's output, which you must load yourself; get it with {download}"
+            )
+        elif is_derived(row):
+            obstacle = (
+                "its task starts without it; get the files with swarmpy volume restore --into"
+            )
+        elif not (self._has_manager or self._state_backup()):
+            obstacle = "no manager is left, and the swarm's state has no backup"
+        elif self._has_manager:
+            try:
+                self._restore_node(row, self._after)
+            except SwarmPyError as error:
+                obstacle = error.message
+        return _copy("backup", status.repository, status.snapshot_at_ms, obstacle)
+
+    def _restore_node(self, row: Volume, state: ClusterState) -> Node:
+        """If no node can run its tasks, `--node` still returns the data."""
+        try:
+            return choose_node(row, None, replace(state, nodes=self._remaining))
+        except CannotBePlaced:
+            return restore_node(row, self._remaining, None, has_constraints=False)
+
+    def _is_automatic(self, row: Volume) -> bool:
+        after, after_s = self._after, failover_after_s(row.spec.standby)
+        silence = Silence(after_s, WitnessedLease(silent_s=after_s))
+        due_ms = after.now_ms + round(after_s * 1000)
+        if not self._loss.keeps_quorum or failover_obstacle(row, silence, after.nodes, due_ms):
+            return False
+        try:
+            begin_failover(row, after, "")
+        except SwarmPyError:
+            return False
+        self._loss.wait_s = max(self._loss.wait_s, after_s)
+        return True
+
+    def _recover_alone(self, row: Volume, entry: LostData) -> None:
+        name = row.spec.name
+        if entry.recovery == "automatic-failover":
+            self._new_nodes[row.id] = [row.standby.node_id]
+        elif entry.recovery == "restore" and not self._has_manager:
+            self._new_nodes[row.id] = [self._host.id] if self._host.id else []
+            entry.commands.append(next(one for one in self._loss.commands if " restore " in one))
+        elif entry.recovery == "restore":
+            node = self._standby_of_group(row) or self._restore_node(row, self._recovered)
+            self._new_nodes[row.id] = [node.id]
+            where = ("--repository", row.backup.repository, "--node", self._reference(node))
+            self._add(entry, "volume", "restore", name, *where)
+        elif self._may_start_empty(row, entry):
+            self._new_nodes[row.id] = []
+            self._add(entry, "volume", "rm", "--force", name)
+
+    def _standby_of_group(self, row: Volume) -> Node | None:
+        """Return the node to which the other volumes of the same tasks can fail over."""
+        others = (one for one in volumes_with(row, self._after) if one.id != row.id)
+        usable = (one for one in others if (copy := self._standby(one)) and copy.is_usable)
+        return next((self._after.nodes[one.standby.node_id] for one in usable), None)
+
+    def _may_start_empty(self, row: Volume, entry: LostData) -> bool:
+        """No command deletes a standby copy, or passes over a backup that can still be restored."""
+        is_restorable = (
+            row.backup.repository in self._repositories and not row.spec.backup.command.args
+        )
+        has_copy = is_restorable or bool(row.standby.snapshot.id)
+        is_awaited = entry.kind != ANONYMOUS and bool(entry.services)
+        return is_awaited and not has_copy and bool(self._loss.commands)
+
+    def _fail_over(self, row: Volume, entry: LostData) -> None:
+        group = volumes_with(row, self._with_standbys(row))
+        self._new_nodes[row.id] = [row.standby.node_id]
+        name = min(one.spec.name for one in group if not is_derived(one))
+        self._add(entry, "volume", "failover", "--force", name)
+
+    def _add(self, entry: LostData, *words: str) -> None:
+        entry.commands.append(command := _command(*words))
+        if command not in self._loss.commands:
+            self._loss.commands.append(command)
+
+    def _find_recovered(self, name: str) -> Volume | None:
+        row = self._after.find_volume(name)
+        if row is not None and row.id in self._new_nodes:
+            row = deepcopy(row)
+            row.node_ids[:] = self._new_nodes[row.id]
+        return row
+
+    # --- everything else
+
+    def _only_copies(self) -> Iterator[OnlyCopy]:
+        node_id, saved = self._node.id, self._state_backup()
+        for image in self._state.images:
+            is_saved = saved is not None and not self._has_manager  # the restore returns it
+            if not (image.superseded or is_saved) and self._is_only_holder(image.node_ids):
+                remedy = f"push it again, or deploy {image.namespace} again if that builds it"
+                yield OnlyCopy(kind="image", name=image.name, remedy=remedy)
+        for row in self._after.volumes:
+            name, status = row.spec.name, row.standby
+            if status.node_id == node_id and status.snapshot.id and not row.removing:
+                remedy = "another node gets a new copy, if one can run the volume's tasks"
+                yield OnlyCopy(kind="standby", name=name, remedy=remedy)
+            elif any(one.node_id == node_id and not one.obsolete for one in status.diverged):
+                remedy = "save what you need from its diverged copy; see swarmpy status"
+                yield OnlyCopy(kind="standby", name=name, remedy=remedy)
+        for repository in self._state.repositories:
+            if repository.name not in self._repositories:
+                remedy = "add one on other storage with swarmpy repository add"
+                yield OnlyCopy(kind="repository", name=repository.name, remedy=remedy)
+
+    def _is_only_holder(self, node_ids: Iterable[str]) -> bool:
+        return self._after.nodes.keys() & node_ids == {self._node.id}
+
+    def _unplaceable(self) -> Iterator[UnplaceableTasks]:
+        after = self._recovered
+        tasks = (task for task in after.tasks_on(self._node.id) if task.slot and is_live(task))
+        lost = {task.id: task.service_id for task in tasks if occupies_slot(task)}
+        counts = Counter(lost.values())
+        services = [after.services[key] for key in counts if key in after.services]
+        by_name = {row.spec.name: row for row in services if not is_one_off(row)}
+        cluster = ClusterSnapshot(
+            list(self._remaining.values()),
+            [task for task in after.tasks if task.id not in lost],
+            after.context,
+            after.now_ms,
+            after.find_volume,
+            users_of=self._state.users_of,
+        )
+        for one in forecast((by_name[name] for name in sorted(by_name)), cluster):
+            pending = one.started + one.replaced - sum(one.nodes.values())
+            if count := min(pending, counts[by_name[one.service].id]):
+                yield UnplaceableTasks(service=one.service, count=count, reason=one.reason)
+
+
+def _as_down(node: Node) -> Node:
+    down = deepcopy(node)
+    down.status.state = NODE_STATE_DOWN
+    return down
+
+
+def _copy(kind: str, where: str, taken_at_ms: int, obstacle: str) -> DataCopy:
+    return DataCopy(
+        kind=kind, where=where, taken_at_ms=taken_at_ms, is_usable=not obstacle, obstacle=obstacle
+    )

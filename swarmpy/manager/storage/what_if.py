@@ -1,0 +1,37 @@
+"""Collects the state from which core/storage/what_if.py predicts the loss of a node."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from swarmpy.core.storage.backups.repositories import local_path
+from swarmpy.core.storage.survey import Survey
+from swarmpy.core.storage.what_if import LossState, what_if
+from swarmpy.manager.api.lookup import find_node
+from swarmpy.manager.brokers.storage import StorageBroker
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.health.snapshot import take_snapshot
+from swarmpy.manager.storage.users import all_workloads, workloads_mounting
+from swarmpy.manager.storage.volumes.controllers import cluster_state
+from swarmpy.pb.what_if_pb2 import NodeLoss
+
+
+async def predict_loss(ctx: ManagerContext, broker: StorageBroker, reference: str) -> NodeLoss:
+    """Raises NotFound or Ambiguous."""
+    paths = {local_path(row.access.location) for row in (await ctx.read()).repositories} - {""}
+    survey = Survey(unasked=paths)
+    if paths:
+        await broker.complete(survey)
+    snapshot = take_snapshot(ctx)
+    view = snapshot.view
+    state = LossState(
+        cluster_state(view, snapshot.now_ms),
+        snapshot.managers,
+        snapshot.reachable,
+        all_workloads(view),
+        partial(workloads_mounting, view),
+        list(view.repositories),
+        list(ctx.store.view.pushed_images),
+        survey,
+    )
+    return await ctx.executor(partial(what_if, find_node(view, reference), state))

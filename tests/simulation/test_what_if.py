@@ -1,0 +1,310 @@
+"""`node what-if` is compared with a real loss: the host is destroyed, and its commands are run."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import shlex
+
+import pytest
+import yaml
+
+from swarmpy.testing import virtual_loop
+from tests.operator_sim.observations import record_file
+from tests.operator_sim.scenario import HOST_PATHS, Scenario
+from tests.operator_sim.simulated import SimulatedSwarm
+from tests.operator_sim.virtual_cli import virtual_clients
+
+pytestmark = pytest.mark.slow
+
+BACKUP = {"backup": {"schedule": "@every 30s"}}
+STANDBY = {"standby": {"every": "10s"}}
+AUTOMATIC = {"standby": {"every": "10s", "failover": "auto"}}
+DUMP = {"backup": {"schedule": "@every 30s", "command": ["echo", "dump"]}}
+NFS = {"driver_opts": {"type": "nfs", "o": "addr=192.0.2.1", "device": ":/data"}}
+REMOTE = "rest:https://backups.test/"
+
+
+def service(*mounts, **fields):
+    """Its tasks write to "/mnt/NUMBER", and may run on the nodes that have the label."""
+    targets = [(*mount.partition(":")[::2], f"/mnt/{n}") for n, mount in enumerate(mounts)]
+    volumes = [":".join(filter(None, (source, path, mode))) for source, mode, path in targets]
+    placement = {"constraints": ["node.labels.app == yes"]}
+    deploy = {"placement": placement, **fields.pop("deploy", {})}
+    return {"image": "app:1", "restart": "always", "volumes": volumes, "deploy": deploy, **fields}
+
+
+class Site:
+    def __init__(self, swarm, directory):
+        self.swarm, self.directory = swarm, directory
+
+    async def run(self, *argv, exit_code=0, user=""):
+        command = await self.swarm.swarmpy(list(argv), user)
+        text = "\n".join(line.text for line in command.lines)
+        assert command.exit_code == exit_code, f"{argv}: {text}"
+        return text
+
+    async def label(self, *nodes):
+        for node in nodes:
+            await self.run("node", "update", "--label", "app=yes", node)
+
+    async def add_repository(self, location=REMOTE):
+        (password := self.directory / "password").write_text("secret")
+        await self.run("repository", "add", "main", location, "--password-file", str(password))
+
+    async def deploy(self, services, verb="deploy", exit_code=0, **volumes):
+        declared = {
+            name: one if "driver_opts" in one else {"x-swarmpy": one}
+            for name, one in volumes.items()
+        }
+        file = self.directory / "compose.yaml"
+        file.write_text(yaml.safe_dump({"services": services, "volumes": declared}))
+        flags = ("-c", str(file), "--resolve-image", "never")
+        return await self.run("stack", verb, *flags, "shop", exit_code=exit_code)
+
+    async def what_if(self, node):
+        return json.loads(await self.run("node", "what-if", node, "--format", "json"))
+
+    async def lose(self, node):
+        """Destroy a host, follow the answer, and return it."""
+        answer = await self.what_if(node)
+        await self.swarm.break_node("lose", node)
+        await asyncio.sleep(15 + answer["wait_s"])
+        for command in answer["commands"]:
+            await self.run(*shlex.split(command)[1:])
+        await asyncio.sleep(20)
+        return answer
+
+    def recovered_at_ms(self, name, target):
+        """Return the time of the last write that a service's current task has found, or None."""
+        first, *_, last = (task for task in self.swarm.tasks if task.service == name)
+        assert last.ended_s > self.swarm.now(), f"{name} does not run"
+        count = last.found[target].get(record_file(first.id, target))
+        return count and (self.swarm.epoch_s + first.writes_s[count - 1]) * 1000
+
+    def check_copy(self, data, name, target):
+        promised = next((one["taken_at_ms"] for one in data["copies"] if one["is_usable"]), None)
+        expected = promised and pytest.approx(promised, abs=1500)
+        assert self.recovered_at_ms(name, target) == expected, data
+
+
+@pytest.fixture
+def simulate(tmp_path):
+    def run(scenario, managers=1, workers=2):
+        async def main(_rng):
+            swarm = SimulatedSwarm(Scenario(seed=1, managers=managers, workers=workers, steps=()))
+            with virtual_clients():
+                async with swarm.cluster:
+                    await swarm.remove_taint()
+                    writing = asyncio.create_task(swarm.run_tasks())
+                    try:
+                        await scenario(Site(swarm, tmp_path))
+                    finally:
+                        writing.cancel()
+                    swarm.cluster.raise_if_broken()
+
+        virtual_loop.run(main, 1)
+
+    return run
+
+
+def by_name(answer):
+    return {data["name"]: data for data in answer["data"]}
+
+
+def test_the_commands_return_the_copies_that_the_answer_names(simulate):
+    lost, other = "m1", "m2"
+
+    async def scenario(site):
+        await site.add_repository()
+        await site.label(lost)
+        services = {
+            "saved": service("saved", "saved2"),
+            "copied": service("copied", "copied2"),
+            "mixed": service("main", "side", "cache"),
+            "auto": service("auto"),
+            "stale": service("stale"),
+            "plain": service("plain", HOST_PATHS[0], ""),
+            "slot": service("slot", **{"x-swarmpy": {"stateful": True}}),
+            "shared": service("nfs"),
+            "fixed": service(deploy={"placement": {"constraints": [f"node.id == {lost}"]}}),
+        }
+        await site.deploy(
+            services, saved=BACKUP, saved2=BACKUP, copied=STANDBY, copied2=STANDBY, main=STANDBY,
+            side=BACKUP, cache={}, auto=AUTOMATIC, plain={},
+            slot={"scope": "slot", **BACKUP}, nfs=NFS, stale={"standby": {"every": "1h"}, **BACKUP},
+        )  # fmt: skip
+        await site.label(other)
+        await asyncio.sleep(75)
+        answer = await site.lose(lost)
+
+        data = by_name(answer)
+        [anonymous] = (name for name, one in data.items() if one["kind"] == "anonymous")
+        expected = {
+            "shop_saved": ("restore", "saved", 0),
+            "shop_saved2": ("restore", "saved", 1),
+            "shop_copied": ("failover", "copied", 0),
+            "shop_copied2": ("failover", "copied", 1),
+            "shop_main": ("failover", "mixed", 0),
+            "shop_side": ("restore", "mixed", 1),
+            "shop_cache": ("none", "mixed", 2),
+            "shop_auto": ("automatic-failover", "auto", 0),
+            "shop_stale": ("restore", "stale", 0),
+            "shop_plain": ("none", "plain", 0),
+            HOST_PATHS[0]: ("none", "plain", 1),
+            anonymous: ("none", "plain", 2),
+            "shop_slot-shop_slot-0": ("restore", "slot", 0),
+        }
+        assert data.keys() == expected.keys()
+        for name, (recovery, user, number) in expected.items():
+            assert (data[name]["recovery"], data[name]["services"]) == (recovery, [f"shop_{user}"])
+            site.check_copy(data[name], user, f"/mnt/{number}")
+        assert answer["keeps_quorum"]
+        assert [(one["service"], one["count"]) for one in answer["unplaceable"]] == [
+            ("shop_fixed", 1)
+        ]
+
+    simulate(scenario, managers=3, workers=0)
+
+
+def test_data_that_no_running_task_writes_is_listed(simulate):
+    async def scenario(site):
+        await site.add_repository()
+        await site.label("w1")
+        services = {
+            "idle": service("idle"),
+            "cron": service(
+                "cron",
+                **{"x-cron": {"schedule": "@every 20s"}},
+                restart="no",
+                environment={"EXIT_AFTER_S": "1"},
+            ),
+            "reader": service("read:ro"),
+            "folder": service("./data"),
+            "dump": service("dump"),
+            "each": service("each", HOST_PATHS[0], deploy={"mode": "global"}),
+        }
+        await site.deploy(services, idle=BACKUP, cron={}, read=BACKUP, dump=DUMP, each={})
+        await site.run("service", "scale", "shop_idle=0")
+        await asyncio.sleep(45)
+        await site.label("w2")
+        answer = await site.lose("w1")
+        found = {
+            name: (one["kind"], *one["services"], one["recovery"], len(one["copies"]))
+            for name, one in by_name(answer).items()
+        }
+        assert found == {
+            HOST_PATHS[0]: ("per-node", "shop_each", "none", 0),
+            "/var/lib/swarmpy-projects/shop/data": ("host-path", "shop_folder", "none", 0),
+            "shop_cron": ("volume", "shop_cron", "none", 0),
+            "shop_dump": ("volume", "shop_dump", "none", 1),
+            "shop_each": ("per-node", "shop_each", "none", 0),
+            "shop_idle": ("volume", "shop_idle", "restore", 1),
+            "shop_read": ("volume", "shop_reader", "restore", 1),
+        }
+        running = {one.service for one in site.swarm.tasks if one.node == "w2"}
+        assert running == {"cron", "dump", "each", "reader"}
+        assert [one["service"] for one in answer["unplaceable"]] == ["shop_folder"]
+        await site.run("service", "scale", "shop_idle=1")
+        assert site.recovered_at_ms("idle", "/mnt/0")
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    ("managers", "location", "commands", "recovery"),
+    [
+        (
+            2,
+            "",
+            ["stop", "init --force-new-cluster", "volume failover --force shop_db"],
+            "failover",
+        ),
+        (1, REMOTE, ["leave --force", f"restore --repository {REMOTE}"], "restore"),
+        (1, "", [], "none"),
+    ],
+)
+def test_a_standby_without_quorum_is_a_warning(simulate, managers, location, commands, recovery):
+    async def scenario(site):
+        other = "m2" if managers == 2 else "w1"
+        if location:
+            await site.add_repository(location)
+        await site.label("m1")
+        output = await site.deploy({"db": service("db")}, db=STANDBY)
+        assert re.search(
+            "^warning: volume shop_db.* standby cannot take over from m1", output, re.MULTILINE
+        )
+        await site.label(other)
+        await asyncio.sleep(60)
+        assert "note: volume shop_db: its standby cannot take over" in await site.run("status")
+        answer = await site.what_if("m1")
+        assert (answer["keeps_quorum"], answer["commands_host"]) == (False, other)
+        assert answer["commands"] == [f"swarmpy {words}" for words in commands]
+        [data] = answer["data"]
+        assert (data["recovery"], data["copies"][0]["is_usable"]) == (recovery, bool(commands)), (
+            data
+        )
+        only_copies = (await site.what_if(other))["only_copies"]
+        assert [(one["kind"], one["name"]) for one in only_copies] == [("standby", "shop_db")]
+
+    simulate(scenario, managers, workers=2 - managers)
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_directory_repository_is_lost_with_the_node_whose_disk_has_it(simulate, is_shared):
+    async def scenario(site):
+        runtime = site.swarm.cluster.hosts["w1"].runtime
+        runtime.directories["/backups"] = {"config": b"1"}
+        runtime._mounts.host_paths.network_paths = {"/backups"} if is_shared else set()
+        await site.add_repository("/backups")
+        await site.label("w1")
+        await site.deploy({"db": service("db")}, db=BACKUP)
+        await asyncio.sleep(45)
+        answer = await site.what_if("w1")
+        assert [one["service"] for one in answer["unplaceable"]] == ["shop_db"], "w2 has no label"
+        assert answer["data"][0]["recovery"] == ("restore" if is_shared else "none"), answer
+        assert [one["name"] for one in answer["only_copies"]] == ([] if is_shared else ["main"])
+
+    simulate(scenario)
+
+
+def test_data_without_a_backup_is_one_note_for_those_who_may_read_it(simulate):
+    async def scenario(site):
+        await site.label("w1")
+        services, note = {"db": service("a", "b", "c:ro")}, "no backup of shop_a, shop_b: "
+        volumes = {"a": {}, "b": {}, "c": {}}
+        assert note in await site.deploy(services, "plan", 2, **volumes)
+        assert f"\n{note}" in await site.deploy(services, **volumes)
+        assert note not in await site.deploy(services, **volumes), "the data is no longer new"
+        assert f"note: {note}" in await site.run("status")
+        assert "no copy of shop_a, shop_b, shop_c " in await site.run("node", "drain", "w1")
+        await site.run("node", "update", "--availability", "active", "w1")
+
+        await site.run("create", "namespace", "other")
+        await site.run("user", "add", "ann", "--namespace", "other", "--role", "admin")
+        await site.swarm.accept("ann", "")
+        assert "shop" not in await site.run("status", user="ann")
+        assert "shop" not in await site.run("node", "what-if", "w1", user="ann", exit_code=1)
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    ("deploy", "is_per_node", "is_backed_up"),
+    [({}, False, True), ({"mode": "global"}, False, False), ({}, True, False)],
+)
+def test_the_plan_promises_only_backups_that_work(simulate, deploy, is_per_node, is_backed_up):
+    async def scenario(site):
+        await site.add_repository()
+        await site.label("w1", "w2")
+        if is_per_node:
+            await site.run("cluster", "update", "--per-node-volumes")
+        services = {"reader": service("read:ro", deploy=deploy)}
+        plan = await site.deploy(services, "plan", 2, read=BACKUP)
+        await site.deploy(services, read=BACKUP)
+        await asyncio.sleep(40)
+        row = site.swarm.cluster.newest_view().volumes.resolve("shop_read")
+        assert ("is backed up" in plan, bool(row.backup.snapshot_id)) == (is_backed_up,) * 2
+
+    simulate(scenario)
