@@ -208,12 +208,15 @@ class _Locator:
         return any(one.state != PATH_STATE_PRESENT for one in facts)
 
     def _ran_on(self, use: PathUse) -> list[str]:
-        """Return the nodes of the tasks that have the mount, or else of the last one that had."""
+        """Return the nodes of the tasks that have the mount, or else of the last one that had.
+
+        A removed node does not count, so that removing its row gives up the data.
+        """
         running = {task.node_id for task in running_tasks(use) if occupies_slot(task)}
         ran = [
             one for one in use.workload.tasks() if one.status.started_at_ms and _has_mount(one, use)
         ]
-        return sorted(running) or last_nodes(ran)
+        return [key for key in sorted(running) or last_nodes(ran) if key in self._nodes]
 
     def _row_for(self, use: PathUse, ran_on: Sequence[str], new: Iterable[PathUse]) -> Volume:
         path, eligible = use.data.path, self._eligible(use)
