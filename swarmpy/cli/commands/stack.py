@@ -215,7 +215,7 @@ def deploy(
         for change in response.changes:
             render.echo(f"{change.action:9} {change.kind} {change.name}")
         note_deferred(response.changes)
-        for note in response.bind_notes:
+        for note in (*response.volume_notes, *response.bind_notes):
             render.note(note)
         wait(client, response, flags)
 

@@ -17,9 +17,11 @@ def stop(state_dir: StateDirOption = None) -> None:
     within seconds and replace its tasks on other nodes; to avoid that, use swarmpy restart. With
     systemd, the node starts again at the next boot.
     """
+    from swarmpy.cli.output.what_if import report_local_loss  # noqa: PLC0415
     from swarmpy.daemon import bootstrap, recovery  # noqa: PLC0415  # keeps --help fast
 
     settings = bootstrap.stored_settings(settings_of(state_dir))
+    report_local_loss(settings)
     was_running = recovery.is_running(settings)
     bootstrap.stop(settings)
     bootstrap.stop_foreground(settings)

@@ -137,7 +137,9 @@ class Stacks:
             record_directories(tx, spec.name, binds, planned.remove_services)
             preview = preview_data(tx, spec, survey)
             notes = list(dict.fromkeys(preview.notes()))
-            listed = [note.text for note in notes if note.is_listed and request.dry_run]
+            listed = [
+                one.text for one in notes if one.is_news or (one.is_listed and request.dry_run)
+            ]
             about_data = [one.text for one in notes if one.is_warning and one.text not in listed]
             for text in (*(() if binds is None else binds.warnings), *about_data, *warnings):
                 warn(text)
