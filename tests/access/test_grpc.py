@@ -89,7 +89,7 @@ EXPECTED = {
         CreateToken ListTokens RevokeToken CertifyAccount ListCredentials RevokeCredential
         ListNodes GetNode UpdateNode RemoveNode Rebalance GetDiskUsage PruneNodes ExplainNetwork
         ListPools RemovePool
-        LoginRegistry ListRegistries LogoutRegistry GetIngress ExplainUrl
+        NodeWhatIf LoginRegistry ListRegistries LogoutRegistry GetIngress ExplainUrl
         AddRepository ListRepositories VerifyRepository RemoveRepository
         AddReceiver ListReceivers TestReceiver RemoveReceiver
         SetSso GetSso RemoveSso""",

@@ -131,6 +131,10 @@ class Driver:
 
     async def _perform(self, index: int, result: StepResult) -> None:
         step, swarm = result.step, self._swarm
+        if step.action == "lose":
+            result.what_if = await swarm.swarmpy(
+                ["node", "what-if", "--format", "json", result.node]
+            )
         if step.action in FAULTS:
             await self._inject(step, result.node)
         elif step.action == "leftover":

@@ -13,9 +13,6 @@ from tests.operator_sim.oracle import Violation
 EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
-    # 3. Protection
-    "standby-without-quorum": "standby-unusable no-quorum",
-    "data-without-copy": "unannounced-loss",
     # 4. Status
     "blocked-path-is-silent": "silent-failure firewall",
     "wrong-port-is-silent": "silent-failure wrong-port",

@@ -16,6 +16,8 @@ def main(file, stack, reason, *profiles):
             response = client.deploy_loaded(loaded, reason=reason, resolve_image="never")
             for change in response.changes:
                 print(change.action, change.kind, change.name)
+            for note in response.volume_notes:
+                print("note:", note)
             client.wait_done(response, timeout_s=240)
     except SwarmPyError as error:
         print("error:", error.message, file=sys.stderr)

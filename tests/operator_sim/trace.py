@@ -28,7 +28,7 @@ def _steps(run: Run) -> Iterator[Event]:
         details = " ".join(filter(None, (step.name, result.node, step.client)))
         text = "\n" + compose_text(step.file).partition("services:\n")[2] if step.file else ""
         yield result.started_s, f"== step {number}: {step.action} {details}{text}".rstrip()
-        for command in filter(None, (result.plan, result.command)):
+        for command in filter(None, (result.plan, result.what_if, result.command)):
             yield from _command(command)
         outcomes = [f"{row['number']} {row['outcome']}" for row in result.history or ()]
         yield result.ended_s, f"history of {step.stack}: {', '.join(outcomes[-3:])}"

@@ -20,10 +20,12 @@ def stop(state_dir: StateDirOption = None) -> None:
     Volumes with failover: auto first move to their standby nodes without loss, which can take a
     minute. One that cannot move stays on this node, and does not fail over automatically.
     """
+    from swarmpy.cli.output.what_if import report_local_loss  # noqa: PLC0415
     from swarmpy.daemon import bootstrap, recovery  # noqa: PLC0415  # keeps --help fast
     from swarmpy.daemon.lifecycle import stop_report  # noqa: PLC0415
 
     settings = bootstrap.stored_settings(settings_of(state_dir))
+    report_local_loss(settings)
     was_running = recovery.is_running(settings)
     with stop_report.printed(settings.state_dir, render.echo, render.warn) as volumes:
         bootstrap.stop(settings)

@@ -1,146 +1,161 @@
-"""Backup and standby settings belong to the data: a rollback keeps them, and a deployment says what
-it takes away.
-"""
+"""Lists the data on a node, and says which data no copy protects. what_if.py builds on it."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple
 
-from swarmpy.core.model.events import format_utc_time
-from swarmpy.core.model.standby import interval_s
-from swarmpy.core.model.volumes import POLICY_FIELDS, VolumeLookup, copy_policy
-from swarmpy.core.orchestrator.cron import parse
-from swarmpy.core.storage.backups.retention import PERIODS, expired_ids
-from swarmpy.core.storage.backups.snapshots import Snapshot
-from swarmpy.pb.backups_pb2 import BackupPolicy
-from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, StackSpec, VolumeSpec
-from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, StandbyPolicy
+from swarmpy.core.model.binds import sources_only_on
+from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.node import keeps_quorum
+from swarmpy.core.model.pod import mount_path
+from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.volumes import (
+    VolumeLookup,
+    bound_path,
+    is_dispensable,
+    is_per_node,
+    nonlocal_data_reason,
+    path_key,
+    workload_of,
+)
+from swarmpy.core.storage.model import Data, Location, classify, data_of
+from swarmpy.pb.objects_pb2 import (
+    VOLUME_BINDING_DISPOSABLE,
+    VOLUME_BINDING_PER_NODE,
+    VOLUME_BINDING_SHARED,
+    Node,
+    Service,
+    Task,
+    Volume,
+)
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, Mount
 
-SCHEDULE_SAMPLES: Final = 200
-"""That many hourly times cover a week, and so a schedule that leaves out weekends."""
-
-
-def with_current_protection(revision: StackSpec, find: VolumeLookup) -> tuple[StackSpec, list[str]]:
-    """Return the spec that a rollback to a revision deploys, and a warning for what it keeps."""
-    spec, warnings = StackSpec(), []
-    spec.CopyFrom(revision)
-    services = {service.name for service in spec.services}
-    for volume in spec.volumes:
-        stored = find(volume.name)
-        if stored is None or stored.implicit:
-            continue
-        current, earlier_service = stored.spec, volume.backup.command.service
-        for name in ("when_deleted", "when_scaled"):
-            if (retention := getattr(current, name)) != VOLUME_RETENTION_DELETE:
-                setattr(volume, name, retention)
-        kept = [name for name in POLICY_FIELDS if _policy(volume, name) != _policy(current, name)]
-        for field in POLICY_FIELDS:
-            copy_policy(field, current, volume)
-        if any(map(current.HasField, POLICY_FIELDS)):  # they need a single copy
-            volume.scope, volume.per_node = current.scope, current.per_node
-        if volume.backup.command.service not in {"", *services}:  # the rollback undoes a rename
-            volume.backup.command.service = earlier_service
-        if kept:
-            warnings.append(kept_by_rollback(volume.name, kept))
-    return spec, warnings
+VOLUME: Final = "volume"
+HOST_PATH: Final = "host-path"
+ANONYMOUS: Final = "anonymous"
+PER_NODE: Final = "per-node"
+NAMES_MAX: Final = 20
+BACKUP_REMEDY: Final = (
+    "keep it in a named volume with x-swarmpy.backup, or mark it as disposable in x-swarmpy.data"
+)
 
 
-def kept_by_rollback(name: str, fields: Sequence[str]) -> str:
-    return (
-        f"volume {name} keeps its current {' and '.join(fields)} settings, which a rollback never "
-        "changes; to change them, deploy a file"
-    )
+class NodeData(NamedTuple):
+    """One piece of data on a node's own storage."""
+
+    name: str
+    kind: str
+    row: Volume | None
+    workloads: frozenset[str] = frozenset()
+    """Its users, if it has no row."""
 
 
-def _policy(spec: VolumeSpec, field: str) -> object:
-    return next((value for one, value in spec.ListFields() if one.name == field), None)
+def kind_of(row: Volume) -> str:
+    """Return the kind of a row's data, or "" if it is shared, disposable or another row's."""
+    if row.removing or row.binding in {VOLUME_BINDING_SHARED, VOLUME_BINDING_DISPOSABLE}:
+        return ""
+    if row.HasField("anonymous"):
+        return "" if is_dispensable(row) else ANONYMOUS
+    if row.HasField("host_path"):
+        return PER_NODE if row.binding == VOLUME_BINDING_PER_NODE else HOST_PATH
+    mount = Mount(type=MOUNT_TYPE_VOLUME, source=row.spec.name)
+    if classify(mount, declared=row.spec).location is not Location.NODE:
+        return ""
+    if is_per_node(row):
+        return "" if bound_path(row.spec) else PER_NODE
+    return VOLUME
 
 
-class Expiry(NamedTuple):
-    """What a new `keep` deletes, beyond what the previous one would."""
-
-    deleted: Sequence[Snapshot]
-    total: int
+def name_of(row: Volume) -> str:
+    return row.host_path.path or row.spec.name
 
 
-def keeps_less(old: VolumeSpec, new: VolumeSpec) -> bool:
-    """Return whether the new settings may delete a snapshot that the old ones keep."""
-    before, after = old.backup.keep, new.backup.keep
-    return new.backup.HasField("keep") and (
-        not old.backup.HasField("keep")
-        or any(getattr(after, rule) < getattr(before, rule) for rule in ("last", *PERIODS))
-    )
+def local_writes(workload: Service, find: VolumeLookup) -> Iterator[tuple[Data, Volume | None]]:
+    """Yield the mounts in which a workload keeps data on its nodes, each with its row."""
+    for data in data_of(workload.spec.task, find):
+        source = data.mount.source
+        row = find(path_key(workload.spec.name, source)) if data.path else None
+        row = row or (find(source) if data.mount.type == MOUNT_TYPE_VOLUME and source else None)
+        is_local = row is None or row.binding != VOLUME_BINDING_SHARED
+        if data.is_written and data.location is Location.NODE and is_local:
+            yield data, row
 
 
-def expiry(histories: Sequence[Sequence[Snapshot]], old: VolumeSpec, new: VolumeSpec) -> Expiry:
-    """`histories` has the snapshots of the volume, or of each slot's volume, oldest first."""
-    deleted = []
-    for snapshots in histories:
-        ids = {*expired_ids(snapshots, new.backup)} - {*expired_ids(snapshots, old.backup)}
-        deleted += [one for one in snapshots if one.id in ids]
-    return Expiry(sorted(deleted, key=lambda one: one.at_ms), sum(map(len, histories)))
+def data_on(
+    node_id: str,
+    rows: Iterable[Volume],
+    workloads: Iterable[Service],
+    tasks: Iterable[Task] = (),
+    find: VolumeLookup = lambda _name: None,
+) -> list[NodeData]:
+    """Return the data on a node, sorted by name. `tasks` are the node's.
 
-
-def reduced_protection(
-    old: VolumeSpec, new: VolumeSpec, expiring: Expiry | None, now_ms: int
-) -> str:
-    """Return a warning about what new settings delete or no longer save, or "".
-
-    `expiring` is None if the repository was not listed.
+    Data without a row is a bind source that is only read, or a path on each node of a service.
     """
-    losses: list[str] = []
-    if old.HasField("backup"):
-        losses += _backup_losses(old.backup, new, now_ms)
-    if keeps_less(old, new) and (old.HasField("backup") or (expiring and expiring.deleted)):
-        losses.append(_deletion(expiring))
-    if old.HasField("standby"):
-        losses += _standby_losses(old.standby, new)
-    return f"volume {new.name} gets less protection: {'; '.join(losses)}" if losses else ""
+    own = [row for row in rows if node_id in row.node_ids and kind_of(row)]
+    recorded, running = set(map(name_of, own)), set(map(workload_of, filter(occupies_slot, tasks)))
+    others: dict[str, NodeData] = {}
+    for workload in workloads:
+        user = workload.spec.name
+        written = local_writes(workload, find) if user in running else ()
+        kinds = {data.key: PER_NODE for data, _ in written if data.key.startswith("/")}
+        kinds.update(dict.fromkeys(sources_only_on(node_id, [workload.spec.task]), HOST_PATH))
+        for path in kinds.keys() - recorded:
+            row = find(path_key(user, path))
+            if row is None or kind_of(row) == PER_NODE or kinds[path] == HOST_PATH:
+                known = others.get(path, NodeData(path, kinds[path], None))
+                others[path] = known._replace(workloads=known.workloads | {user})
+    found = [*(NodeData(name_of(row), kind_of(row), row) for row in own), *others.values()]
+    return sorted(found, key=lambda one: one.name)
 
 
-def _backup_losses(old: BackupPolicy, spec: VolumeSpec, now_ms: int) -> Iterator[str]:
-    new = spec.backup
-    if not spec.HasField("backup"):
-        yield "it is no longer backed up, and its snapshots stay"
-        return
-    if new.HasField("command") and not old.HasField("command"):
-        yield "its backups no longer have its files, but only the output of the command"
-    if new.repository != old.repository:
-        source = f"repository {old.repository}" if old.repository else "the default repository"
-        yield f"its snapshots stay in {source}, and a restore looks only in the one that it uses"
-    is_same = (new.schedule, new.time_zone) == (old.schedule, old.time_zone)
-    if not is_same and _longest_gap_ms(new, now_ms) > _longest_gap_ms(old, now_ms):
-        yield f"it is backed up less often, {new.schedule} instead of {old.schedule}"
-
-
-def _longest_gap_ms(policy: BackupPolicy, now_ms: int) -> int:
-    schedule, times = parse(policy.schedule, "", now_ms), [now_ms]
-    while len(times) < SCHEDULE_SAMPLES and (next_ms := schedule.after(times[-1])):
-        times.append(next_ms)
-    return max((later - earlier for earlier, later in pairwise(times[1:])), default=now_ms)
-
-
-def _deletion(expiring: Expiry | None) -> str:
-    remedy = "to keep them, raise backup.keep again before then"
-    if expiring is None:
-        return f"after its next backup, the new keep deletes the snapshots beyond it; {remedy}"
-    if not (deleted := expiring.deleted):
-        return "it keeps fewer snapshots, but the new keep deletes none yet"
-    times = dict.fromkeys(format_utc_time(one.at_ms) for one in (deleted[0], deleted[-1]))
+def is_protected(row: Volume | None) -> bool:
+    """Return whether data has a copy, or settings that make one. Their failures are problems."""
+    if row is None or (row.binding and is_per_node(row)) or nonlocal_data_reason(row.spec):
+        return False
     return (
-        f"after its next backup, the new keep deletes at least {len(deleted)} of its "
-        f"{expiring.total} snapshots, from {' to '.join(times)}; {remedy}"
+        row.spec.HasField("backup") or row.spec.HasField("standby") or bool(row.backup.snapshot_id)
     )
 
 
-def _standby_losses(old: StandbyPolicy, spec: VolumeSpec) -> Iterator[str]:
-    new = spec.standby
-    if not spec.HasField("standby"):
-        yield "its standby copy is deleted, and it can no longer fail over"
-        return
-    if old.failover == FAILOVER_MODE_AUTO != new.failover:
-        yield "it no longer fails over automatically"
-    if interval_s(new) > interval_s(old):
-        yield f"a failover loses up to {interval_s(new):g} s of writes, not {interval_s(old):g} s"
+def unprotected(workloads: Iterable[Service], find: VolumeLookup) -> set[str]:
+    """Return the names of the data without a copy that these workloads write to."""
+    return {
+        data.key or anonymous_name(workload.spec.name, data.mount.target)
+        for workload in workloads
+        for data, row in local_writes(workload, find)
+        if not is_protected(row)
+    }
+
+
+def anonymous_name(workload: str, target: str) -> str:
+    return f"{workload}:{mount_path(target)}"
+
+
+def name_list(names: Iterable[str]) -> str:
+    ordered = sorted(set(names))
+    more = f" and {len(ordered) - NAMES_MAX} more" if len(ordered) > NAMES_MAX else ""
+    return ", ".join(ordered[:NAMES_MAX]) + more
+
+
+def no_backup_text(names: Iterable[str]) -> str:
+    return f"no backup of {name_list(names)}: this data is lost if its node is"
+
+
+def quorum_obstacle(sources: Iterable[Node], nodes: Collection[Node]) -> tuple[str, str] | None:
+    """Return why a standby cannot take over from one of `sources`, and the remedy."""
+    managers = {node.id for node in nodes if node.HasField("manager")}
+    needed = [
+        node_display_name(node)
+        for node in sources
+        if node.id in managers and not keeps_quorum(managers, managers - {node.id})
+    ]
+    if not needed:
+        return None
+    role = "the only manager" if len(managers) == 1 else "one of two managers"
+    return (
+        f"its standby cannot take over from {' or '.join(sorted(needed))}, {role}, until the swarm "
+        "itself has been recovered by hand",
+        f"use three managers, or keep it on a worker; see swarmpy node what-if {min(needed)}",
+    )

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from swarmpy.core.model.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes_object import Object
-from swarmpy.core.storage.protection import kept_by_rollback
+from swarmpy.core.storage.policy_changes import kept_by_rollback
 from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.controllers.native_limits import volumes_and_services
 from swarmpy.kubernetes.controllers.quota import pod_usage, pods_in

@@ -12,7 +12,7 @@ from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.reruns import ONLY_MIGRATIONS, Reruns, with_reruns
-from swarmpy.core.storage.protection import Expiry, reduced_protection
+from swarmpy.core.storage.policy_changes import Expiry, reduced_protection
 from swarmpy.errors import InUse
 from swarmpy.manager.api import cron_jobs
 from swarmpy.manager.api.deferred_removal import Deferral

@@ -12,7 +12,7 @@ from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.port_forecast import PortState
 from swarmpy.core.storage.binds.plan import BindPlan
 from swarmpy.core.storage.binds.sources import workloads_of
-from swarmpy.core.storage.protection import with_current_protection
+from swarmpy.core.storage.policy_changes import with_current_protection
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.manager.brokers.storage import StorageBroker

@@ -42,12 +42,12 @@ from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_ownership import declared_objects, is_from_kubernetes, listed_in
 from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
 from swarmpy.manager.storage.anonymous import kept_notes
+from swarmpy.manager.storage.backups.expiry import expiring_snapshots
 from swarmpy.manager.storage.binds import (
     create_paths,
     record_directories,
     removal_notes,
 )
-from swarmpy.manager.storage.protection import expiring_snapshots
 from swarmpy.manager.storage.recovery.migrations import undone_migration
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
@@ -140,7 +140,9 @@ class Stacks:
             record_directories(tx, spec.name, binds, planned.remove_services)
             preview = preview_data(tx, spec, survey)
             notes = list(dict.fromkeys(preview.notes()))
-            listed = [note.text for note in notes if note.is_listed and request.dry_run]
+            listed = [
+                one.text for one in notes if one.is_news or (one.is_listed and request.dry_run)
+            ]
             about_data = [one.text for one in notes if one.is_warning and one.text not in listed]
             for text in (*(() if binds is None else binds.warnings), *about_data, *warnings):
                 warn(text)

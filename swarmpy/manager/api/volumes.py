@@ -20,7 +20,7 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.stack.volumes import reject_immutable_change
 from swarmpy.core.storage.anonymous import may_mount
 from swarmpy.core.storage.binds.sources import workloads_of
-from swarmpy.core.storage.protection import keeps_less
+from swarmpy.core.storage.policy_changes import keeps_less
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.standby.leftovers import prune_diverged
 from swarmpy.core.storage.survey import Survey

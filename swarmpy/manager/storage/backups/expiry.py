@@ -8,7 +8,7 @@ from typing import Final
 
 from swarmpy.core.storage.backups.repositories import repository_for
 from swarmpy.core.storage.backups.snapshots import owner_tags, volume_snapshot
-from swarmpy.core.storage.protection import Expiry, expiry, keeps_less
+from swarmpy.core.storage.policy_changes import Expiry, expiry, keeps_less
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.core.storage.protection import reduced_protection, with_current_protection
+from swarmpy.core.storage.policy_changes import reduced_protection, with_current_protection
 from swarmpy.core.storage.recovery.rewinds import record_rewind, undoing
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, ServiceSpec, StackSpec, VolumeSpec
