@@ -13,7 +13,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -27,7 +27,7 @@ from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS, KeyOptions, sele
 from swarmpy.daemon.keys.key_source import AnySource
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.leave_marker import LeaveMarker
-from swarmpy.daemon.lifecycle import processes
+from swarmpy.daemon.lifecycle import processes, stop_report
 from swarmpy.daemon.lifecycle.startup_log import StartupLog, log_location
 from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
 from swarmpy.daemon.settings import Settings, load, save
@@ -168,8 +168,10 @@ def stored_settings(settings: Settings) -> Settings:
     return load(settings.state_dir, LocalDisk())
 
 
-def leave(settings: Settings) -> None:
+def leave(settings: Settings, echo: Callable[[str], None], warn: Callable[[str], None]) -> None:
     """`swarmpy leave`: stop the daemon, which notifies its peers, and remove all tasks and state.
+
+    `echo` and `warn` are told what became of the node's standby volumes.
 
     Raises:
         WrongState: this host is not in a swarm.
@@ -178,8 +180,9 @@ def leave(settings: Settings) -> None:
     settings = load(settings.state_dir, LocalDisk())
     with contextlib.suppress(OSError):  # if the disk is full, peers detect a failure instead
         LeaveMarker(LocalDisk(), settings.state_dir).create()
-    stop(settings)
-    stop_foreground(settings)
+    with stop_report.printed(settings.state_dir, echo, warn, is_leaving=True):
+        stop(settings)
+        stop_foreground(settings)
     systemd.remove(settings.state_dir)
     wipe = [sys.executable, "-m", "swarmpy.daemon.wipe", str(settings.state_dir)]
     subprocess.run(wipe, check=False, env={**os.environ, **SAFE_PATH})

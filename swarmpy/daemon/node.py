@@ -279,8 +279,8 @@ class Node:
 
     async def _prepare_stop(self) -> None:
         notes = [] if self._agent is None else await self._agent.before_stop()
-        for text, is_warning in notes:
-            (log.warning if is_warning else log.info)("volume_at_stop", outcome=text)
+        for note in notes:
+            (log.warning if note.is_warning else log.info)("volume_at_stop", outcome=note.text)
         if notes:
             stop_report.write(self._settings.state_dir, notes)
 

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.tasks.stopping import by_task, stop_task
+from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.storage.backups.transfers import COPY_ID
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.roles.backends import create_overlay, create_runtime
@@ -22,7 +23,9 @@ from swarmpy.daemon.settings import Settings, load
 from swarmpy.dataplane.fence import support
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Runtime
+from swarmpy.observe.logging import LEVEL_VARIABLE, configure
 from swarmpy.pb.specs_pb2 import TaskSpec
+from swarmpy.pb.storage_pb2 import StoredPool
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.node_identity import StoredIdentity
 from swarmpy.security.node_key import find_seal
@@ -53,11 +56,20 @@ async def wipe(state_dir: Path) -> None:
 
 async def _mention_pools(runtime: Runtime) -> None:
     with suppress(SwarmPyError):
-        if names := [pool.name for pool in await runtime.volume_snapshots.list_pools()]:
+        if names := list(map(_describe, await runtime.volume_snapshots.list_pools())):
             sys.stderr.write(
                 f"kept the pools {', '.join(names)}; to list them: swarmpy volume pools --local, "
                 "and to delete one with its data, add --remove NAME\n"
             )
+
+
+def _describe(pool: StoredPool) -> str:
+    if pool.engine_volumes:
+        return f"{pool.name} (volume {', '.join(pool.engine_volumes)})"
+    if pool.snapshot_at_ms:
+        taken = format_utc_time(pool.snapshot_at_ms)
+        return f"{pool.name} (a standby copy of {taken}, which a restore on this host can use)"
+    return pool.name
 
 
 async def _remove_backup_copies(runtime: Runtime) -> None:
@@ -103,6 +115,7 @@ def _stored_specs(state_dir: Path, identity: StoredIdentity) -> dict[str, TaskSp
 
 def run(state_dir: Path) -> int:
     """Wipe the node, print any error, and return the exit code."""
+    configure(sys.stderr, {LEVEL_VARIABLE: "warning"})
     try:
         asyncio.run(wipe(state_dir))
     except SwarmPyError as error:

@@ -40,7 +40,7 @@ def leave(
             remedy="run swarmpy node demote on another manager first; or save the state with "
             "swarmpy backup FILE, and use swarmpy leave --force",
         )
-    bootstrap.leave(settings)
+    bootstrap.leave(settings, render.echo, render.warn)
     render.echo("✔ this node has left the swarm")
 
 

@@ -137,3 +137,16 @@ def test_a_worker_without_its_manager_names_the_restore_and_shows_its_logs(make_
     refused = local(cluster, worker, "init", "--force-new-cluster", check=False)
     assert "restore --repository" in refused.stderr
     assert "started" in cluster.swarmpy(worker, "logs", "shop_agent").stdout
+
+
+def test_leave_says_what_became_of_each_standby_volume(make_site):
+    site = make_site(["manager"] * 3, f"failover: auto, failover_after: {DELAY_S}s")
+    cluster, (source, standby) = site.cluster, site.pair()
+    output = local(cluster, source, "leave", "--force").stdout
+    assert f"moved to {standby.name}; nothing was lost" in output
+
+    (third,) = (host for host in cluster.hosts if host not in (source, standby))
+    third.power_off()
+    warnings = local(cluster, standby, "leave", "--force").stderr
+    assert "volume shop_data was not handed over" in warnings
+    assert "Its data stays on this host" in warnings

@@ -66,7 +66,7 @@ class Leases(LeaseParts):
             automatic.update(key for key, one in node.source.leases.items() if not one.is_lost)
             notes = await Stop(self, node).stop(automatic)
         manual = sorted(volume.spec.name for volume in self._own() if volume.id not in automatic)
-        return notes + [StopNote(f"volume {x} stays on this node. {stays_note(x)}") for x in manual]
+        return notes + [StopNote(f"volume {x} stays on this node", stays_note(x)) for x in manual]
 
     def _own(self) -> list[Volume]:
         """Return this node's volumes that have a standby."""

@@ -30,8 +30,14 @@ def no_lease(volume_name: str) -> str:
 class StopNote(NamedTuple):
     """What became of a volume with a standby when its node stopped."""
 
-    text: str
+    outcome: str
+    while_stopped: str = ""
+    """What follows for a volume that stays, unless the node leaves the swarm."""
     is_warning: bool = False
+
+    @property
+    def text(self) -> str:
+        return ". ".join(filter(None, (self.outcome, self.while_stopped)))
 
 
 def stays_note(volume_name: str) -> str:

@@ -127,8 +127,8 @@ def _note(handover: Handover, *, is_stopped: bool) -> StopNote:
         what = "is still being moved"
     else:
         tasks = "have stopped until this node starts" if is_stopped else "stay on this node"
-        text = f"volume {name} was not handed over: {handover.error}. Its tasks {tasks}"
-        return StopNote(f"{text}. {stays_note(name)}", is_warning=True)
+        text = f"volume {name} was not handed over: {handover.error}"
+        return StopNote(text, f"Its tasks {tasks}. {stays_note(name)}", is_warning=True)
     return StopNote(f"volume {name} {what}; see swarmpy status on a manager", is_warning=True)
 
 
@@ -142,7 +142,7 @@ def _fenced_note(handover: Handover, *, is_suspended: bool) -> StopNote:
         "swarmpy start"
     )
     return StopNote(
-        f"volume {name} was not handed over: {handover.error}. Its lease was not released, so its "
-        f"containers are killed when that ends. {failover}",
+        f"volume {name} was not handed over: {handover.error}",
+        f"Its lease was not released, so its containers are killed when that ends. {failover}",
         is_warning=True,
     )
