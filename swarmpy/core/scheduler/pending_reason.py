@@ -5,7 +5,7 @@ match. It is stored in every pending task, so it omits free capacity, which chan
 placement. `swarmpy why` shows those numbers for each node.
 
 A task that is bound to a node by its volumes can run nowhere else. Its reason suggests repairing
-that node, or reattaching the volumes if the host has rejoined as a new node.
+that node, reattaching the volumes if the host has rejoined as a new node, or recovering them.
 """
 
 from __future__ import annotations
@@ -55,11 +55,13 @@ def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeIn
     volumes = f"volume {names[0]} is" if len(names) == 1 else f"volumes {task.bound_by} are"
     commands = " and ".join(f"`swarmpy volume reattach {name} NODE`" for name in names)
     reattach = f"{commands} (`swarmpy volume ls` shows which nodes hold the data)"
+    failover = f"`swarmpy volume failover {names[0]}` if it has a standby, or else"
+    restore = f"`swarmpy volume restore {names[0]} FILE`"
     if info is None:
         return (
             f"{volumes} on node {task.node_id}, which is no longer in the swarm; join the "
             "host that has the data and stop its old containers; if this task stays pending, run "
-            f"{reattach}; if the host is lost: `swarmpy volume restore {names[0]} FILE`"
+            f"{reattach}; if the host is lost: {failover} {restore}"
         )
     where = f"{volumes} on node {info.name}"
     if not _READY.passes(requirements, info):
@@ -70,7 +72,7 @@ def volume_bound_reason(requirements: TaskRequirements, task: Task, info: NodeIn
         may_have_left = is_down(info.node) and not info.node.status.engine_silence
         return (
             f"{message}, or, if it rejoined as a new node, run {reattach}; if it is lost: "
-            f"{removal_commands(info.node)}, and `swarmpy volume restore {names[0]} FILE`"
+            f"{failover} {removal_commands(info.node)}, and {restore}"
             if may_have_left
             else message
         )
