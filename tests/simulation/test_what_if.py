@@ -241,6 +241,7 @@ def test_a_standby_without_quorum_is_a_warning(simulate, managers, location, com
         answer = await site.what_if("m1")
         assert (answer["keeps_quorum"], answer["commands_host"]) == (False, other)
         assert answer["commands"] == [f"swarmpy {words}" for words in commands]
+        assert any("return to their backup of" in one for one in answer["notes"]) == bool(location)
         [data] = answer["data"]
         assert (data["recovery"], data["copies"][0]["is_usable"]) == (recovery, bool(commands)), (
             data

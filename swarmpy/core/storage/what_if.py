@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
 
-from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.events import format_utc_time, node_display_name
 from swarmpy.core.model.node import is_down, keeps_quorum
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.standby import failover_after_s
@@ -170,9 +170,11 @@ class _Recovery:
             options = ("--env-file", "CREDENTIALS_FILE") if repository.access.environment else ()
             location = shown_location(repository.access.location)
             yield _command("restore", "--repository", location, *options)
-            loss.notes.extend(self._restore_notes())
+            loss.notes.extend(self._restore_notes(repository))
 
-    def _restore_notes(self) -> Iterator[str]:
+    def _restore_notes(self, repository: Repository) -> Iterator[str]:
+        saved = format_utc_time(repository.state_backup.snapshot_at_ms)
+        yield f"stacks and secrets return to their backup of {saved}; repeat any later deployment"
         yield "the restore asks for the recovery key, and exits with 1 if a volume is not back"
         if self._after.nodes.keys() - {self._node.id, self._host.id}:
             yield "the restore removes all nodes and their labels; let the others leave and join"
