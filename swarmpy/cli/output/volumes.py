@@ -90,6 +90,11 @@ def report_left_behind(node: str, volumes: Iterable[Volume]) -> None:
                 f"the current data of volume {name} is on {node}; its tasks wait until that host "
                 f"joins again, or start on the standby copy: swarmpy volume failover {name}"
             )
+        elif is_bound(volume) and volume.backup.snapshot_id:
+            render.warn(
+                f"the current data of volume {name} is on {node}; its tasks wait until that host "
+                f"joins again, or for its backup: swarmpy volume restore {name}"
+            )
         elif is_bound(volume) and not volume.HasField("anonymous"):
             render.warn(
                 f"the only copy of volume {name} is on {node}; its tasks wait until that host "

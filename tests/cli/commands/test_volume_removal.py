@@ -53,7 +53,11 @@ def test_volume_rm_says_where_the_data_is_removed(run, swarm):
 
 @pytest.mark.parametrize(
     ("kind", "expected"),
-    [(PLAIN, "the only copy of volume data is on w1"), (PER_NODE, "a copy of volume data stays")],
+    [
+        (PLAIN, "the only copy of volume data is on w1"),
+        ({**PLAIN, "backup": {"snapshot_id": "1"}}, "its backup: swarmpy volume restore data\n"),
+        (PER_NODE, "a copy of volume data stays"),
+    ],
 )
 def test_node_rm_lists_the_volumes_of_the_node(run, swarm, kind, expected):
     put_volume(swarm, kind)
