@@ -39,7 +39,7 @@ def write_root_filesystem(archive: Path) -> None:
     """Write a tar file for `docker import`. Its /entrypoint serves a database in /data."""
     programs = postgres_bin()
     version = programs.parent
-    binaries = [programs / "postgres", programs / "initdb", programs / "pg_isready"]
+    binaries = [programs / name for name in ("postgres", "initdb", "pg_isready", "psql")]
     binaries += [version / "lib" / name for name in ("plpgsql.so", "dict_snowball.so")]
     libraries = {
         path for one in binaries for path in re.findall(r"(/\S+) \(", run("ldd", str(one)))
@@ -52,7 +52,8 @@ def write_root_filesystem(archive: Path) -> None:
         for path in (*binaries, *sorted(libraries), f"/usr/share/postgresql/{version.name}"):
             tar.add(path)
         tar.add("/usr/share/zoneinfo/UTC")
-        tar.add(programs / "pg_isready", "bin/pg_isready")
+        for name in ("pg_isready", "psql"):
+            tar.add(programs / name, f"bin/{name}")
         for name in ("bin/busybox", "bin/sh"):
             tar.add(shutil.which("busybox"), name)
         for name, text in files.items():

@@ -21,6 +21,7 @@ from tests.e2e.cluster import until
 
 PORT, MASTER_PORT = 18333, 19333
 ACCESS_KEY, SECRET_KEY = "test-access-key", "test-secret-key"
+READER_KEY = "test-reader-key"
 START_S = 60
 
 
@@ -40,7 +41,13 @@ class S3Server:
         self.env_file.write_text("".join(f"{k}={v}\n" for k, v in self.environment.items()))
         keys = [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}]
         user = {"name": "test", "credentials": keys, "actions": ["Admin", "Read", "Write", "List"]}
-        (directory / "s3.json").write_text(json.dumps({"identities": [user]}))
+        self.read_only_env_file = directory / "read-only.env"
+        self.read_only_env_file.write_text(
+            self.env_file.read_text().replace(ACCESS_KEY, READER_KEY)
+        )
+        keys = [{"accessKey": READER_KEY, "secretKey": SECRET_KEY}]
+        reader = {"name": "reader", "credentials": keys, "actions": ["Read", "List"]}
+        (directory / "s3.json").write_text(json.dumps({"identities": [user, reader]}))
 
     def location(self, bucket: str = "backups") -> str:
         return f"s3:http://{self.address}:{PORT}/{bucket}"
@@ -96,6 +103,22 @@ class S3Server:
         )
         assert result.returncode == 0, result.stderr.decode()
         return result.stdout
+
+    def rclone(self, *argv: str, stdin: bytes = b"", access_key: str = ACCESS_KEY) -> bytes:
+        """Run rclone, in which a bucket is `:s3:NAME`. Raises CalledProcessError."""
+        options = [
+            "--config=", "--retries=1", "--s3-provider=SeaweedFS", "--s3-no-check-bucket",
+            f"--s3-endpoint=http://{self.address}:{PORT}", f"--s3-access-key-id={access_key}",
+            f"--s3-secret-access-key={SECRET_KEY}",
+        ]  # fmt: skip
+        return subprocess.run(
+            [*self._enter, os.environ["SWARMPY_TEST_RCLONE"], *options, *argv],
+            input=stdin,
+            env={"PATH": os.environ["PATH"]},
+            stdout=subprocess.PIPE,
+            check=True,
+            timeout=120,
+        ).stdout
 
     def _is_listening(self) -> bool:
         assert self._process is not None
