@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from swarmpy.core.container.cleanup import pressure_threshold_bytes
 from swarmpy.pb.standby_pb2 import PoolUsage
 
 MIB: Final = 1 << 20
@@ -22,6 +21,9 @@ def initial_bytes(stated_bytes: int) -> int:
 
 def host_room_bytes(free_bytes: int, total_bytes: int) -> int:
     """Return how much of a host's file system pools may still take."""
+    # Listings load this module for quotas, and must not load the validation.
+    from swarmpy.core.container.cleanup import pressure_threshold_bytes  # noqa: PLC0415
+
     return max(0, free_bytes - int(pressure_threshold_bytes(total_bytes)) - PRESSURE_MARGIN_BYTES)
 
 
