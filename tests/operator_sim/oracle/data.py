@@ -176,7 +176,12 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
         facts = _circumstances(history, earlier, at_s)
         faults = history.faults(earlier.task.started_s, at_s)
         topics = []
-        if earlier.task.version != reader.task.version and "start-first" in facts:
+        files = (one.after.file for one in history.between(earlier.task.started_s, at_s))
+        services = filter(None, (file and file.service(reader.service.key) for file in files))
+        has_new_ports = len({(one.target_port, one.entries) for one in services}) > 1
+        if (
+            earlier.task.version != reader.task.version or has_new_ports
+        ) and "start-first" in facts:
             topics.append("starts empty in this update")
         if earlier.task.node != reader.task.node:
             # To the only manager, all other nodes are down while it is cut off.
