@@ -173,5 +173,6 @@ def _unannounced_loss(history: History, period: Period) -> Iterator[Violation]:
         volume = file.volume(writers[0].mount.source) if data.stack == STACK else Volume("")
         if not volume.keep and not volume.standby:
             message = f"{data.name} had no copy, and was lost with {period.result.node}"
-            excuse = Excuse(writers[0].names, "no backup|no copy|without a backup", prefix="")
+            names = (*writers[0].names, *filter(None, [volume.device]))
+            excuse = Excuse(names, "no backup|no copy|without a backup", prefix="")
             yield Violation(3, "unannounced-loss", period.started_s, message, excuse=excuse)

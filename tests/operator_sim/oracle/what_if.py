@@ -17,7 +17,7 @@ def violations(history: History) -> Iterator[Violation]:
     for period in history.periods:
         asked = period.result.what_if
         faults = history.faults(period.started_s, period.ended_s)
-        if asked is None or len(faults) != 1 or faults[0].kind != "lose":
+        if asked is None or len(faults) != 1 or faults[0].started_s < period.started_s:
             continue
         if asked.exit_code:
             yield Violation(3, "what-if-differs", asked.ended_s, f"it failed: {asked.stderr}")
