@@ -15,6 +15,7 @@ from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.storage.backups.retention import PERIODS, expired_ids
 from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.pb.backups_pb2 import BackupPolicy
+from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, StackSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, StandbyPolicy
 
@@ -84,16 +85,17 @@ def expiry(histories: Sequence[Sequence[Snapshot]], old: VolumeSpec, new: Volume
 
 
 def reduced_protection(
-    old: VolumeSpec, new: VolumeSpec, expiring: Expiry | None, now_ms: int
+    stored: Volume, new: VolumeSpec, expiring: Expiry | None, now_ms: int
 ) -> str:
     """Return a warning about what new settings delete or no longer save, or "".
 
     `expiring` is None if the repository was not listed.
     """
-    losses: list[str] = []
+    old, losses = stored.spec, list[str]()
     if old.HasField("backup"):
         losses += _backup_losses(old.backup, new, now_ms)
-    if keeps_less(old, new) and (old.HasField("backup") or (expiring and expiring.deleted)):
+    has_snapshots = expiring.deleted if expiring else stored.backup.snapshot_id
+    if keeps_less(old, new) and (old.HasField("backup") or has_snapshots):
         losses.append(_deletion(expiring))
     if old.HasField("standby"):
         losses += _standby_losses(old.standby, new)

@@ -110,7 +110,7 @@ class StackChanges:
         planned = self._plan(spec, stack_id, pruning)
         _check_ports(self.tx.view, planned)
         for volume_id, new in planned.update_volumes:
-            old = self.tx.view.volumes.get(volume_id).spec
+            old = self.tx.view.volumes.get(volume_id)
             if text := reduced_protection(old, new, self.expiring.get(new.name), self.ctx.now_ms):
                 warn(text)
         tasks_of = partial(self.tx.view.tasks.by, "service_id")

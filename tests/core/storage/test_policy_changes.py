@@ -71,9 +71,14 @@ def test_a_backup_command_follows_the_rollback_of_a_renamed_service():
     ],
 )
 def test_only_less_protection_is_a_warning(old, new, expected):
-    text = reduced_protection(VolumeSpec(**old), VolumeSpec(**new), None, NOW_MS)
+    text = reduced_protection(Volume(spec=old), VolumeSpec(**new), None, NOW_MS)
     assert expected in text
     assert bool(text) == bool(expected)
+
+
+def test_a_first_keep_is_a_warning_if_there_are_manual_snapshots():
+    stored, new = Volume(backup={"snapshot_id": "a"}), VolumeSpec(**backup(keep={"last": 1}))
+    assert "deletes the snapshots" in reduced_protection(stored, new, None, NOW_MS)
 
 
 @pytest.mark.parametrize(

@@ -208,9 +208,7 @@ class Restic:
         self, access: RepositoryAccess, snapshot: Snapshot, directory: Path
     ) -> None:
         """Without `--sparse`, every file takes its full length."""
-        arguments = ["stats", "--json", "--no-lock", "--mode=restore-size", "--", snapshot.id]
-        output = await self._run("restore from", access, arguments, STALL_S)
-        needed = _parse(output[output.find(b"{") :])["total_size"]
+        needed = await self.size_bytes(access, snapshot.id)
         with suppress(OSError):  # the restore reports it
             if needed > (room := await asyncio.to_thread(_room_bytes, directory)):
                 raise StorageFull(
