@@ -69,9 +69,10 @@ def _recovery(
     for step in history.periods[history.periods.index(period) + 1 :]:
         if step.step.action not in {"failover", "demote", "remove-node", "restore"}:
             break
-        is_own = (step.step.action, f"{STACK}_{step.step.name}") == (recovery, name)
-        if is_own and step.command.exit_code and period.result.what_if.json().get("keeps_quorum"):
-            yield recovery, f"the {recovery} of {name} failed: {step.command.stderr}"
+        if (step.step.action, f"{STACK}_{step.step.name}") == (recovery, name):
+            if step.command.exit_code and period.result.what_if.json()["keeps_quorum"]:
+                yield recovery, f"the {recovery} of {name} failed: {step.command.stderr}"
+            break
     kind = "backup" if recovery == "restore" else "standby"
     copies = [
         one for one in entry.get("copies", ()) if one["kind"] == kind and one.get("is_usable")
