@@ -97,6 +97,8 @@ class SavedSwarm:
         self.has_rivals = False
         """Whether --snapshot has chosen among histories that overlap."""
         self._start_ms = 0
+        self._earlier_sources: set[str] = set()
+        """The ids of the volumes whose last backup is not in the repository of their policy."""
         self._listings: dict[str, list[Snapshot] | SwarmPyError] = {}
 
     async def read_state(self) -> BackupContent:
@@ -121,15 +123,29 @@ class SavedSwarm:
                 remedy="use an earlier one with --at",
             )
         self.repository, self._listings[row.name] = row, snapshots
-        if earlier := [one for one in found if one.last_ms <= chosen.first_ms]:
+        if earlier := [one for one in found if one != chosen and one.last_ms <= chosen.first_ms]:
             previous = max(earlier, key=lambda one: one.last_ms)
             if await self._has_rivals_elsewhere(chosen):
                 self._require_choice([previous], chosen)
             self.report(
-                f"this state is of a swarm that was itself restored, and ran {chosen}; if that was "
-                f"only a trial, the swarm before it ran {previous}"
+                f"after a restore, or since the repository was added again, the swarm ran "
+                f"{chosen}; if that was only a trial, the swarm before it ran {previous}"
             )
+        for volume in self.view.volumes:
+            await self._choose_repository(volume)
         return content
+
+    async def _choose_repository(self, row: Volume) -> None:
+        """The policy's repository is used only if it has a snapshot at least as new as the last."""
+        volume, names = self.recovered(row), {one.name for one in self.view.repositories}
+        if volume.restore.id and row.backup.repository in names - {volume.restore.repository}:
+            try:
+                found_ms = (await self.volume_snapshot(volume)).at_ms
+            except SwarmPyError:
+                found_ms = 0
+            is_in_time = not 0 < self.source.not_after_ms < row.backup.snapshot_at_ms
+            if is_in_time and found_ms < row.backup.snapshot_at_ms:
+                self._earlier_sources.add(row.id)
 
     def recovered(self, row: Volume) -> Volume:
         """Return a volume of the state as a restore leaves it to the leader."""
@@ -141,7 +157,8 @@ class SavedSwarm:
     def restore_of(self, row: Volume) -> VolumeRestore:
         by_name, policy = {one.name: one for one in self.view.repositories}, row.spec.backup
         default = next((one for one in by_name.values() if one.is_default), self.repository)
-        scheduled = by_name.get(policy.repository, default) if policy.schedule else None
+        is_scheduled = policy.schedule and row.id not in self._earlier_sources
+        scheduled = by_name.get(policy.repository, default) if is_scheduled else None
         repository = scheduled or by_name.get(row.backup.repository) or self.repository
         return VolumeRestore(
             id=IdSource(random.SystemRandom()).new_id(),

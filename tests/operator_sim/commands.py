@@ -7,6 +7,16 @@ from tests.operator_sim.scenario import OTHER_STACK, Step
 MEMBER = "alice"
 TIMEOUT = ("--timeout", "4m")
 REPOSITORY = ("repository", "add", "main")
+LOCATION = "$REPOSITORY"
+"""The driver replaces it with the location of the first repository."""
+SECOND_REPOSITORY = (
+    "repository",
+    "add",
+    "--default",
+    "--state-schedule=off",
+    "new",
+    f"{LOCATION}2",
+)
 
 
 def command_line(step: Step, index: int, node: str, directory: str) -> list[str]:
@@ -32,6 +42,17 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
         "backup": ("volume", "backup", name),
         "restore": ("volume", "restore", "--force", name),
         "restore-copy": ("volume", "restore", "--into", f"{name}_copy", name),
+        "label": (
+            "kubectl",
+            "label",
+            "-n",
+            stack,
+            "--overwrite",
+            "pvc",
+            step.name,
+            f"step={index}",
+        ),
+        "new-default": (*SECOND_REPOSITORY, "--password-file", f"{directory}/password"),
         "invite": ("user", "add", "-q", "-n", stack, "--role", step.name, _user(step)),
         "intrude": ("stack", "rm", *TIMEOUT, OTHER_STACK),
         "apply": ("apply", "-n", stack, "-f", f"{directory}/workload.yaml"),

@@ -156,6 +156,7 @@ class Driver:
             result.command = await swarm.sdk_deploy(commands.sdk_line(step, index, directory))
         else:
             argv = commands.command_line(step, index, result.node, directory)
+            argv = [word.replace(commands.LOCATION, swarm.repository) for word in argv]
             result.command = await swarm.swarmpy(argv, user)
         if step.action in {"deploy", "rollback"}:
             result.history_at_exit = await self._listing("stack", "history", step.stack)

@@ -412,6 +412,7 @@ class _Operator:
         if volume.keep and self._chance(0.8):
             yield Step("backup", name=volume.name, wait_s=self._rng.choice((2, 15)))
             yield from self._release() if self._chance(0.3) else ()
+            yield from [Step("new-default", wait_s=0)] if self._chance(0.2) else ()
         yield Step("wait", wait_s=25)
         yield Step("lose", node=node, wait_s=80)
         if volume.standby == "manual":
@@ -440,6 +441,8 @@ class _Operator:
         yield self._deploy(wait_s=20)
         for _ in range(self._rng.randint(0, 3) if volume.keep else 0):
             yield Step("backup", name=volume.name, wait_s=2)
+        if (volume.keep or volume.standby) and self._chance(0.3):
+            yield Step("label", name=volume.name)
         yield from self._roll_back() if self._chance(0.6) else self._release()
         if volume.keep:
             yield Step("backup", name=volume.name)

@@ -75,6 +75,8 @@ def _step(index: int, result: StepResult) -> Iterator[str]:
         )
     elif step.action not in {*FAULTS, "leftover", "provide", "wait"}:
         line = f"{swarmpy} {shlex.join(commands.command_line(step, index, result.node, '.'))}"
+        if step.action == "new-default":
+            line = "echo example >password; " + line.replace("'$REPOSITORY2'", '"$REPOSITORY"2')
         if step.action == "invite" and step.name == "edit":
             line = f'swarmpy user accept --name {commands.MEMBER} "$({line})"'
             yield f'admin=$(swarmpy context show); {line}; swarmpy context use "$admin"'

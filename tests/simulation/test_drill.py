@@ -14,6 +14,7 @@ from swarmpy.daemon.repository_restore import RepositoryRestore, RestoreSource, 
 from swarmpy.daemon.storage.drill import Drill
 from swarmpy.errors import Ambiguous, StorageFull
 from swarmpy.pb.backups_pb2 import RepositoryAccess
+from swarmpy.pb.control_pb2 import CreateVolumeRequest
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, VOLUME_BINDING_PER_NODE, Volume
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.simulation import Swarm
@@ -103,6 +104,30 @@ def test_a_drill_lists_what_is_verified_and_what_is_not_saved_and_changes_nothin
     }
     assert found["volume data"].at_ms == saved.snapshot.at_ms
     assert (saved.repositories, list(tmp_path.iterdir())) == (before, [])
+
+
+def test_a_single_snapshot_is_no_earlier_history(saved, tmp_path):
+    saved.bucket.snapshots = {saved.state.id: saved.state}
+    saved.drill(tmp_path)
+    assert not [note for note in saved.notes if "trial" in note]
+
+
+def test_a_backup_from_before_a_change_of_the_default_repository_is_found(tmp_path):
+    async def main(_rng):
+        async with Swarm(1, managers=1, workers=3) as swarm:
+            site = BackupSite(swarm)
+            key = (await site.add()).recovery_key
+            await site.declare(backup={"schedule": "@yearly"})
+            await site.deploy()
+            await site.snapshot()
+            await site.add("new", f"{LOCATION}new", make_default=True)
+            unused = CreateVolumeRequest(spec={"name": "unused", "backup": {"schedule": "@daily"}})
+            await site.call("CreateVolume", unused)
+            await swarm.run_for(35)
+            return swarm.hosts["w1"].backup_engine.repositories, key
+
+    found = Saved(*run(main, 1)).drill(tmp_path)
+    assert (found["volume data"].result, found["volume unused"].result) == ("verified", "not_saved")
 
 
 def test_a_volume_with_a_backup_key_and_no_snapshot_is_missing(saved, tmp_path):

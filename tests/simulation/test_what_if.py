@@ -308,3 +308,62 @@ def test_the_plan_promises_only_backups_that_work(simulate, deploy, is_per_node,
         assert ("is backed up" in plan, bool(row.backup.snapshot_id)) == (is_backed_up,) * 2
 
     simulate(scenario)
+
+
+def test_the_last_backup_counts_as_long_as_the_swarm_has_its_repository(simulate):
+    async def scenario(site):
+        await site.add_repository()
+        await site.label("w1")
+        await site.deploy({"db": service("db")}, db={"backup": {"schedule": "@yearly"}})
+        await site.run("volume", "backup", "shop_db")
+        password = ("--password-file", str(site.directory / "password"))
+        output = await site.run("repository", "add", "new", f"{REMOTE}new", "--default", *password)
+        assert "next backups of shop_db go to new" in output
+        assert "restored" in await site.run("volume", "restore", "shop_db", "--into", "shop_copy")
+        assert "has the last backup of shop_db" in await site.run("repository", "rm", "main")
+        await site.add_repository(f"{REMOTE}empty")
+        assert by_name(await site.what_if("w1"))["shop_db"]["copies"] == []
+
+    simulate(scenario)
+
+
+def test_a_constraint_that_excludes_the_standby_is_a_warning_and_keeps_the_newer_copy(simulate):
+    async def scenario(site):
+        await site.add_repository()
+        await site.label("w1", "w2")
+        policies = {"backup": {"schedule": "@yearly"}, **STANDBY}
+        assert "no usable standby" not in await site.deploy({"db": service("db")}, db=policies)
+        await site.run("volume", "backup", "shop_db")
+        await asyncio.sleep(30)
+        node = site.swarm.tasks[0].node
+        rule = f"node.hostname == {node}"
+        pinned = {"db": service("db", deploy={"placement": {"constraints": [rule]}})}
+        assert "no usable standby" in await site.deploy(pinned, "plan", 2, db=policies)
+        update = ("service", "update", "--constraint", rule, "shop_db")
+        assert "warning: volume shop_db gets no usable standby" in await site.run(*update)
+        [data] = (await site.what_if(node))["data"]
+        assert (data["recovery"], data["commands"]) == ("none", [])
+        assert "volume failover --force shop_db" in data["remedy"]
+
+    simulate(scenario)
+
+
+def test_an_edit_of_a_claim_changes_only_what_was_edited(simulate):
+    async def scenario(site):
+        async def spec():
+            [row] = json.loads(await site.run("volume", "ls", "--format", "json"))
+            return row["volume"]["spec"]
+
+        await site.add_repository()
+        await site.label("w1", "w2")
+        dump = {"backup": {"command": ["dump"], "service": "db", "keep": {"last": 3}}}
+        await site.deploy({"db": service("db")}, db=dump | STANDBY)
+        before = await spec()
+        await site.run("kubectl", "-n", "shop", "label", "pvc", "db", "a=b")
+        assert await spec() == {**before, "labels": {**before.get("labels", {}), "a": "b"}}
+        patch = json.dumps({"metadata": {"annotations": {"swarmpy.io/backup": None}}})
+        output = await site.run("kubectl", "-n", "shop", "patch", "pvc", "db", "-p", patch)
+        assert "no longer backed up" in output
+        assert (await spec()).keys() == {*before, "labels"} - {"backup"}
+
+    simulate(scenario)

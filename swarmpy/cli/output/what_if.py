@@ -28,7 +28,7 @@ def print_loss(loss: NodeLoss) -> None:
     render.echo(f"If {loss.node} is lost now, the swarm {outcome}.")
     sections = {
         "Data": [line for data in loss.data for line in _data_lines(data, loss.at_ms)] or ["none"],
-        "To protect data that has no copy": sorted({data.remedy for data in loss.data} - {""}),
+        "For data that no command returns": sorted({data.remedy for data in loss.data} - {""}),
         "Only copies": [f"{one.kind} {one.name}: {one.remedy}" for one in loss.only_copies],
         "Tasks that fit nowhere else": [
             f"{one.service} ({one.count}): {one.reason}" for one in loss.unplaceable

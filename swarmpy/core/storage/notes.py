@@ -323,6 +323,7 @@ def policy_notes(
         yield Note(f"volume {spec.name} is copied to its new storage, and its tasks restart once")
     if not spec.HasField("standby"):
         return
+    rules = [rule for user in users for rule in all_constraints(user.spec.task)]
     if len(nodes) < 2:
         text = f"volume {spec.name} gets no standby copy until a second node joins"
         yield Note(text, is_warning=True)
@@ -332,17 +333,30 @@ def policy_notes(
             f"under its name; if that can be lost, run there: docker volume rm "
             f"{engine_name(volume)}"
         )
+    elif text := constrained_standby(volume, rules, nodes):
+        yield warning(text)
     elif problem := failover_obstacle(group):
         text = f"volume {spec.name} gets a standby copy, but {problem.error}; {problem.remedy}"
         yield warning(text)
     else:
         yield Note(_standby_text(volume))
-    rules = [rule for user in users for rule in all_constraints(user.spec.task)]
     bound = [node for node in nodes if node.id in volume.node_ids]
     sources = bound or [node for node in nodes if matches(rules, node)]
     if len(nodes) > 1 and (obstacle := quorum_obstacle(sources, nodes)):
         condition = "" if bound else ", if it is placed on a manager"
         yield warning(f"volume {spec.name}{condition}: {'; '.join(obstacle)}")
+
+
+def constrained_standby(volume: Volume, rules: Sequence[str], nodes: Collection[Node]) -> str:
+    """Return a warning if the constraints of a volume's users leave no node for its standby."""
+    if not volume.spec.HasField("standby") or len(nodes) < 2:
+        return ""
+    if sum(matches(rules, node) for node in nodes) > 1:
+        return ""
+    return (
+        f"volume {volume.spec.name} gets no usable standby copy, because no second node meets the "
+        "constraints of its services; remove them, or let another node meet them"
+    )
 
 
 def no_backup_notes(before: Collection[str], after: Collection[str]) -> Iterator[Note]:

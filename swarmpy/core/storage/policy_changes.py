@@ -111,7 +111,7 @@ def _backup_losses(old: BackupPolicy, spec: VolumeSpec, now_ms: int) -> Iterator
         yield "its backups no longer have its files, but only the output of the command"
     if new.repository != old.repository:
         source = f"repository {old.repository}" if old.repository else "the default repository"
-        yield f"its snapshots stay in {source}, and a restore looks only in the one that it uses"
+        yield f"its earlier snapshots stay in {source}, where a restore needs --repository"
     is_same = (new.schedule, new.time_zone) == (old.schedule, old.time_zone)
     if not is_same and _longest_gap_ms(new, now_ms) > _longest_gap_ms(old, now_ms):
         yield f"it is backed up less often, {new.schedule} instead of {old.schedule}"

@@ -38,7 +38,7 @@ from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.leases_pb2 import WitnessedLease
 from swarmpy.pb.objects_pb2 import Node, Service, Volume
-from swarmpy.pb.types_pb2 import NODE_STATE_DOWN
+from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_STATE_DOWN
 from swarmpy.pb.what_if_pb2 import DataCopy, LostData, NodeLoss, OnlyCopy, UnplaceableTasks
 
 
@@ -82,6 +82,9 @@ class _Recovery:
         self._remaining = {key: deepcopy(row) for key, row in nodes.items() if key not in gone}
         for row in () if self._has_manager else self._remaining.values():
             row.spec.ClearField("labels")  # the hosts join a restored swarm as new nodes
+            if row.id == self._host.id:
+                row.spec.role = NODE_ROLE_MANAGER
+                row.manager.SetInParent()
         self._new_nodes: dict[str, list[str]] = {}
         """Volume id -> its `node_ids` after the commands so far."""
         self._recovered = replace(self._after, find_volume=self._find_recovered)
@@ -100,7 +103,7 @@ class _Recovery:
             if entry.recovery == "failover":
                 self._fail_over(row, entry)
         for _, entry in entries:
-            entry.remedy = protection.BACKUP_REMEDY if not entry.copies else ""
+            entry.remedy = entry.remedy if entry.copies else protection.BACKUP_REMEDY
         if any(entry.commands and entry.recovery == "none" for _, entry in entries):
             loss.notes.append(
                 "volume rm --force lets tasks start without their data; if you have an archive of "
@@ -201,6 +204,11 @@ class _Recovery:
                 entry.recovery = "automatic-failover"
             elif all(map(self._prefers_backup, volumes_with(row, self._with_standbys(row)))):
                 entry.recovery = "restore"
+        elif standby is not None and self._awaits_constraints(row):
+            failover = _command("volume", "failover", "--force", row.spec.name)
+            entry.remedy = f"let {standby.where} run its tasks, and then run {failover}"
+            if backup is not None and backup.is_usable:
+                backup.is_usable, backup.obstacle = False, "it would replace the newer standby copy"
         elif backup is not None and backup.is_usable:
             entry.recovery = "restore"
         if (
@@ -212,6 +220,16 @@ class _Recovery:
             backup.is_usable, backup.obstacle = False, "the failover uses the standby copy"
         copies = filter(None, (standby, backup))
         entry.copies.extend(sorted(copies, key=lambda copy: -copy.taken_at_ms))
+
+    def _awaits_constraints(self, row: Volume) -> bool:
+        """Return whether no node could run its tasks, so that an older backup would not help."""
+        if not self._has_manager or self._prefers_backup(row):
+            return False
+        try:
+            choose_node(row, None, replace(self._after, nodes=self._remaining))
+        except SwarmPyError as error:
+            return isinstance(error, CannotBePlaced)
+        return False
 
     def _prefers_backup(self, row: Volume) -> bool:
         backup = self._backup(row)

@@ -96,7 +96,7 @@ class Drill:
         for image in saved.images():
             await self._plan_image(image)
         for row in sorted(view.volumes, key=describe):
-            await self._plan_volume(saved.recovered(row))
+            await self._plan_volume(row)
         for name, reason in unrecorded_paths(view.volumes, (*view.services, *view.cron_jobs)):
             self._findings.append(Finding(name, "not_saved", reason))
         self._require_room()
@@ -117,8 +117,10 @@ class Drill:
             await self._measure(finding, self._saved.access, snapshots[0])
             self._queue(finding, verify, 2 * finding.size_bytes)  # the archive, and its layers
 
-    async def _plan_volume(self, volume: Volume) -> None:
-        is_promised = volume.spec.HasField("backup")
+    async def _plan_volume(self, row: Volume) -> None:
+        volume = self._saved.recovered(row)
+        has_data = bool(row.node_ids or row.candidate_node_ids or row.restore.id)
+        is_promised = volume.spec.HasField("backup") and has_data
         if not volume.restore.id:
             if reason := unsaved_reason(volume):
                 result: Literal["missing", "not_saved"] = "missing" if is_promised else "not_saved"
@@ -130,7 +132,10 @@ class Drill:
             except NoSnapshot:
                 if is_promised:
                     raise
-                finding.result, finding.note = "not_saved", "it has no backup key; its tasks wait"
+                finding.result = "not_saved"
+                finding.note = (
+                    "it has no backup key; its tasks wait" if has_data else "it is unused"
+                )
                 return
             access = self._saved.access_to(volume.restore.repository)
             await self._measure(finding, access, snapshot)

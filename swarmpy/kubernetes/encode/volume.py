@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 
 from swarmpy.core.model.claims import (
@@ -13,7 +14,7 @@ from swarmpy.core.model.claims import (
     is_retained,
     persistent_volume_name,
 )
-from swarmpy.core.model.volumes import is_derived, names_of
+from swarmpy.core.model.volumes import POLICY_FIELDS, is_derived, names_of
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text
 from swarmpy.kubernetes.encode.kind import Column
@@ -58,6 +59,8 @@ def _claim(swarm: ClusterView, volume: Volume) -> Object:
     )
     if len(names_of(volume)) > 1:
         meta["annotations"] = {FORMER_NAME: swarm.name(volume.spec.name, volume.stack_id)}
+    if not volume.HasField("claim") and any(map(volume.spec.HasField, POLICY_FIELDS)):
+        meta.setdefault("annotations", {}).update(_policies(volume, meta["namespace"]))
     if volume.removing:
         meta["deletionTimestamp"] = timestamp(volume.updated_at_ms)
     return {
@@ -71,6 +74,14 @@ def _claim(swarm: ClusterView, volume: Volume) -> Object:
         },
         "status": {"phase": "Bound" if persistent_volume_name(volume) else "Pending"},
     }
+
+
+def _policies(volume: Volume, namespace: str) -> dict[str, str]:
+    """Return the annotations that state a native volume's backup and standby settings."""
+    from swarmpy.manifest.export.stack import export_policies  # noqa: PLC0415  slow to import
+
+    policies = export_policies(volume.spec, lambda name: name.removeprefix(f"{namespace}_"))
+    return {f"swarmpy.io/{field}": json.dumps(value) for field, value in policies.items()}
 
 
 def volumes(swarm: ClusterView) -> Iterator[Object]:

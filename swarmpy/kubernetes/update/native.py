@@ -43,6 +43,8 @@ STACK_FIELDS = {
     "network_policies": "network_policies",
 }
 """Store table -> the StackSpec field that holds its specs."""
+EDITED_FIELDS = {**STACK_FIELDS, "volumes": "volumes"}
+"""A client-side apply stores a claim, but any other edit changes the volume behind it."""
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"
 """The template annotation that `kubectl rollout restart` sets to replace all pods."""
 PART_OF_SERVICE = frozenset({"HorizontalPodAutoscaler", "PodDisruptionBudget"})
@@ -105,8 +107,9 @@ async def change(
         return []
     actions = _extract_rollout_actions(before, after)
     if after != before:
-        cache = await fetch_snapshot(client, resource, "get", STACK_FIELDS)
-        is_editable = any(entry.native_id in cache.tables[table] for table in STACK_FIELDS)
+        tables = EDITED_FIELDS if kind.name == "PersistentVolumeClaim" else STACK_FIELDS
+        cache = await fetch_snapshot(client, resource, "get", tables)
+        is_editable = any(entry.native_id in cache.tables[table] for table in tables)
         if kind.name == "Pod" or (is_editable and kind.name not in PART_OF_SERVICE):
             await _write_back(client, cache, before, json.dumps(after), options)
         else:
@@ -170,7 +173,7 @@ async def _write_back(
     """Merge the differences between `before` and the manifest `after` into the native spec."""
     reason, dry_run, unknown_fields = options.reason, options.dry_run, options.unknown_fields
     uid = before["metadata"]["uid"]
-    table = next((candidate for candidate in STACK_FIELDS if uid in cache.tables[candidate]), None)
+    table = next((one for one in EDITED_FIELDS if uid in cache.tables[one]), None)
     is_owned = before["kind"] == "Pod" or (before["kind"] == "Service" and table == "services")
     if table is None or is_owned:
         raise InvalidInput(
@@ -185,13 +188,13 @@ async def _write_back(
     )
     merge_changes(old, new, spec)
     spec.name = family_of(row) if isinstance(row, Config) else row.spec.name
-    if table in {"configs", "network_policies"}:
+    if table in {"configs", "network_policies", "volumes"}:
         if not row.stack_id:
             raise InvalidInput(
                 f"{spec.name} is not in a stack", remedy="change it with its swarmpy command"
             )
         stack = StackSpec(name=cache.tables["stacks"][row.stack_id].name)
-        getattr(stack, STACK_FIELDS[table]).append(spec)
+        getattr(stack, EDITED_FIELDS[table]).append(spec)
         request = ApplyObjectsRequest(stacks=[stack], reason=reason, dry_run=dry_run)
         await client.apply_objects(request)
     elif dry_run:
@@ -209,5 +212,5 @@ def _decode_spec(name: str, manifest: str, table: str, unknown_fields: UnknownFi
     [stack] = load_objects(
         [(name, manifest)], unknown_fields=unknown_fields
     ).builder.stacks.values()
-    [spec] = getattr(stack, STACK_FIELDS[table])
+    [spec] = getattr(stack, EDITED_FIELDS[table])
     return spec

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT, drop_account_files, file_keys
+from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.core.stack.services import FIELDS, apply_service_policies, keep_service_policies
 from swarmpy.core.validation.stack import validate_network, validate_roles, validate_stack
@@ -253,6 +254,8 @@ def _apply_stack(
         yield _set_labels(changes.tx, stack, given)
     spec = StackSpec()
     spec.CopyFrom(given)
+    if request.mode == APPLY_MODE_REPLACE:
+        _keep_protection(changes.tx.view, spec)
     policies = [item for item in request.care if item.stack == given.name]
     rows = _services_of(changes.tx.view, stack.id, None if policies else spec.services)
     keep_service_policies(spec, rows, request.unsized)
@@ -276,6 +279,16 @@ def _apply_stack(
         if change.kind != "service" or change.name not in implicit_services:
             yield change
     yield from embedded_changes
+
+
+def _keep_protection(view: View, spec: StackSpec) -> None:
+    """A client before 0.4 edits a claim by replacing its volume, without these settings."""
+    for volume in spec.volumes:
+        for stored in (row for row in view.volumes.by("name", volume.name) if not row.removing):
+            for field in POLICY_FIELDS:
+                if stored.spec.HasField(field) and not volume.HasField(field):
+                    copy_policy(field, stored.spec, volume)
+                    warn(f"volume {volume.name} keeps its {field}; to end that, deploy a file")
 
 
 def _services_of(

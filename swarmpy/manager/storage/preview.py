@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
@@ -223,6 +224,10 @@ def check_update(view: View, old: Service, new: Service) -> None:
     is_running = any(is_live(task) and has_node(task) for task in tasks_of(view, name))
     for row in rows if is_running else ():
         notes.check_constraints(row, old, new, nodes)
+    if (rules := list(all_constraints(new.spec.task))) != list(all_constraints(old.spec.task)):
+        for row in filter(None, map(find, sorted(mounted_volumes(new.spec.task)))):
+            if text := notes.constrained_standby(row, rules, nodes.values()):
+                warn(text)
     anonymous = [row for row in rows if row.HasField("anonymous")]
     for text in data_warnings(DataChange({name: old}, {name: new}, find, find, anonymous, nodes)):
         warn(text)

@@ -156,13 +156,18 @@ def _volume(volume: VolumeSpec, short: ShortName) -> dict[str, Any]:
             "driver_opts": dict(volume.options),
             "labels": dict(volume.labels),
             "x-swarmpy": non_empty(
-                {
-                    "scope": scope,
-                    "retain": retain,
-                    "backup": volume.HasField("backup") and _backup(volume.backup, short),
-                    "standby": volume.HasField("standby") and (_standby(volume.standby) or True),
-                }
+                {"scope": scope, "retain": retain, **export_policies(volume, short)}
             ),
+        }
+    )
+
+
+def export_policies(volume: VolumeSpec, short: ShortName) -> dict[str, Any]:
+    """Return the `backup` and `standby` keys that a volume has."""
+    return non_empty(
+        {
+            "backup": volume.HasField("backup") and _backup(volume.backup, short),
+            "standby": volume.HasField("standby") and (_standby(volume.standby) or True),
         }
     )
 

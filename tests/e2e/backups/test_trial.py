@@ -74,4 +74,4 @@ def test_a_restore_after_a_trial_asks_and_returns_the_chosen_history(make_hosts,
         restore(new, "--snapshot", original)
         until(lambda: shell(new, "cat /data/log") == "real", WAIT_S, "production's data is back")
         until(lambda: has_state(new), WAIT_S, "the restored swarm has saved its state")
-        assert "was itself restored" in restore(new, "--drill").stderr
+        assert "if that was only a trial" in restore(new, "--drill").stderr

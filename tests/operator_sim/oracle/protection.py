@@ -61,11 +61,14 @@ def _settings(history: History) -> Iterator[Violation]:
 
 def _snapshots(history: History) -> Iterator[Violation]:
     listed: dict[str, set[str]] = {}
+    repositories: dict[str, str] = {}
     for period in history.periods:
         for name, rows in period.last.snapshots.items():
             if rows is None:
                 continue
             ids = {row["id"] for row in rows}
+            if rows and repositories.get(name) != rows[0]["repository"]:
+                repositories[name], listed[name] = rows[0]["repository"], ids
             gone, listed[name] = listed.get(name, set()) - ids, ids
             states = (period.before, period.after)
             keeps = [one.deployed.volume(name).keep for one in states if one.deployed]

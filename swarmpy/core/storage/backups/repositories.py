@@ -120,6 +120,13 @@ def repository_for(volume: Volume, rows: Iterable[Repository], name: str = "") -
     return find_repository(rows, name)
 
 
+def repository_to_read(volume: Volume, rows: Iterable[Repository], name: str = "") -> Repository:
+    """Like `repository_for`, but prefer the one that has the volume's last backup."""
+    rows = list(rows)
+    last = next((row.name for row in rows if row.name == volume.backup.repository), "")
+    return repository_for(volume, rows, name or last)
+
+
 def is_scheduled_to(volume: Volume, repository: Repository) -> bool:
     """Return whether the volume's policy names this repository, or relies on it as the default."""
     name = volume.spec.backup.repository

@@ -17,10 +17,12 @@ from swarmpy.core.storage.backups.repositories import (
     is_scheduled_to,
     local_path,
     repository_for,
+    repository_to_read,
     validate_repository,
     without_credentials,
 )
 from swarmpy.core.storage.backups.snapshots import volume_selector, volume_snapshot
+from swarmpy.core.storage.protection import name_list
 from swarmpy.core.storage.recovery.state_snapshots import (
     needs_recovery_key,
     set_state_backups,
@@ -100,8 +102,7 @@ class Repositories:
             default = next((row for row in rows if row.is_default), None)
             is_default = request.make_default or default is None or default.name == name
             if is_default and default is not None and default.name != name:
-                with tx.repositories.edit(default.id) as previous:
-                    previous.is_default = False
+                _replace_default(tx, default, name)
             if own is None:
                 new = Repository(id=new_id, name=name, access=access, owner_id=new_id)
                 new.is_default, new.append_only = is_default, request.append_only
@@ -214,6 +215,7 @@ class Repositories:
                     remedy="give these volumes another repository first, or add --force",
                 )
             tx.repositories.delete(row.id)
+            _forget_backups_in(tx, row)
 
         await self._ctx.write(decide)
         return RemoveRepositoryResponse()
@@ -259,7 +261,7 @@ class VolumeSnapshots:
         """Select by namespace and name, which also finds the snapshots of earlier volumes."""
         view = await self._ctx.read()
         volume, selector = snapshot_selector(view, request.volume)
-        repository = repository_for(volume, view.repositories, request.repository)
+        repository = repository_to_read(volume, view.repositories, request.repository)
         response = ListVolumeSnapshotsResponse(
             repository=repository.name, volume_id=volume.id, swarm_id=view.cluster.id
         )
@@ -291,6 +293,31 @@ def snapshot_selector(view: View, reference: str) -> tuple[Volume, dict[str, str
         # Only administrators get here without a namespace: see manager/auth/rbac.py.
         return Volume(), {key: value for key, value in selector.items() if value}
     return volume, volume_selector(namespaces.of_object(volume), volume.spec.name)
+
+
+def _replace_default(tx: Transaction, default: Repository, successor: str) -> None:
+    with tx.repositories.edit(default.id) as previous:
+        previous.is_default = False
+    users = (one.spec for one in tx.view.volumes if is_scheduled_to(one, default))
+    if moved := [spec.name for spec in users if not spec.backup.repository]:
+        call_warnings.warn(
+            f"the next backups of {name_list(moved)} go to {successor}; the earlier snapshots "
+            f"stay in {default.name}, and no longer expire"
+        )
+
+
+def _forget_backups_in(tx: Transaction, repository: Repository) -> None:
+    """No volume may count on a backup that the swarm can no longer reach."""
+    rows = [row for row in tx.view.volumes if row.backup.repository == repository.name]
+    for row in rows:
+        with tx.volumes.edit(row.id) as volume:
+            for field in ("repository", "snapshot_id", "snapshot_at_ms"):
+                volume.backup.ClearField(field)
+    if rows:
+        call_warnings.warn(
+            f"{repository.name} has the last backup of {name_list(row.spec.name for row in rows)}; "
+            "to restore that, add it again, or make a new one with swarmpy volume backup"
+        )
 
 
 def _users(view: View, repository: Repository) -> Iterator[Volume]:

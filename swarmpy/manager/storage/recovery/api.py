@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import aclosing, contextmanager
 from typing import Final
 
-from swarmpy.core.storage.backups.repositories import repository_for
+from swarmpy.core.storage.backups.repositories import repository_to_read
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, volume_snapshot
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.validation.volumes import validate_volume
@@ -59,7 +59,7 @@ class VolumeRestores:
         _validate(request)
         view, engine = await self._ctx.read(), self._ctx.backup_engine()
         source, selector = snapshot_selector(view, request.volume)
-        repository = repository_for(source, view.repositories, request.repository)
+        repository = repository_to_read(source, view.repositories, request.repository)
         wanted = Volume(restore=_selection(request, repository, selector))
         # A prune would remove the files that restic is about to read.
         async with self._downloads, self._leader_state().backups.locks[repository.id].shared():
@@ -89,7 +89,7 @@ class VolumeRestores:
         def decide(tx: Transaction) -> Volume:
             view = tx.view
             source, selector = snapshot_selector(view, request.volume)
-            repository = repository_for(source, view.repositories, request.repository)
+            repository = repository_to_read(source, view.repositories, request.repository)
             row = self._target(tx, request)
             check_available(row, replaces_restore=bool(row.restore.error))
             restore = _selection(request, repository, selector)
