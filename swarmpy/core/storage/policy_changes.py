@@ -15,6 +15,7 @@ from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.storage.backups.retention import PERIODS, expired_ids
 from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.pb.backups_pb2 import BackupPolicy
+from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, StackSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, StandbyPolicy
 
@@ -84,16 +85,17 @@ def expiry(histories: Sequence[Sequence[Snapshot]], old: VolumeSpec, new: Volume
 
 
 def reduced_protection(
-    old: VolumeSpec, new: VolumeSpec, expiring: Expiry | None, now_ms: int
+    stored: Volume, new: VolumeSpec, expiring: Expiry | None, now_ms: int
 ) -> str:
     """Return a warning about what new settings delete or no longer save, or "".
 
     `expiring` is None if the repository was not listed.
     """
-    losses: list[str] = []
+    old, losses = stored.spec, list[str]()
     if old.HasField("backup"):
         losses += _backup_losses(old.backup, new, now_ms)
-    if keeps_less(old, new) and (old.HasField("backup") or (expiring and expiring.deleted)):
+    has_snapshots = expiring.deleted if expiring else stored.backup.snapshot_id
+    if keeps_less(old, new) and (old.HasField("backup") or has_snapshots):
         losses.append(_deletion(expiring))
     if old.HasField("standby"):
         losses += _standby_losses(old.standby, new)
@@ -109,7 +111,7 @@ def _backup_losses(old: BackupPolicy, spec: VolumeSpec, now_ms: int) -> Iterator
         yield "its backups no longer have its files, but only the output of the command"
     if new.repository != old.repository:
         source = f"repository {old.repository}" if old.repository else "the default repository"
-        yield f"its snapshots stay in {source}, and a restore looks only in the one that it uses"
+        yield f"its earlier snapshots stay in {source}, where a restore needs --repository"
     is_same = (new.schedule, new.time_zone) == (old.schedule, old.time_zone)
     if not is_same and _longest_gap_ms(new, now_ms) > _longest_gap_ms(old, now_ms):
         yield f"it is backed up less often, {new.schedule} instead of {old.schedule}"

@@ -61,11 +61,14 @@ def _settings(history: History) -> Iterator[Violation]:
 
 def _snapshots(history: History) -> Iterator[Violation]:
     listed: dict[str, set[str]] = {}
+    repositories: dict[str, str] = {}
     for period in history.periods:
         for name, rows in period.last.snapshots.items():
             if rows is None:
                 continue
             ids = {row["id"] for row in rows}
+            if rows and repositories.get(name) != rows[0]["repository"]:
+                repositories[name], listed[name] = rows[0]["repository"], ids
             gone, listed[name] = listed.get(name, set()) - ids, ids
             states = (period.before, period.after)
             keeps = [one.deployed.volume(name).keep for one in states if one.deployed]
@@ -173,5 +176,6 @@ def _unannounced_loss(history: History, period: Period) -> Iterator[Violation]:
         volume = file.volume(writers[0].mount.source) if data.stack == STACK else Volume("")
         if not volume.keep and not volume.standby:
             message = f"{data.name} had no copy, and was lost with {period.result.node}"
-            excuse = Excuse(writers[0].names, "no backup|no copy|without a backup", prefix="")
+            names = (*writers[0].names, *filter(None, [volume.device]))
+            excuse = Excuse(names, "no backup|no copy|without a backup", prefix="")
             yield Violation(3, "unannounced-loss", period.started_s, message, excuse=excuse)
