@@ -141,7 +141,7 @@ def lost_managers_hint(*, on_manager: bool | None) -> str:
     worker = "run swarmpy leave --force and swarmpy restore --repository REPOSITORY on a worker"
     steps = {True: manager, False: worker, None: f"{manager}; with no manager left, {worker}"}
     hosts = "all managers" if on_manager is False else "the missing managers"
-    return f"only if {hosts} are lost for good, {steps[on_manager]} (docs/guides/standby.md)"
+    return f"only if {hosts} are permanently lost, {steps[on_manager]} (docs/guides/standby.md)"
 
 
 class NoLeader(Unavailable):

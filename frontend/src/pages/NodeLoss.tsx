@@ -85,7 +85,7 @@ export function NodeLoss({ id }: { id: string }) {
           </Card>
           <Card title="Recovery">
             <div class="column">
-              {loss.commands.length > 0 && <p>If it is lost for good, {instruction(loss)}:</p>}
+              {loss.commands.length > 0 && <p>If it is permanently lost, {instruction(loss)}:</p>}
               {loss.commands.map((text) => (
                 <Command key={text} text={text} />
               ))}

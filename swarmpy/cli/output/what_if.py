@@ -43,11 +43,11 @@ def print_loss(loss: NodeLoss) -> None:
 
 def _commands_title(loss: NodeLoss) -> str:
     if not loss.keeps_quorum:
-        return f"To recover if it is lost for good, run on {loss.commands_host or 'a new host'}"
+        return f"To recover if it is permanently lost, run on {loss.commands_host or 'a new host'}"
     wait = (
         f"wait for the automatic failover (after {loss.wait_s:g} s), then " if loss.wait_s else ""
     )
-    return f"To recover if it is lost for good, {wait}run"
+    return f"To recover if it is permanently lost, {wait}run"
 
 
 def _data_lines(data: LostData, now_ms: int) -> list[str]:

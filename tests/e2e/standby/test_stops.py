@@ -106,7 +106,8 @@ def test_the_printed_commands_recover_from_the_loss_of_one_of_two_managers(make_
         print(f"$ {command}\n{result.stdout}{result.stderr}")
         assert result.returncode
         assert (
-            "for good, run swarmpy stop and swarmpy init --force" in result.stdout + result.stderr
+            "permanently lost, run swarmpy stop and swarmpy init --force"
+            in result.stdout + result.stderr
         )
     logs = cluster.swarmpy(survivor, "service", "logs", "shop_agent")
     assert logs.stdout == f"shop_agent@{survivor.name} | started\n"
@@ -130,9 +131,13 @@ def test_a_worker_without_its_manager_names_the_restore_and_shows_its_logs(make_
     cluster = make_site(["manager", "worker"]).cluster
     manager, worker = cluster.hosts
     assert cluster.swarmpy(worker, "service", "logs", "shop_agent", check=False).returncode
-    assert "for good" not in cluster.swarmpy(worker, "node", "ls", check=False).stderr
+    assert "permanently lost" not in cluster.swarmpy(worker, "node", "ls", check=False).stderr
     manager.power_off()
-    until(lambda: "for good" in cluster.swarmpy(worker, "node", "ls", check=False).stderr, 60, "")
+    until(
+        lambda: "permanently lost" in cluster.swarmpy(worker, "node", "ls", check=False).stderr,
+        60,
+        "",
+    )
     assert "restore --repository" in cluster.swarmpy(worker, "status", check=False).stdout
     refused = local(cluster, worker, "init", "--force-new-cluster", check=False)
     assert "restore --repository" in refused.stderr

@@ -30,7 +30,7 @@ from swarmpy.core.storage.binds.resolve import (
 from swarmpy.core.storage.binds.sources import Source, sources_of, workloads_of
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.core.storage.binds.tree import is_directory, with_directories
-from swarmpy.core.storage.volumes.binding import sharing_obstacle
+from swarmpy.core.storage.volumes.binding import concurrency, sharing_obstacle
 from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError
 from swarmpy.pb.binds_pb2 import BindSource, FileTree, NewPath
 from swarmpy.pb.objects_pb2 import Service
@@ -310,7 +310,8 @@ class _Locator:
             )
             is_created = mount.create or any(path in paths for paths in self.plan.create.values())
             is_missing = eligible and eligible <= state.lacking(path) and not is_created
-            if is_new and is_missing and case.why_not_created:
+            has_tasks = concurrency(Service(spec=self.workloads[name])) != 0
+            if is_new and is_missing and has_tasks and case.why_not_created:
                 raise InvalidInput(
                     f"{path} is missing on {state.names(eligible)}, so {name} cannot start; "
                     f"{case.why_not_created}",

@@ -53,7 +53,7 @@ def stop_obstacle(volume: Volume, nodes: Mapping[str, Node]) -> Obstacle:
     copy = f"the last copy ({format_utc_time(taken_at_ms)})" if taken_at_ms else "the last copy"
     return Obstacle(
         f"{who} was stopped on purpose; a manual failover would lose the writes since {copy}",
-        f"start {source}; if it is lost for good: swarmpy volume failover {volume.spec.name}",
+        f"start {source}; if it is permanently lost: swarmpy volume failover {volume.spec.name}",
     )
 
 
