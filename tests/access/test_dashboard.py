@@ -52,7 +52,7 @@ EXPECTED_VIEWS = {
     **rows("view", "logs", target="NS_web"),
     **rows("view", "cron_job", name="NS_nightly"),
     **rows("edit", "stack_source", name="NS"),
-    **rows(CLUSTER, "nodes node node_map node_usage audit registries", id="w1"),
+    **rows(CLUSTER, "nodes node node_map node_usage node_what_if audit registries", id="w1"),
 }
 CONTENT = {"content:": "eA=="}
 EXPECTED_ACTIONS = {
