@@ -33,7 +33,7 @@ class State:
 
     def flaw(self, service: Service) -> str:
         is_repaired = service.flaw == "dependency" and self.is_provided
-        is_harmless = service.flaw == "wrong-port" and not service.entries
+        is_harmless = service.flaw == "wrong-port" and not (service.published or service.host)
         return "" if is_repaired or is_harmless or not self.replicas(service) else service.flaw
 
     def replicas(self, service: Service) -> int:
