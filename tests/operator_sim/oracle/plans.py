@@ -117,6 +117,8 @@ def _repeated(history: History, period: Period) -> Iterator[Violation]:
         if may_be_undone(history, period.started_s):
             jobs = (one.name for one in period.file.active if one.role == "migration")
             changes = set(changes) - {("updated", f"service {STACK}_{name}") for name in jobs}
+        labels = (one.step.name for one in earlier if one.step.action == "label")
+        changes = set(changes) - {("updated", f"volume {STACK}_{name}") for name in labels}
         if own := sorted(change for change in changes if "cache" not in change[1]):
             message = f"an unchanged file changed {own}"
             yield Violation(5, "repeated-deployment-changes", period.started_s, message, facts)
@@ -131,7 +133,9 @@ def _undone(history: History, period: Period) -> Iterator[Violation]:
     )
     for service in period.file.active:
         name, scaled = f"{STACK}_{service.name}", period.before.scaled.get(service.name, 1)
-        if service.replicas == 1 and scaled != 1 and counts[service.name] == 1:
+        earlier = period.before.file and period.before.file.service(service.key)
+        is_manual = scaled not in {1, earlier and earlier.replicas}
+        if service.replicas == 1 and is_manual and counts[service.name] == 1:
             message = f"a file without replicas took {name} from {scaled} replicas to 1"
             excuse = Excuse((name,), "scale|replicas")
             yield Violation(

@@ -70,7 +70,7 @@ def _recovery(
         if step.step.action not in {"failover", "demote", "remove-node", "restore"}:
             break
         if (step.step.action, f"{STACK}_{step.step.name}") == (recovery, name):
-            if step.command.exit_code and period.result.what_if.json()["keeps_quorum"]:
+            if step.command.exit_code and _needs_no_other_step(period, entry):
                 yield recovery, f"the {recovery} of {name} failed: {step.command.stderr}"
             break
     kind = "backup" if recovery == "restore" else "standby"
@@ -91,3 +91,10 @@ def _recovery(
                 recovery,
                 f"{name} has {found} of the {promised} records that its copy was to have",
             )
+
+
+def _needs_no_other_step(period: Period, entry: dict) -> bool:
+    """The operator recovers only one volume, and never a swarm without quorum."""
+    answer = period.result.what_if.json()
+    first = next((one for one in answer["commands"] if one.startswith("swarmpy volume")), "")
+    return answer["keeps_quorum"] and first in entry["commands"]
