@@ -368,3 +368,14 @@ def test_an_edit_of_a_claim_changes_only_what_was_edited(simulate):
         assert (await spec()).keys() == {*before, "labels"} - {"backup"}
 
     simulate(scenario)
+
+
+def test_a_backup_command_that_several_services_could_run_is_a_warning(simulate):
+    async def scenario(site):
+        await site.add_repository()
+        services = {"db": service("db"), "web": service("db:ro")}
+        assert "set backup.service" in await site.deploy(services, "plan", 2, db=DUMP)
+        named = {"backup": {**DUMP["backup"], "service": "db"}}
+        assert "backup.service" not in await site.deploy(services, "plan", 2, db=named)
+
+    simulate(scenario)

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.service import is_job
 from swarmpy.core.model.standby import (
     failover_after_s,
     fails_over_automatically,
@@ -25,6 +26,7 @@ from swarmpy.core.model.volumes import (
     is_per_node,
     mount_sources,
 )
+from swarmpy.core.orchestrator.depends_on import is_awaited_to_completion
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.backups.repositories import repository_for
 from swarmpy.core.storage.host_paths import PathState, PathUse, keeps_own_model, running_tasks
@@ -345,6 +347,22 @@ def policy_notes(
     if len(nodes) > 1 and (obstacle := quorum_obstacle(sources, nodes)):
         condition = "" if bound else ", if it is placed on a manager"
         yield warning(f"volume {spec.name}{condition}: {'; '.join(obstacle)}")
+
+
+def command_notes(volume: Volume, stack: Collection[Service]) -> Iterator[Note]:
+    """Warn if a backup command could run in several of a stack's services, and names none."""
+    command, specs = volume.spec.backup.command, [one.spec for one in stack]
+    names = sorted(
+        one.spec.name
+        for one in (stack if command.args and not command.service else ())
+        if volume.spec.name in mount_sources(one.spec.task) and concurrency(one) != 0
+        if not (is_job(one) or is_awaited_to_completion(one, specs))
+    )
+    if len(names) > 1:
+        yield warning(
+            f"volume {volume.spec.name} is not backed up while {' and '.join(names)} mount it; set "
+            "backup.service to the one that runs the command"
+        )
 
 
 def constrained_standby(volume: Volume, rules: Sequence[str], nodes: Collection[Node]) -> str:

@@ -176,6 +176,7 @@ class Preview:
             yield from notes.policy_notes(
                 one.after, nodes.values(), view.repositories, group, one.users.services
             )
+            yield from notes.command_notes(one.after, self._after.values())
         if self._paths is not None:
             uses = [
                 use for key, use in path_uses(self._path_state).items() if key[0] in self._after

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import itertools
+import math
 from collections import defaultdict
 from collections.abc import Iterator
 
 from tests.operator_sim.observations import Command
 from tests.operator_sim.oracle.history import History, State, problems_of
 from tests.operator_sim.oracle.migrations import may_be_undone
-from tests.operator_sim.oracle.violation import Violation, circumstances, mentions
+from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances, mentions
 from tests.operator_sim.scenario import OTHER_STACK, STACK, Service
 
 WITHIN_S = 60
@@ -135,5 +136,8 @@ def _needs_a_person(history: History, state: State, problem: dict) -> bool:
         is_tied = any(one.node or len(one.mounts) > 1 for one in users)
         has_other_copy = any(one.step.action == "leftover" for one in history.periods)
         is_per_node = was_replicated or all(m.read_only for one in users for m in one.mounts)
+        if reason == "BackupFailed" and state.file.volume(volume).is_dumped and len(users) > 1:
+            excuse = Excuse((problem["name"],), "backup.service")
+            return Violation(4, reason, math.inf, "", excuse=excuse).is_excused(history.run)
         return is_tied or is_per_node or has_other_copy or bool(state.drained)
     return False
