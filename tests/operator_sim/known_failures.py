@@ -18,6 +18,7 @@ KNOWN_FAILURES: dict[str, str] = {
     "wrong-port-is-silent": "silent-failure wrong-port",
     "rare-crash-is-silent": "silent-crashes rare-crash",
     "unready-task-is-silent": "silent-failure slow-start",
+    "new-leader-is-silent": "silent-node manager-returned",
     "rollback-stays-reported": "false-alarm RolledBack",
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is

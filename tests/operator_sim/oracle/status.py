@@ -79,7 +79,10 @@ def _failed_nodes(history: History, status: Command) -> Iterator[Violation]:
         is_in_use = fault.node not in {*history.state_at(at_s).drained, *removed}
         if fault.kind in OUTAGES and is_lasting and is_in_use and not _names(status, fault.node):
             message = f"status does not name {fault.node}, which has failed a minute ago"
-            yield Violation(4, "silent-node", at_s, message, circumstances(fault.kind))
+            ends_s = (one.ended_s for one in history.run.faults if one.node.startswith("m"))
+            has_returned = any(at_s - WITHIN_S < end_s <= at_s for end_s in ends_s)
+            facts = circumstances(fault.kind, manager_returned=has_returned)
+            yield Violation(4, "silent-node", at_s, message, facts)
 
 
 def _crashes(history: History) -> Iterator[Violation]:
