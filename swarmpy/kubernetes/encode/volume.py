@@ -78,10 +78,13 @@ def _claim(swarm: ClusterView, volume: Volume) -> Object:
 
 def _policies(volume: Volume, namespace: str) -> dict[str, str]:
     """Return the annotations that state a native volume's backup and standby settings."""
-    from swarmpy.manifest.export.stack import export_policies  # noqa: PLC0415  slow to import
+    from swarmpy.kubernetes.decode.volume_policies import POLICY_KEYS  # noqa: PLC0415  slow to import
+    from swarmpy.manifest.export.stack import export_policies  # noqa: PLC0415
 
     policies = export_policies(volume.spec, lambda name: name.removeprefix(f"{namespace}_"))
-    return {f"swarmpy.io/{field}": json.dumps(value) for field, value in policies.items()}
+    return {
+        key: json.dumps(policies[name]) for name, key in POLICY_KEYS.items() if name in policies
+    }
 
 
 def volumes(swarm: ClusterView) -> Iterator[Object]:
