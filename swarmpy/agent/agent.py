@@ -27,7 +27,7 @@ from swarmpy.agent.network.loopback import LoopbackPorts
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
-from swarmpy.agent.pressure_watch import MemoryReader, PressureWatch
+from swarmpy.agent.pressure_watch import FaultSource, MemoryReader, PressureWatch
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.restart import announce_restart
 from swarmpy.agent.session import Session, SessionComponents, SessionState
@@ -119,6 +119,7 @@ class Agent:
     """The memory that tasks cannot reserve. None: a default that depends on the host's size."""
     read_memory: MemoryReader | None = None
     """If None, the node reports no memory pressure."""
+    fault_sources: list[FaultSource] = field(default_factory=list)
     managers: Callable[[], Sequence[str]]
     """Returns the managers' API addresses, likely leader first. Called before every attempt."""
     manager_status: Callable[[], ManagerStatus | None]
@@ -266,7 +267,7 @@ class Agent:
             overlays=overlays,
             volumes=volumes,
             transfers=self.transfers,
-            disk=PressureWatch(self.runtime, self.clock, self.read_memory),
+            disk=PressureWatch(self.runtime, self.clock, self.read_memory, self.fault_sources),
             engine=EngineWatch(self.runtime, self.clock),
             description=NodeDescriber(
                 self.runtime,

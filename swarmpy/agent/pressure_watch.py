@@ -1,8 +1,8 @@
-"""Monitors the engine's disk and the host's memory, and reports pressure on them."""
+"""Monitors the engine's disk and the host's memory, and reports them with the node's faults."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TypeAlias
 
 import structlog
@@ -12,6 +12,7 @@ from swarmpy.core.cluster.memory import memory_pressure
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import DiskReport
+from swarmpy.pb.objects_pb2 import NodeFault
 
 log = structlog.get_logger()
 
@@ -20,10 +21,19 @@ INTERVAL_S = 10.0
 
 MemoryReader: TypeAlias = Callable[[], tuple[int, int]]
 """Returns the host's available and total memory in bytes."""
+FaultSource: TypeAlias = Callable[[], Iterable[NodeFault]]
+"""Returns the lasting faults that a check has found, without waiting."""
 
 
 class PressureWatch:
-    def __init__(self, runtime: Runtime, clock: Clock, read_memory: MemoryReader | None) -> None:
+    def __init__(
+        self,
+        runtime: Runtime,
+        clock: Clock,
+        read_memory: MemoryReader | None,
+        fault_sources: Iterable[FaultSource] = (),
+    ) -> None:
+        self._fault_sources = fault_sources
         self._read_memory = read_memory
         self._memory_pressure = ""
         self._was_low = False
@@ -36,6 +46,7 @@ class PressureWatch:
         while True:
             await self._check()
             now = DiskReport(pressure=self._pressure, memory_pressure=self._memory_pressure)
+            now.faults.extend(fault for source in self._fault_sources for fault in source())
             if now != last_sent:
                 return now
             await self._clock.sleep(INTERVAL_S)

@@ -369,25 +369,29 @@ Global___VolumeInventory: _TypeAlias = VolumeInventory  # noqa: Y015
 
 @_typing.final
 class DiskReport(_message.Message):
-    """Pressure on the engine's data disk and on the host's memory. Replaces the previous report."""
+    """Pressure on the engine's data disk and the host's memory, and faults. Replaces the previous report."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     PRESSURE_FIELD_NUMBER: _builtins.int
     MEMORY_PRESSURE_FIELD_NUMBER: _builtins.int
+    FAULTS_FIELD_NUMBER: _builtins.int
     pressure: _builtins.str
     """empty: no disk pressure"""
     memory_pressure: _builtins.str
     """empty: no memory pressure"""
+    @_builtins.property
+    def faults(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.NodeFault]: ...
     def __init__(
         self,
         *,
         pressure: _builtins.str = ...,
         memory_pressure: _builtins.str = ...,
+        faults: _abc.Iterable[_objects_pb2.NodeFault] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["memory_pressure", b"memory_pressure", "pressure", b"pressure"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["faults", b"faults", "memory_pressure", b"memory_pressure", "pressure", b"pressure"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

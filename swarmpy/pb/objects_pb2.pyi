@@ -667,6 +667,38 @@ class ClosedPort(_message.Message):
 Global___ClosedPort: _TypeAlias = ClosedPort  # noqa: Y015
 
 @_typing.final
+class NodeFault(_message.Message):
+    """A lasting fault that a node has observed on its host, or on the path to another node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    BLOCKS_TASKS_FIELD_NUMBER: _builtins.int
+    reason: _builtins.str
+    """the reason of the problem in `status`"""
+    cause: _builtins.str
+    remedy: _builtins.str
+    blocks_tasks: _builtins.bool
+    """the node cannot start tasks"""
+    def __init__(
+        self,
+        *,
+        reason: _builtins.str = ...,
+        cause: _builtins.str = ...,
+        remedy: _builtins.str = ...,
+        blocks_tasks: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks_tasks", b"blocks_tasks", "cause", b"cause", "reason", b"reason", "remedy", b"remedy"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeFault: _TypeAlias = NodeFault  # noqa: Y015
+
+@_typing.final
 class NodeStatus(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -683,6 +715,7 @@ class NodeStatus(_message.Message):
     CA_FIELD_NUMBER: _builtins.int
     RESTART_ANNOUNCED_MS_FIELD_NUMBER: _builtins.int
     MEMORY_PRESSURE_FIELD_NUMBER: _builtins.int
+    FAULTS_FIELD_NUMBER: _builtins.int
     state: _types_pb2.NodeState.ValueType
     message: _builtins.str
     address: _builtins.str
@@ -707,6 +740,10 @@ class NodeStatus(_message.Message):
     def ca(self) -> Global___NodeCa:
         """as last reported during a CA rotation"""
 
+    @_builtins.property
+    def faults(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeFault]:
+        """as last reported"""
+
     def __init__(
         self,
         *,
@@ -723,10 +760,11 @@ class NodeStatus(_message.Message):
         ca: Global___NodeCa | None = ...,
         restart_announced_ms: _builtins.int = ...,
         memory_pressure: _builtins.str = ...,
+        faults: _abc.Iterable[Global___NodeFault] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "memory_pressure", b"memory_pressure", "message", b"message", "restart_announced_ms", b"restart_announced_ms", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "faults", b"faults", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "memory_pressure", b"memory_pressure", "message", b"message", "restart_announced_ms", b"restart_announced_ms", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -16,6 +16,7 @@ from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, RELEASES, environment_for, release_tree
 
 SAFE_TO_IGNORE = {
+    "NodeStatus.faults": "it neither reports them nor avoids the node",
     "DeployStackRequest.remove_now": "it always removes at once",
     "VolumeRestore.history_start_ms": "it may use another owner's snapshot, as it always did",
     "CronJob.image_digests": "its runs use the tag, as they always did",

@@ -33,7 +33,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     VolumesRemoved,
     Welcome,
 )
-from swarmpy.pb.objects_pb2 import ClosedPort, Node, NodeDescription
+from swarmpy.pb.objects_pb2 import ClosedPort, Node, NodeDescription, NodeFault
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.transaction import Transaction
@@ -177,6 +177,7 @@ class SessionHandler:
             case "disk":
                 await self._update_disk_pressure(session.node_id, message.disk.pressure)
                 await self._update_memory_pressure(session.node_id, message.disk.memory_pressure)
+                await self._update_faults(session.node_id, message.disk.faults)
             case "engine":
                 await self._update_engine_state(session.node_id, message.engine.silence)
             case _:
@@ -245,6 +246,25 @@ class SessionHandler:
                 reason = "MemoryPressure" if pressure else "MemoryPressureEnded"
                 message = pressure or "memory pressure has ended"
                 record_node_event(self._ctx, tx, node, reason, message, warning=bool(pressure))
+
+        await self._ctx.write(decide)
+
+    async def _update_faults(self, node_id: str, faults: Sequence[NodeFault]) -> None:
+        """Store a node's faults, and record an event when one begins or ends."""
+        if list(self._ctx.store.view.nodes.get(node_id).status.faults) == list(faults):
+            return
+
+        def decide(tx: Transaction) -> None:
+            with tx.nodes.edit(node_id) as node:
+                before = {one.reason: one.cause for one in node.status.faults}
+                del node.status.faults[:]
+                node.status.faults.extend(faults)
+                now = {one.reason: one.cause for one in faults}
+                for reason in sorted(now.keys() - before.keys()):
+                    record_node_event(self._ctx, tx, node, reason, now[reason], warning=True)
+                for reason in sorted(before.keys() - now.keys()):
+                    message = f"resolved: {before[reason]}"
+                    record_node_event(self._ctx, tx, node, "FaultEnded", message)
 
         await self._ctx.write(decide)
 

@@ -301,6 +301,9 @@ def _node_problems(node: Node) -> Iterator[Problem]:
     if status.engine_silence:
         remedy = "restart the container engine on that host"
         yield Problem(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, remedy)
+    for fault in status.faults:
+        severity = SEVERITY_CRITICAL if fault.blocks_tasks else SEVERITY_WARNING
+        yield Problem(severity, fault.reason, fault.cause, fault.remedy)
     if status.disk_pressure:
         remedy = "free disk space on that host; it gets no new tasks until then"
         yield Problem(SEVERITY_WARNING, "DiskPressure", status.disk_pressure, remedy)
