@@ -11,7 +11,7 @@ from typing import Literal, NamedTuple, TypeAlias
 from swarmpy.core.container.messages import describe_exit_code
 from swarmpy.core.model.enums import enum_value_name
 from swarmpy.core.model.events import task_name, termination_reason
-from swarmpy.core.model.node import is_down, is_drained, is_ready
+from swarmpy.core.model.node import is_down, is_drained, is_ready, task_obstacle
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.requests import reservations_of
 from swarmpy.core.model.task import (
@@ -141,12 +141,13 @@ def service_badge(state: SwarmState, service: Service, now_ms: int) -> Status:
 
 
 def node_status(node: Node) -> Status:
-    status = node.status
+    status, obstacle = node.status, task_obstacle(node)
     state = enum_value_name(NodeState.DESCRIPTOR, status.state)
     candidates = (
         (is_down(node), Status("down", "neutral" if is_drained(node) else "bad", status.message)),
         (not is_ready(node), Status(state, "warn", status.incompatibility or status.message)),
         (status.engine_silence, Status("engine down", "bad", status.engine_silence)),
+        (obstacle, Status("cannot start tasks", "bad", obstacle.cause if obstacle else "")),
         (status.disk_pressure, Status("disk full", "warn", status.disk_pressure)),
         (status.memory_pressure, Status("low memory", "warn", status.memory_pressure)),
         (node.in_maintenance, Status("maintenance", "info")),

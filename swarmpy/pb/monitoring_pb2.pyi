@@ -87,6 +87,7 @@ class HealthProblem(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     CAUSE_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
+    CAUSED_BY_FIELD_NUMBER: _builtins.int
     severity: Global___Severity.ValueType
     reason: _builtins.str
     """one CamelCase word, listed in docs/operations/monitoring.md"""
@@ -101,6 +102,8 @@ class HealthProblem(_message.Message):
     """empty: the object is cluster-scoped"""
     cause: _builtins.str
     remedy: _builtins.str
+    caused_by: _builtins.str
+    """the id of a node whose problem, also in the list, explains this one"""
     def __init__(
         self,
         *,
@@ -112,10 +115,11 @@ class HealthProblem(_message.Message):
         namespace: _builtins.str = ...,
         cause: _builtins.str = ...,
         remedy: _builtins.str = ...,
+        caused_by: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "id", b"id", "kind", b"kind", "name", b"name", "namespace", b"namespace", "reason", b"reason", "remedy", b"remedy", "severity", b"severity"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "caused_by", b"caused_by", "id", b"id", "kind", b"kind", "name", b"name", "namespace", b"namespace", "reason", b"reason", "remedy", b"remedy", "severity", b"severity"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -15,11 +15,7 @@ EXAMPLES = Path(__file__).with_name("examples")
 KNOWN_FAILURES: dict[str, str] = {
     # 4. Status
     "blocked-path-is-silent": "silent-failure firewall",
-    "wrong-port-is-silent": "silent-failure wrong-port",
     "rare-crash-is-silent": "silent-crashes rare-crash",
-    "unready-task-is-silent": "silent-failure slow-start",
-    "new-leader-is-silent": "silent-node manager-returned",
-    "rollback-stays-reported": "false-alarm RolledBack",
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.

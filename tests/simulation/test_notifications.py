@@ -9,7 +9,12 @@ from swarmpy.pb import backups_pb2
 from swarmpy.pb import control_pb2 as api
 from swarmpy.pb import notifications_pb2 as pb
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, RESTART_CONDITION_NONE
+from swarmpy.pb.types_pb2 import (
+    AVAILABILITY_ACTIVE,
+    AVAILABILITY_DRAIN,
+    FAILURE_ACTION_ROLLBACK,
+    RESTART_CONDITION_NONE,
+)
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.builders import cron_job_spec, service_spec, task_spec
 from swarmpy.testing.fake_sender import Inbox
@@ -84,13 +89,13 @@ def test_a_dead_node_is_one_message_and_one_write_and_stops_the_heartbeat():
         assert ops.messages == []
         index = site.view.index
         await site.swarm.run_for(60)
-        assert titles(ops) == ["Critical: NodeDown node w1 and 2 more"]
+        assert titles(ops) == ["Critical: NodeDown node w1"]
         assert "Remedy: run swarmpy status on that host" in ops.messages[0].body
         assert (beat.pings, site.view.index) == (2, index + 1)
 
         site.swarm.restart("w1")
         await site.swarm.run_for(100)
-        assert titles(ops)[1:] == ["Resolved: NodeDown node w1 and 2 more"]
+        assert titles(ops)[1:] == ["Resolved: NodeDown node w1"]
         assert (beat.pings, beat.messages, shop.attempts) == (4, [], 0)
 
     simulate(scenario)
@@ -112,14 +117,14 @@ def test_a_change_of_leader_neither_repeats_nor_drops_a_message(seed):
         await site.replace_leader()  # after it, and while another is queued
         late.error = ""
         await site.swarm.run_for(80)
-        assert titles(ops) == ["Critical: NodeDown node w1 and 1 more"]
+        assert titles(ops) == ["Critical: NodeDown node w1"]
         assert titles(late) == ["Critical: TasksPending service web"]
 
         site.swarm.restart("w1")
         await site.swarm.run_for(20)
         await site.replace_leader()  # before the message of the end
         await site.swarm.run_for(80)
-        assert titles(ops)[1:] == ["Resolved: NodeDown node w1 and 1 more"]
+        assert titles(ops)[1:] == ["Resolved: NodeDown node w1"]
         assert titles(late)[1:] == ["Resolved: TasksPending service web"]
 
     simulate(scenario, managers=3, seed=seed)
@@ -133,7 +138,7 @@ def test_a_dead_leader_is_one_message():
         await site.swarm.run_for(5)
         await site.swarm.crash(name)
         await site.swarm.run_for(180)
-        assert titles(ops) == [f"Critical: NodeDown node {name} and 2 more"]
+        assert titles(ops) == [f"Critical: NodeDown node {name}"]
 
     simulate(scenario, managers=3, workers=0)
 
@@ -170,7 +175,7 @@ def test_a_leader_that_is_cut_off_reports_only_that():
         await site.swarm.run_for(200)
         assert sorted(titles(ops)) == [
             f"Critical: NoLeader manager {name}",
-            f"Critical: NodeDown node {name} and 1 more",
+            f"Critical: NodeDown node {name}",
         ]
 
     simulate(scenario, managers=3, workers=0)
@@ -214,7 +219,7 @@ def test_each_failed_update_is_announced_at_once():
             assert titles(ops) == ["Warning: RollingBack service web"] * number
         await site.swarm.run_for(70)
         assert (len(ops.messages), pager.messages) == (2, [])
-        assert "and deploy a corrected version" in ops.messages[0].body
+        assert "then deploy a corrected version" in ops.messages[0].body
 
     simulate(scenario, workers=0)
 
@@ -286,3 +291,40 @@ def test_receivers_are_validated_replaced_limited_and_never_show_their_url():
         await site.until(lambda: beat.pings, 11)
 
     simulate(scenario, workers=0)
+
+
+def test_an_hour_of_deployments_drains_and_restarts_sends_no_message():
+    async def deploy(site, version):
+        specs = [
+            service_spec(f"s_{name}", replicas=replicas, task=task_spec(f"app:{version}"))
+            for name, replicas in (("web", 3), ("db", 1))
+        ]
+        await site.call(
+            "DeployStack", api.DeployStackRequest(spec={"name": "s", "services": specs})
+        )
+
+    async def set_availability(site, name, availability):
+        await site.call("UpdateNode", api.UpdateNodeRequest(node=name, availability=availability))
+
+    async def scenario(site):
+        swarm, ops = site.swarm, await site.add()
+        for version, name in enumerate(["w1", "m1", "m2", "m3"] * 3):
+            swarm.slow_disk(name, 0.3)
+            await deploy(site, version)
+            await swarm.run_for(60)
+            await swarm.stop_for_restart(name)
+            await swarm.run_for(20)
+            swarm.restart(name)
+            await swarm.run_for(60)
+            await set_availability(site, name, AVAILABILITY_DRAIN)
+            await swarm.run_for(30)
+            await swarm.crash(name)
+            await swarm.run_for(150 if name == "w1" else 40)  # a reboot
+            swarm.restart(name)
+            await swarm.run_for(30)
+            await set_availability(site, name, AVAILABILITY_ACTIVE)
+            await swarm.run_for(40)
+            swarm.heal()
+        assert titles(ops) == []
+
+    simulate(scenario, managers=3)

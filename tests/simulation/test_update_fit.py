@@ -7,6 +7,7 @@ from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED as COMPLETED
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED as PAUSED
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_UPDATING as UPDATING
+from swarmpy.pb.objects_pb2 import NodeFault
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, StackSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
@@ -232,5 +233,34 @@ def test_a_service_update_with_a_missing_path_fails_while_the_old_task_serves(ki
         await site.swarm.run_for(2)
         assert (site.rollout().state, site.serving()) == (PAUSED, old)
         assert kind in site.rollout().message
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("is_pod", [False, True])
+def test_a_node_that_cannot_start_tasks_gets_none_and_keeps_those_that_work(is_pod):
+    def pinned(version):
+        spec = app(version, on="w1")
+        if is_pod:
+            spec.task.pod.SetInParent()
+        return spec
+
+    async def scenario(site):
+        await site.deploy(pinned(1))
+        working, faults = (
+            site.serving(),
+            [NodeFault(reason="X", remedy="repair it", blocks_tasks=True)],
+        )
+        site.swarm.hosts["w1"].daemon.running_agent.fault_sources.append(lambda: faults)
+        await site.swarm.run_for(11)
+
+        await site.deploy(pinned(2), app(1, "other", replicas=4), wait_s=20)
+        assert site.serving() == working
+        assert "w1: repair it" in site.rollout().unplaceable
+        assert list(site.serving("other").values()) == ["m1"] * 4
+
+        faults.clear()
+        await site.completes()
+        assert site.serving().keys().isdisjoint(working)
 
     simulate(scenario)

@@ -33,7 +33,7 @@ from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.volumes import listed_volumes, report_left_behind
 from swarmpy.cli.output.what_if import print_loss
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
-from swarmpy.core.model.node import is_incompatible
+from swarmpy.core.model.node import is_incompatible, task_obstacle
 from swarmpy.pb.control_pb2 import NodeGossip
 from swarmpy.pb.gossip_pb2 import GossipState
 from swarmpy.pb.objects_pb2 import Node
@@ -118,6 +118,8 @@ def _state(node: Node) -> str:
         return f"{state} (restarting)"
     if node.status.engine_silence:
         return f"{state} (engine unresponsive)"
+    if task_obstacle(node):
+        return f"{state} (cannot start tasks)"
     if node.status.disk_pressure:
         return f"{state} (disk full)"
     return f"{state} (low memory)" if node.status.memory_pressure else state

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from collections import defaultdict
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from pathlib import Path
@@ -226,12 +227,25 @@ def _print(node: LocalNode | None, health: Health | None) -> None:
         verdict = enum_value_name(Severity.DESCRIPTOR, health.severity)
     totals = f" ({_describe_totals(health.totals)})" if health.HasField("totals") else ""
     render.echo(f"Swarm:  {verdict}{totals}")
+    _print_problems(health)
+
+
+def _print_problems(health: Health) -> None:
+    consequences = defaultdict[str, list[HealthProblem]](list)
     for problem in health.problems:
+        consequences[problem.caused_by].append(problem)
+    for problem in consequences.pop("", ()):
         mark = "✘" if problem.severity == SEVERITY_CRITICAL else "!"
-        text = f"{mark} {problem.reason} {problem.kind} {problem.name}: {problem.cause}"
-        _print_problem(text, problem.remedy)
+        _print_problem(f"{mark} {_describe(problem)}", problem.remedy)
+        for other in consequences.pop(problem.id, ()):
+            remedy = other.remedy if other.kind == "volume" else ""  # it may have a way out
+            _print_problem(f"so: {_describe(other)}", remedy, indent="    ")
     for note in health.notes:
         _print_problem(f"note: {note.cause}", note.remedy)
+
+
+def _describe(problem: HealthProblem) -> str:
+    return f"{problem.reason} {problem.kind} {problem.name}: {problem.cause}"
 
 
 def _lacks_replicas(health: Health) -> bool:
@@ -251,8 +265,8 @@ def _describe_totals(totals: HealthTotals) -> str:
     return ", ".join(parts)
 
 
-def _print_problem(text: str, remedy: str) -> None:
+def _print_problem(text: str, remedy: str, indent: str = "  ") -> None:
     """Causes can quote a container's output, so control characters are escaped."""
-    render.echo("  " + "\n    ".join(escaped_lines(text)))
+    render.echo(indent + f"\n{indent}  ".join(escaped_lines(text)))
     if remedy:
-        render.echo("    → " + "\n      ".join(escaped_lines(remedy)))
+        render.echo(f"{indent}  → " + f"\n{indent}    ".join(escaped_lines(remedy)))

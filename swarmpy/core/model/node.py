@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Node, NodeFault
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,
     AVAILABILITY_PAUSE,
@@ -41,6 +41,7 @@ def as_recovered(node: Node) -> Node:
     recovered.CopyFrom(node)
     recovered.status.state, recovered.in_maintenance = NODE_STATE_READY, False
     recovered.status.engine_silence = recovered.status.disk_pressure = ""
+    del recovered.status.faults[:], recovered.description.missing_addresses[:]
     return recovered
 
 
@@ -54,10 +55,22 @@ def is_drained(node: Node) -> bool:
     return node.spec.availability == AVAILABILITY_DRAIN or node.in_maintenance
 
 
+def task_obstacle(node: Node) -> NodeFault | None:
+    """Return why a node that is up cannot start tasks."""
+    if cause := node.status.engine_silence:
+        remedy = "restart the container engine on that host"
+        return NodeFault(reason="EngineUnavailable", cause=cause, remedy=remedy)
+    if missing := node.description.missing_addresses:
+        cause = f"its host no longer has the address {', '.join(missing)}"
+        remedy = "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS"
+        return NodeFault(reason="AddressMissing", cause=cause, remedy=remedy)
+    return next((fault for fault in node.status.faults if fault.blocks_tasks), None)
+
+
 def is_schedulable(node: Node) -> bool:
-    """Return whether the node is ready, its engine responds, and it is not paused or drained."""
+    """Return whether the node is ready, can start tasks, and is not paused or drained."""
     is_paused = node.spec.availability == AVAILABILITY_PAUSE
-    is_healthy = is_ready(node) and not node.status.engine_silence
+    is_healthy = is_ready(node) and task_obstacle(node) is None
     return is_healthy and not is_paused and not is_drained(node)
 
 

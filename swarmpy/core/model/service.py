@@ -25,6 +25,7 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_NONE,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLED_BACK,
+    ROLLOUT_STATE_ROLLING_BACK,
     DependencyStatus,
     JobStatus,
     Service,
@@ -245,6 +246,12 @@ SETTLED_ROLLOUT_STATES = frozenset(
 )
 MANUAL_ROLLBACK = "rollback requested"
 """The message of a rollback that a user started."""
+
+
+def reports_rollback(service: Service) -> bool:
+    """Return whether a failed update was rolled back, and nobody has deployed since."""
+    is_rollback = service.rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}
+    return is_rollback and service.rollout.message != MANUAL_ROLLBACK
 
 
 def is_rolled_out(service: Service) -> bool:

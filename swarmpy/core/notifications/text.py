@@ -80,7 +80,9 @@ def _subject(problem: HealthProblem) -> str:
 
 def _headline(problems: Sequence[HealthProblem]) -> str:
     first = re.sub(r"[^A-Za-z0-9 ._-]", "-", _subject(problems[0]))[:120]
-    return f"{first} and {len(problems) - 1} more" if problems[1:] else first
+    listed = {item.id for item in problems}
+    others = sum(not (item.caused_by and item.caused_by in listed) for item in problems[1:])
+    return f"{first} and {others} more" if others else first
 
 
 def _details(problem: HealthProblem) -> str:

@@ -34,6 +34,7 @@ HOST_KINDS: Final = frozenset({"node", "cluster"})
 _SAME_PROBLEM: Final = {
     "TasksNotReady": "TasksFailing",
     "TasksPending": "TasksFailing",
+    "PortNotListening": "TasksFailing",
     "ManagerUnreachable": "QuorumAtRisk",
     "StandbyStale": "StandbyMissing",
     "CertificateExpiring": "CertificateExpired",

@@ -15,7 +15,7 @@ from typing import TypeAlias
 
 from swarmpy.core.model.actions import Action, SetPendingReason
 from swarmpy.core.model.events import RecordEvent, removal_commands, task_event
-from swarmpy.core.model.node import is_down
+from swarmpy.core.model.node import is_down, task_obstacle
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.node import Ready
 from swarmpy.core.scheduler.filters.pipeline import FILTERS, applicable_filters
@@ -128,7 +128,12 @@ def _filter_failures(
 
 
 def _closest_node_remedy(requirements: TaskRequirements, failures: Iterable[FilterFailures]) -> str:
-    info, failed = min(
-        failures, key=lambda failure: (len(failure[1]), failure[0].name, failure[0].id)
-    )
+    """Repairing a node is preferred to changing the service."""
+
+    def distance(failure: FilterFailures) -> tuple[int, bool, str, str]:
+        info, failed = failure
+        is_broken = is_down(info.node) or task_obstacle(info.node) or info.node.status.disk_pressure
+        return len(failed), not is_broken, info.name, info.id
+
+    info, failed = min(failures, key=distance)
     return f"{info.name}: " + "; ".join(check.remedy(requirements, info) for check in failed)

@@ -16,7 +16,7 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
-from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.node import is_ready, task_obstacle
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.loopback import node_conflict
 from swarmpy.core.scheduler.context import EMPTY_CONTEXT, SchedulingContext
@@ -99,7 +99,7 @@ def _groups(tasks: Iterable[Task]) -> dict[tuple[object, ...], Group]:
 
 
 def _accepts(info: NodeInfo, task: Task, requirements: TaskRequirements) -> bool:
-    is_running = is_ready(info.node) and not info.node.status.engine_silence
+    is_running = is_ready(info.node) and task_obstacle(info.node) is None
     filters = USAGE_FILTERS if task.resumes_on_node and task.bound_by and is_running else FILTERS
     return pass_all(applicable_filters(filters, requirements), requirements, info)
 

@@ -12,17 +12,18 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from swarmpy.core.container.messages import describe_exit_code
+from swarmpy.core.container.port_readiness import NOT_LISTENING
 from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
 from swarmpy.core.model.service import (
-    MANUAL_ROLLBACK,
     dependency_wait,
     has_unfinished_update,
     is_bare,
     is_job,
     is_one_off,
     recorded_job_status,
+    reports_rollback,
     runs_to_completion,
 )
 from swarmpy.core.model.task import is_running, is_terminated, readiness_since_ms, should_run
@@ -37,7 +38,6 @@ from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
     ROLLOUT_STATE_PAUSED,
-    ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
     Service,
@@ -47,6 +47,8 @@ from swarmpy.pb.objects_pb2 import (
 
 STARTUP_GRACE_MS: Final = 120_000
 """A task that has not failed is reported only after it has been starting for this long."""
+OUTAGE_GRACE_MS: Final = 40_000
+"""The same if requests fail meanwhile."""
 NO_ELIGIBLE_NODE: Final = "no ready, active node satisfies its constraints and tolerations"
 
 
@@ -160,6 +162,7 @@ _STATE_OF: Final = {
     "TasksFailing": ServiceState.FAILING,
     "TasksPending": ServiceState.PENDING,
     "TasksNotReady": ServiceState.NOT_READY,
+    "PortNotListening": ServiceState.NOT_READY,
     "RolloutPaused": ServiceState.UPDATE_PAUSED,
     "UpdateBlocked": ServiceState.BLOCKED,
 }
@@ -201,7 +204,44 @@ def _problems(replicas: Replicas, now_ms: int, dependency_delay: str = "") -> li
     elif not service.allocation_error and (delay := dependency_delay or _delay(replicas, now_ms)):
         remedy = f"swarmpy service ps {name}" if replicas.tasks else f"swarmpy why {name}"
         problems.append(Problem(severity, "TasksNotReady", f"{counts}; {delay}", remedy))
+    else:
+        problems += _port_problems(replicas, now_ms)
     return [*problems, *_rollout_problems(replicas)]
+
+
+def _port_problems(replicas: Replicas, now_ms: int) -> Iterator[Problem]:
+    """Yield a problem if tasks get requests on a port that they have not opened."""
+    found = [
+        (task, warning)
+        for task in replicas.tasks
+        for warning in task.status.warnings
+        if warning.startswith(NOT_LISTENING)
+        and replicas.state_of(task) is ReplicaState.READY
+        and now_ms - task.created_at_ms >= OUTAGE_GRACE_MS
+    ]
+    for task, warning in found[:1]:
+        severity = SEVERITY_CRITICAL if len(found) >= replicas.ready else SEVERITY_WARNING
+        remedy = "correct the port in the file, or remove it if nothing is meant to listen there"
+        yield Problem(severity, "PortNotListening", f"{task_name(task)}: {warning}", remedy)
+
+
+def slow_start_problems(status: ServiceStatus, now_ms: int) -> Iterator[Problem]:
+    """Yield a problem if requests fail during a start that is not yet overdue."""
+    replicas, name = status.replicas, status.service.spec.name
+    if status.problems or replicas.ready or is_job(status.service) or is_one_off(status.service):
+        return
+    for task in replicas.unsteady:
+        has_callers = task.ports or task.loopback_ports or task.learns_ports
+        if has_callers and now_ms - task.created_at_ms >= OUTAGE_GRACE_MS:
+            cause = f"requests fail, because no replica is ready; {_not_ready(task)}"
+            remedy = f"wait, or see: swarmpy service logs {name}"
+            yield Problem(SEVERITY_WARNING, "SlowStart", cause, remedy)
+            return
+
+
+def _not_ready(task: Task) -> str:
+    detail = task.status.error or task.status.message
+    return f"{task_name(task)} is not ready" + (f": {detail}" if detail else "")
 
 
 def _is_overdue(since_ms: int, now_ms: int) -> bool:
@@ -255,8 +295,7 @@ def _delay(replicas: Replicas, now_ms: int) -> str:
         was_ready = is_running(task) and task.status.readiness_since_ms > task.status.since_ms
         is_late = was_ready or _is_overdue(readiness_since_ms(task), now_ms)
         if state is ReplicaState.STARTING and is_late:
-            detail = task.status.error or task.status.message
-            return f"{task_name(task)} is not ready" + (f": {detail}" if detail else "")
+            return _not_ready(task)
     if is_bare(service) and replicas.all_tasks and not replicas.occupied:
         return "its task was stopped, and a bare pod is not replaced"
     # A stateful service fills its next slot only when the others are ready.
@@ -307,10 +346,9 @@ def _dependency_delay(
 
 def _rollout_problems(replicas: Replicas) -> Iterator[Problem]:
     rollout, name = replicas.service.rollout, replicas.service.spec.name
-    is_rollback = rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}
     if rollout.state == ROLLOUT_STATE_PAUSED:
         remedy = f"deploy a corrected version, or: swarmpy service rollback {name}"
         yield Problem(SEVERITY_WARNING, "RolloutPaused", pause_message(replicas), remedy)
-    elif is_rollback and rollout.message != MANUAL_ROLLBACK:
-        remedy = f"find the failure with swarmpy events {name}, and deploy a corrected version"
+    elif reports_rollback(replicas.service):
+        remedy = f"see swarmpy events {name}; then deploy a corrected version, or the previous one"
         yield Problem(SEVERITY_WARNING, "RolledBack", rollout.message, remedy)

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from swarmpy.core.model.actions import SetPendingReason
-from swarmpy.core.model.node import as_recovered, is_down
+from swarmpy.core.model.node import as_recovered, is_down, task_obstacle
 from swarmpy.core.model.service import is_job, runs_to_completion
 from swarmpy.core.model.slots import Slot, SlotKey, occupied_slots
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
@@ -69,12 +69,13 @@ def check_fit(update: Update, due: Sequence[Replacement], capacity: Capacity) ->
     """Return which of the `due` replacements may begin, and in which order each.
 
     New tasks that are already pending are checked too. Pods are not: as in Kubernetes, they are
-    created and stay pending.
+    created and stay pending, unless that would stop a task on a node which cannot start another.
     """
     model = _Model(update.service, capacity)
     active = update.progress.at(UpdateStage.IN_PROGRESS)
     pending = [slot for slot in active if model.is_pending(slot)]
-    if update.service.spec.task.HasField("pod") or not (due or pending):
+    is_pod = update.service.spec.task.HasField("pod")
+    if not (any(model.has_unusable_node(one.slot) for one in due) if is_pod else due or pending):
         return Fit(due)
     waiting = [Replacement(slot, starts_first=model.has_old_task(slot)) for slot in pending]
     wanted = [*waiting, *due]
@@ -143,6 +144,10 @@ class _Model:
             has_node(task) and is_live(task) and not is_down(nodes.get(task.node_id))
             for task in slot.holders
         )
+
+    def has_unusable_node(self, slot: Slot) -> bool:
+        nodes = self._nodes({task.node_id for task in slot.holders if is_live(task)})
+        return any(task_obstacle(node) or node.status.disk_pressure for node in nodes)
 
     def unplaced(self, slots: Sequence[Slot], stopping: Iterable[Slot]) -> dict[SlotKey, str]:
         """Return why the new tasks of `slots` find no node once those of `stopping` are gone."""

@@ -22,6 +22,7 @@ from typing import NamedTuple
 from swarmpy.core.container.messages import INTERRUPTIONS, describe_exit_code
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.node import is_ready as is_node_ready
+from swarmpy.core.model.node import task_obstacle
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.service import is_current_version, is_job, runs_to_completion
 from swarmpy.core.model.slots import oldest_first, slot_key
@@ -237,4 +238,4 @@ def _is_healthy(node: Node | None) -> bool:
     if node is None or not is_node_ready(node):
         return False
     status = node.status
-    return not (status.engine_silence or status.disk_pressure or status.memory_pressure)
+    return not (task_obstacle(node) or status.disk_pressure or status.memory_pressure)

@@ -17,15 +17,18 @@ from swarmpy.pb.monitoring_pb2 import GetHealthRequest, Health
 
 
 class HealthSummary:
-    def __init__(self, ctx: ManagerContext) -> None:
+    def __init__(self, ctx: ManagerContext, leader_state: Callable[[], LeaderState]) -> None:
         self._ctx = ctx
+        self._leader_state = leader_state
 
     async def get_health(self, _request: GetHealthRequest) -> Health:
         """Return the problems of the objects that the caller may read."""
-        view, call = await self._ctx.read(), CALLER.get()
+        await self._ctx.read()
+        unconfirmed = await self._leader_state().liveness.unconfirmed_nodes()
+        view, call = self._ctx.store.view, CALLER.get()
         rights = None if call is None else call.authorize(view)
         return await self._ctx.executor(
-            partial(health_with_notes, take_snapshot(self._ctx), rights)
+            partial(health_with_notes, take_snapshot(self._ctx), rights, unconfirmed)
         )
 
 

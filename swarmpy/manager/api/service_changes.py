@@ -24,6 +24,7 @@ from swarmpy.core.model.service import (
     awaits_dependencies,
     is_job,
     is_skipped,
+    reports_rollback,
     requests_ports,
     with_current_scale,
 )
@@ -196,6 +197,8 @@ def prepare_deployment(
     service.awaited_to_completion = is_awaited or is_skipped(service)
     if is_rollback and (is_new_version or is_awaited or awaits_dependencies(service)):
         service.restored_version = service.spec_version
+    if reports_rollback(service):  # the deployment asks for the version that was restored
+        service.rollout.message = MANUAL_ROLLBACK
     if service.dependencies.failure:
         service.dependencies.failure = service.dependencies.failed_task_id = ""
 

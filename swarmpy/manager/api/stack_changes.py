@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from swarmpy.core.container.images import NO_DIGESTS
+from swarmpy.core.model.service import reports_rollback
 from swarmpy.core.model.volumes import is_derived
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
@@ -237,7 +238,8 @@ def _order(
             for other in others
             if not (other.spec.name in dependents or other.cron_job_id)
         ]
-        if not (specs or is_rollback or row.awaited_to_completion or row.dependencies.failure):
+        has_record = row.awaited_to_completion or row.dependencies.failure or reports_rollback(row)
+        if not (specs or is_rollback or has_record):
             continue
         written = tx.services.find(row.id)
         assert written is not None, "a deployment deletes no service at once"

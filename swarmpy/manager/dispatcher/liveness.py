@@ -28,6 +28,7 @@ import structlog
 
 from swarmpy.core.cluster.restart import RESTART_GRACE_S, Restart, next_restarts
 from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.node import is_drained
 from swarmpy.errors import Conflict, StorageFull
 from swarmpy.manager.context import HEARTBEAT_S, ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
@@ -43,6 +44,8 @@ GONE = frozenset({GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT})
 TRANSFER_BYTES_PER_S = 2 << 20
 """The lowest rate at which an agent is expected to take in its assignments."""
 TRANSFER_MAX_S = 30.0
+FIRST_CONTACT_S = 8.0
+"""The time in which an agent that has lost its session finds a new leader."""
 
 
 class LivenessMonitor:
@@ -61,6 +64,8 @@ class LivenessMonitor:
         self._handling: set[str] = set()
         self._receiving_until: dict[str, float] = {}
         self._restarts: Mapping[str, Restart] = {}
+        self._first_contact_by = self._checked_at + FIRST_CONTACT_S
+        self._awaited = {node.id for node in ctx.store.view.nodes}
 
     def _now(self) -> float:
         """Return the monotonic time for timeouts, which pauses while a check is overdue."""
@@ -69,6 +74,19 @@ class LivenessMonitor:
     def record_message(self, node_id: str) -> None:
         """Record that a message from a node has just arrived."""
         self._last_seen_at[node_id] = self._now()
+        self._awaited.discard(node_id)
+
+    async def unconfirmed_nodes(self) -> frozenset[str]:
+        """Return the nodes that count as ready, but have not connected to this leader.
+
+        Just after an election, it gives them time to connect.
+        """
+        while True:
+            nodes = filter(None, map(self._ctx.store.view.nodes.find, self._awaited))
+            found = frozenset(one.id for one in nodes if is_expected(one))
+            if not found or self._ctx.clock.monotonic() >= self._first_contact_by:
+                return found
+            await self._ctx.clock.sleep(0.1)
 
     @contextmanager
     def handling_message(self, node_id: str) -> Iterator[None]:
@@ -192,6 +210,12 @@ class LivenessMonitor:
         if node.id in consensus.members() and node.id not in consensus.reachable():
             return 0.0  # an unreachable Raft member is most likely the previous leader
         return max(0.0, self._ctx.settings.takeover_s - timeout_s)
+
+
+def is_expected(node: Node) -> bool:
+    """Return whether a node should be connected now."""
+    is_ready = node.status.state == NODE_STATE_READY
+    return is_ready and not (node.status.restart_announced_ms or is_drained(node))
 
 
 def state_changes(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Any, Final
 
 from swarmpy.core.auth.rbac import EVERYTHING, READ, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permission, resource_of
@@ -11,11 +11,13 @@ from swarmpy.core.cluster.dashboard import dashboard_route
 from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
 from swarmpy.core.model.node import is_down, is_drained, is_incompatible, is_ready
 from swarmpy.core.model.service import desired_slots, is_job
+from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.network.node_problems import address_problems, closed_port_problems
+from swarmpy.core.network.reserved_ports import DNS_PORT
 from swarmpy.core.status.backup import repository_problems, state_backup_problems
 from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.core.status.problem import Problem
-from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus
+from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus, slow_start_problems
 from swarmpy.core.status.volume import volume_problems
 from swarmpy.core.storage.anonymous import path_of
 from swarmpy.core.storage.protection import (
@@ -30,6 +32,7 @@ from swarmpy.core.storage.protection import (
 )
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
 from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.health.causes import mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, expiry_problems
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
@@ -46,7 +49,9 @@ from swarmpy.pb.monitoring_pb2 import (
     HealthProblem,
     HealthTotals,
 )
-from swarmpy.pb.objects_pb2 import Node, Service
+from swarmpy.pb.objects_pb2 import ClosedPort, Node, Service
+
+ASK_ADMINISTRATOR: Final = "tell a cluster administrator"
 
 
 def health_of(
@@ -59,31 +64,26 @@ def health_of(
     A caller that already has the snapshot's `service_statuses` can pass them as `services`.
     """
     summary = _Summary(snapshot, rights)
-    summary.add_nodes()
     if services is None:
         services = service_statuses(snapshot.view, snapshot.now_ms)
-    summary.add_services(services)
-    summary.add_volumes(services)
-    summary.add_repositories()
-    summary.add_receivers()
-    summary.add_waiting_workloads()
-    summary.add_traffic()
-    summary.add_dashboard()
-    summary.add_certificates()
-    problems = sorted(
-        summary.problems, key=lambda item: (-item.severity, item.kind, item.name, item.reason)
-    )
-    totals = summary.totals
-    totals.critical = sum(item.severity == SEVERITY_CRITICAL for item in problems)
-    totals.warnings = len(problems) - totals.critical
-    severity = problems[0].severity if problems else SEVERITY_OK
-    return Health(severity=severity, problems=problems, totals=totals, at_ms=snapshot.now_ms)
+    summary.add_lasting(services)
+    return summary.health()
 
 
-def health_with_notes(snapshot: Snapshot, rights: Authorizer | None) -> Health:
-    """Like `health_of`, with the risks to data, which cause no notification and no metric."""
-    health = health_of(snapshot, rights)
-    health.notes.extend(_Summary(snapshot, rights).notes())
+def health_with_notes(
+    snapshot: Snapshot, rights: Authorizer | None, unconfirmed: Collection[str] = ()
+) -> Health:
+    """Like `health_of`, with what causes no notification and no metric.
+
+    That is the risks to data, and the problems that soon end or turn into others. `unconfirmed` are
+    the nodes that have not connected to this leader.
+    """
+    summary = _Summary(snapshot, rights)
+    services = service_statuses(snapshot.view, snapshot.now_ms)
+    summary.add_lasting(services)
+    summary.add_passing(services, unconfirmed)
+    health = summary.health()
+    health.notes.extend(summary.notes())
     return health
 
 
@@ -98,8 +98,75 @@ class _Summary:
         self.problems: list[HealthProblem] = []
         self.totals = HealthTotals()
 
+    def health(self) -> Health:
+        problems = sorted(
+            self.problems, key=lambda item: (-item.severity, item.kind, item.name, item.reason)
+        )
+        mark_consequences(self._snapshot, problems)
+        totals, now_ms = self.totals, self._snapshot.now_ms
+        totals.critical = sum(item.severity == SEVERITY_CRITICAL for item in problems)
+        totals.warnings = len(problems) - totals.critical
+        severity = problems[0].severity if problems else SEVERITY_OK
+        return Health(severity=severity, problems=problems, totals=totals, at_ms=now_ms)
+
+    def add_lasting(self, services: Sequence[ServiceStatus]) -> None:
+        self.add_nodes()
+        self.add_services(services)
+        self.add_volumes(services)
+        self.add_repositories()
+        self.add_receivers()
+        self.add_waiting_workloads()
+        self.add_traffic()
+        self.add_dashboard()
+        self.add_certificates()
+
+    def add_passing(self, services: Sequence[ServiceStatus], unconfirmed: Collection[str]) -> None:
+        for status in services:
+            problems = list(slow_start_problems(status, self._snapshot.now_ms))
+            if problems and self._may_read(resource_of(status.service), status.service):
+                self._add_for_row(problems, "service", status.service)
+        visible = [key for key in unconfirmed if self._may_list_nodes or self._uses_node(key)]
+        if names := sorted(node_name(self._view.nodes.find(key), key) for key in visible):
+            cause = f"not connected since the leader was elected: {', '.join(names)}"
+            remedy = "wait half a minute, or run swarmpy status on those hosts"
+            problem = Problem(SEVERITY_WARNING, "NodesUnconfirmed", cause, remedy)
+            self._add([problem], "cluster", next(iter(self._view.clusters)).id, "swarm")
+
+    def _add_nodes_in_use(self) -> None:
+        """Add those problems of nodes that affect a caller who may not list them."""
+        for node in self._view.nodes:
+            if not any(_node_problems(node)):
+                continue
+            shown, is_used = Node(), self._uses_node(node.id)
+            if is_used:
+                shown.CopyFrom(node)
+            shown.description.hostname = name = node_name(node, node.id)
+            del shown.status.closed_ports[:]
+            shown.status.closed_ports.extend(
+                closed
+                for closed in (() if is_down(node) else node.status.closed_ports)
+                if self._uses_port(closed) or (is_used and closed.port == DNS_PORT)
+            )
+            problems = (one._replace(remedy=ASK_ADMINISTRATOR) for one in _node_problems(shown))
+            self._add(problems, "node", node.id, name)
+
+    def _uses_node(self, node_id: str) -> bool:
+        """Return whether a task that the caller may read is, or should be, running on a node."""
+        tasks = filter(occupies_slot, filter(is_live, self._view.tasks.by("node_id", node_id)))
+        services = map(self._view.services.find, {task.service_id for task in tasks})
+        return any(row and self._may_read(resource_of(row), row) for row in services)
+
+    def _uses_port(self, closed: ClosedPort) -> bool:
+        return any(
+            (port.protocol, port.published) == (closed.protocol, closed.port)
+            and self._may_read(resource_of(row), row)
+            for row in self._view.services
+            for port in (row.loopback_ports if closed.service_id == row.id else row.ports)
+        )
+
     def add_nodes(self) -> None:
         if not self._may_list_nodes:
+            self._add_nodes_in_use()
             return
         snapshot = self._snapshot
         self.totals.managers = len(snapshot.managers)

@@ -152,7 +152,7 @@ def test_a_pending_reason_counts_what_is_missing_on_how_many_nodes() -> None:
             "no suitable node; needs 2.0 cpus (missing on 2 of 3), "
             "a node that is ready and active (missing on 1 of 3), "
             "node.id!=a (missing on 1 of 3); "
-            "closest match is host-b: reserve at most 1.0 cpus, the capacity of host-b",
+            "closest match is host-c: restart host-c",
         )
     ]
 

@@ -3,7 +3,7 @@
 import pytest
 
 from swarmpy.core.model.service import MANUAL_ROLLBACK
-from swarmpy.manager.health.summary import health_of
+from swarmpy.manager.health.summary import health_of, health_with_notes
 from swarmpy.pb import objects_pb2 as o
 from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL as CRITICAL
@@ -301,6 +301,56 @@ async def test_an_account_sees_only_what_it_may_read():
         names = {item.name for item in (await swarm.ed.health()).problems}
         assert "b_foreign" in names
         assert "gone" not in names
+
+
+async def test_a_member_sees_the_faults_of_the_nodes_and_ports_that_they_use():
+    async with tenants() as swarm:
+        [stack] = swarm.store.view.stacks.by("name", "a")
+        own = changed(b.service("own", b.service_spec("a_own")), stack_id=stack.id)
+        own.ports.add(published=8080, target=80)
+        full = {"disk_pressure": "full", "closed_ports": [{"port": 9090, "reason": "in use"}]}
+        nodes = [changed(b.node(name), status=full) for name in ("used", "other")]
+        nodes[1].status.closed_ports.add(port=8080, reason="in use")
+        await put(swarm.store, services=[own], nodes=nodes, tasks=[task(of=own, on="used")])
+
+        found = [one for one in (await swarm.ed.health()).problems if one.kind == "node"]
+    assert [(one.reason, one.name) for one in found] == [
+        ("PortUnavailable", "other"),
+        ("DiskPressure", "used"),
+    ]
+    assert "8080" in found[0].cause
+    assert "9090" not in found[0].cause
+    assert found[1].remedy == "tell a cluster administrator"
+
+
+def test_the_consequences_of_a_failed_node_name_it():
+    nodes = [b.node("n1"), b.node("n2", state=t.NODE_STATE_DOWN)]
+    state = service(task(1), task(2, on="n2"), allocation_error="")
+    health = health_of(snapshot(("n1", "n2"), ("n1",), nodes=nodes, **state))
+    assert {one.reason: one.caused_by for one in health.problems} == {
+        "NodeDown": "",
+        "QuorumAtRisk": "n2",
+        "TasksNotReady": "n2",
+    }
+    unrelated = health_of(snapshot(nodes=nodes, **service(task(1), pending(2))))
+    assert [one.caused_by for one in unrelated.problems] == ["", ""]
+
+
+def test_a_slow_start_that_fails_requests_is_in_the_status_but_not_announced():
+    starting = task(1, t.TASK_STATE_STARTING, age=MINUTE, ports=[{"target": 80}])
+    state = snapshot(**service(starting))
+    assert [one.reason for one in health_with_notes(state, None).problems] == ["SlowStart"]
+    assert not health_of(state).problems
+    assert not health_with_notes(snapshot(**service(starting, task(2))), None).problems
+    assert not health_with_notes(snapshot(**HEALTHY["starting"]), None).problems
+
+
+def test_a_task_that_does_not_listen_where_its_requests_go():
+    status = {"warnings": ["the task does not listen on port 80 after 60 s"]}
+    [problem] = health_of(snapshot(**service(task(1, status=status)))).problems
+    assert (problem.reason, problem.severity) == ("PortNotListening", CRITICAL)
+    assert "port 80" in problem.cause
+    assert not health_of(snapshot(**service(task(1, age=0, status=status)))).problems
 
 
 async def test_an_ingress_to_an_external_name_service_is_a_problem():

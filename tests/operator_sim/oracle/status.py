@@ -118,9 +118,25 @@ def _false_alarms(history: History, status: Command) -> Iterator[Violation]:
     problems = problems_of(status)
     for problem in problems if problems is not None else [{"reason": "NoLeader", "name": "swarm"}]:
         is_undone = problem["reason"] == "MigrationUndone" and may_be_undone(history, at_s)
-        if not (is_undone or _needs_a_person(history, state, problem)):
+        is_true = is_undone or _is_starting(history, status, problem)
+        if not (is_true or _needs_a_person(history, state, problem)):
             message = f"all is well, but status reports {problem['reason']} of {problem['name']}"
             yield Violation(4, "false-alarm", at_s, message, circumstances(problem["reason"]))
+
+
+def _is_starting(history: History, status: Command, problem: dict) -> bool:
+    """Return whether the problem is a slow start, and no task of that service answers yet."""
+    if problem["reason"] not in {"SlowStart", "PortNotListening"}:
+        return False
+    at_s = status.started_s
+    listening_from_s = [
+        task.started_s + service.start_s
+        for task in history.run.tasks
+        if (service := history.service_of(task))
+        and problem["name"] == f"{STACK}_{service.name}"
+        and task.started_s <= at_s < task.ended_s
+    ]
+    return min(listening_from_s, default=math.inf) + SLICE_S > at_s
 
 
 def _needs_a_person(history: History, state: State, problem: dict) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.cluster.capabilities import has_capability
 from swarmpy.core.container.platforms import has_engine, platform_name
-from swarmpy.core.model.node import is_drained, is_ready, is_schedulable
+from swarmpy.core.model.node import is_drained, is_ready, is_schedulable, task_obstacle
 from swarmpy.core.model.standby import snapshots_error
 from swarmpy.core.scheduler.constraint import NODE_LABEL, Constraint, find_value, matches, parse
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements, platform_key
@@ -74,8 +74,8 @@ class Ready(Filter):
             return f"is down: {node.status.message or 'its heartbeats have stopped'}"
         if not is_ready(node):
             return "has not connected since the current leader was elected"
-        if node.status.engine_silence:
-            return f"is unavailable: {node.status.engine_silence}"
+        if obstacle := task_obstacle(node):
+            return f"is unavailable: {obstacle.cause}"
         return _availability(node)
 
     def remedy(self, requirements: TaskRequirements, info: NodeInfo) -> str:
@@ -83,6 +83,8 @@ class Ready(Filter):
             return f"restart the engine on {info.name}"
         if not is_ready(info.node):
             return f"restart {info.name}"
+        if obstacle := task_obstacle(info.node):
+            return obstacle.remedy
         if info.node.in_maintenance:
             return f"swarmpy node maintenance --clear {info.name}"
         return f"swarmpy node update --availability active {info.name}"

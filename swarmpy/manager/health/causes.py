@@ -1,0 +1,50 @@
+"""Marks the problems that only follow from the failure of a node, so that it is shown once."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from swarmpy.core.model.node import task_obstacle
+from swarmpy.core.model.task import is_live, is_up, occupies_slot
+from swarmpy.manager.health.snapshot import Snapshot
+from swarmpy.pb.monitoring_pb2 import HealthProblem
+
+_ALWAYS_CAUSES: Final = frozenset({"NodeDown", "NodeIncompatible", "EngineUnavailable"})
+_OF_VOLUME: Final = frozenset({
+    "VolumeUnreachable", "StandbyMissing", "StandbyStale", "FailoverUnavailable", "BackupFailed",
+    "BackupOverdue",
+})  # fmt: skip
+
+
+def mark_consequences(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> None:
+    """Set `caused_by` to the id of a node that has one of these problems."""
+    failed = {one.id for one in problems if one.kind == "node" and one.reason in _ALWAYS_CAUSES}
+    troubled = {one.id for one in problems if one.kind == "node"}
+    for problem in problems if troubled else ():
+        causes = set(failed)
+        if problem.reason == "TasksPending":
+            causes.update(key for key in troubled if _takes_no_tasks(snapshot, key))
+        problem.caused_by = min(causes.intersection(_nodes_behind(snapshot, problem)), default="")
+
+
+def _takes_no_tasks(snapshot: Snapshot, node_id: str) -> bool:
+    node = snapshot.view.nodes.get(node_id)
+    return bool(node.status.disk_pressure or task_obstacle(node))
+
+
+def _nodes_behind(snapshot: Snapshot, problem: HealthProblem) -> Iterator[str]:
+    """Yield the nodes whose failure would explain the problem."""
+    view = snapshot.view
+    if problem.reason in {"QuorumAtRisk", "ManagerUnreachable"}:
+        yield from snapshot.managers - snapshot.reachable
+    elif problem.reason in _OF_VOLUME and (volume := view.volumes.find(problem.id)):
+        yield from volume.node_ids
+        if problem.reason in {"StandbyStale", "FailoverUnavailable"}:
+            yield volume.standby.node_id
+    elif problem.reason in {"TasksNotReady", "TasksPending"}:
+        for task in filter(is_live, view.tasks.by("service_id", problem.id)):
+            if not is_up(task, view.nodes.find(task.node_id)) and (
+                occupies_slot(task) or problem.reason == "TasksPending"
+            ):
+                yield task.node_id
