@@ -52,7 +52,7 @@ COMMANDS = {
     "kubeconfig": "Write a kubeconfig for kubectl and helm.",
     "docker-context": "Create a context for the docker CLI.",
     "node": "Manage nodes.",
-    "stack": "Manage stacks.",
+    "stack": "Deploy a Compose file, read its logs and roll it back.",
     "import": "Write Compose files for the stacks of a Docker Swarm.",
     "service": "Manage services.",
     "cronjob": "Manage cron jobs.",
@@ -76,10 +76,19 @@ COMMANDS = {
     "dashboard": "Serve the web dashboard to a team.",
     "doctor": "Check this host for problems and suggest fixes.",
     "swarm": "Manage the swarm with the command names of docker swarm.",
-    "kubectl": "Run a kubectl-compatible command.",
+    "kubectl": "Run a kubectl command: get, apply, exec, cp, ... The word is optional.",
     "version": "Show the version.",
 }
 
+HELP_GROUPS = {
+    "Start here": "init stack status",
+    "Applications": "service cronjob volume secret ingress registry ui",
+    "Find a problem": "why events doctor notify",
+    "Hosts": "machine context join node upgrade",
+    "Backups": "repository restore",
+    "Teams and Kubernetes": "user kubectl",
+}
+"""The commands that `--help` lists."""
 
 KUBECTL_MISSPELLINGS = frozenset({"kubctl", "kubect1"})
 """Misspellings of kubectl that occur in documents that users copy commands from."""
@@ -141,9 +150,11 @@ class RootGroup(LazyGroup):
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
-        super().format_commands(ctx, formatter)
-        with formatter.section("kubectl commands"):
-            formatter.write_dl([(name, VERBS[name]) for name in VERBS if name not in COMMANDS])
+        for title, names in HELP_GROUPS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name, COMMANDS[name]) for name in names.split()])
+        formatter.write_paragraph()
+        formatter.write_text("For the other commands: swarmpy --help-all")
 
     def invoke(self, ctx: Any) -> Any:
         """Run the command. Report a SwarmPyError as a message and exit code, not a traceback."""
@@ -179,6 +190,16 @@ def _print_version(requested: bool) -> None:
         raise typer.Exit
 
 
+def _print_all_commands(ctx: typer.Context, requested: bool) -> None:
+    if requested:
+        formatter = ctx.make_formatter()
+        for title, summaries in (("Commands", COMMANDS), ("kubectl commands", VERBS)):
+            with formatter.section(title):
+                formatter.write_dl(sorted(summaries.items()))
+        write(formatter.getvalue(), sys.stdout)
+        raise typer.Exit
+
+
 @app.callback()
 def root(
     ctx: typer.Context,
@@ -196,6 +217,12 @@ def root(
         bool,
         typer.Option(
             "--version", callback=_print_version, is_eager=True, help="Show the version and exit."
+        ),
+    ] = False,
+    help_all: Annotated[
+        bool,
+        typer.Option(
+            "--help-all", callback=_print_all_commands, is_eager=True, help="List every command."
         ),
     ] = False,
 ) -> None:

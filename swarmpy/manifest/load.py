@@ -6,7 +6,7 @@ import gc
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from swarmpy.core.container.images import ImageBuild, used_builds
@@ -53,6 +53,7 @@ class LoadedStack:
     """The `warnings` that need no action, such as the one about `version`."""
     bind_sources: Sequence[BindSource] = ()
     """Pass this to the client, so that missing directories are created and project files travel."""
+    is_named_after_directory: bool = False
 
     @property
     def important_warnings(self) -> list[str]:
@@ -89,13 +90,14 @@ def load_stack(
     environment: Mapping[str, str],
     profiles: Collection[str] = (),
     elsewhere: DeployedLabels = tuple,
+    env_files: Sequence[Path] = (),
 ) -> LoadedStack:
     """Return the stack that one or more Compose files describe.
 
-    Later files override earlier ones. Variables come from `environment`, then from the `.env`
-    next to the first file. `name` overrides the file's `name`. A service with profiles is included
-    only if one of them is in `profiles` or, by default, in COMPOSE_PROFILES. `elsewhere` returns
-    the labels of services that are already deployed, whose Traefik middlewares a file may use.
+    Later files override earlier ones. Variables come from `environment`, then from `env_files` or
+    the `.env` next to the first file. `name` overrides `stack_name`. A service with profiles
+    is included only if one of them is in `profiles` or, by default, in COMPOSE_PROFILES.
+    `elsewhere` returns the labels of deployed services, whose Traefik middlewares a file may use.
     Env files and secrets that are encrypted with sops are decrypted with the `sops` program.
 
     Raises:
@@ -106,7 +108,30 @@ def load_stack(
         raise InvalidInput("no Compose file was given", remedy="-c FILE")
     sources = Sources(Problems())
     with _gc_paused(), _naming_characters(sources):
-        return _load(paths, name, environment, profiles, elsewhere, sources)
+        variables = _variables(paths, environment, env_files, sources)
+        declared = name or _declared_name(paths, variables, sources)
+        stack = declared or _directory_name(paths)
+        loaded = _load(paths, stack, variables, profiles, elsewhere, sources)
+        return replace(loaded, is_named_after_directory=not declared)
+
+
+def stack_name(paths: Sequence[Path], environment: Mapping[str, str]) -> str:
+    """Return COMPOSE_PROJECT_NAME, or else the files' `name`, or else that of their directory."""
+    sources = Sources(Problems())
+    variables = _variables(paths, environment, (), sources)
+    return _declared_name(paths, variables, sources) or _directory_name(paths)
+
+
+def _variables(
+    paths: Sequence[Path],
+    environment: Mapping[str, str],
+    env_files: Sequence[Path],
+    sources: Sources,
+) -> Mapping[str, str]:
+    decoded = {key: from_system(value) for key, value in environment.items()}
+    if env_files:
+        return sources.with_env_files(env_files, decoded)
+    return sources.with_default_env_file(paths[0].absolute().parent, decoded)
 
 
 def load_stack_text(
@@ -157,16 +182,13 @@ def _check_name(stack: str) -> None:
 
 def _load(
     paths: Sequence[Path],
-    name: str | None,
-    environment: Mapping[str, str],
+    stack: str,
+    variables: Mapping[str, str],
     profiles: Collection[str],
     elsewhere: DeployedLabels,
     sources: Sources,
 ) -> LoadedStack:
     directory, problems = paths[0].absolute().parent, sources.problems
-    decoded = {key: from_system(value) for key, value in environment.items()}
-    variables = sources.with_default_env_file(directory, decoded)
-    stack = name or variables.get(NAME_VARIABLE) or _declared_name(paths, variables, sources)
     variables = layered({NAME_VARIABLE: stack}, variables)
     tree = read_project(paths, Scope(directory, variables), sources)
     _check_name(stack)
@@ -206,11 +228,22 @@ def _read(
 
 
 def _declared_name(paths: Sequence[Path], variables: Mapping[str, str], sources: Sources) -> str:
-    """Return the last top-level `name`. An invalid one is normalized as Compose does."""
-    name = ""
+    """Return the variable, or else the last top-level `name`."""
+    if name := variables.get(NAME_VARIABLE, ""):
+        return name
     for path in paths:
         for document in sources.parse(path):
             if (value := child(document, "name")) and not is_null_node(value):
                 value = interpolate(value, variables, Problems())  # errors are reported later
                 name = value.text if isinstance(value, Scalar) else ""
-    return name if _NAME.fullmatch(name) else re.sub("[^a-z0-9_-]", "", name.lower()).lstrip("_-")
+    return name if _NAME.fullmatch(name) else _normalized(name)
+
+
+def _directory_name(paths: Sequence[Path]) -> str:
+    """A pipe has no directory, and so no name."""
+    return _normalized(paths[0].parent.resolve().name) if paths[0].is_file() else ""
+
+
+def _normalized(name: str) -> str:
+    """Make a name valid, as Compose does."""
+    return re.sub("[^a-z0-9_-]", "", name.lower()).lstrip("_-")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -22,7 +23,11 @@ from tests.client.served import Endpoint
 def test_help_names_every_command() -> None:
     result = CliRunner().invoke(app, ["--help"])
     assert result.exit_code == 0
-    assert all(f"  {name} " in result.stdout for name in COMMANDS)
+    listed = [name for name in COMMANDS if f"\n  {name}  " in result.stdout]
+    assert 3 < len(listed) <= 35
+    assert re.search(r"Start here:\n  init .*\n  stack .*\n  status ", result.stdout)
+    everything = CliRunner().invoke(app, ["--help-all"]).stdout
+    assert all(f"  {name} " in everything for name in (*COMMANDS, "port-forward"))
 
 
 @pytest.mark.parametrize("name", COMMANDS)

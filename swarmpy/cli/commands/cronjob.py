@@ -18,6 +18,8 @@ from swarmpy.cli.output import render, time
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.table import Columns
+from swarmpy.core.model.service import forbidden_overlap
+from swarmpy.errors import InUse
 from swarmpy.pb.control_pb2 import CronJobSummary
 from swarmpy.pb.objects_pb2 import JobState, Service
 from swarmpy.pb.specs_pb2 import (
@@ -146,9 +148,18 @@ def runs(cron_job: CronJobArgument, flags: ListFlags) -> None:
 
 @app.command("run")
 @with_flags
-def run(cron_job: CronJobArgument, flags: WaitFlags) -> None:
+def run(
+    cron_job: CronJobArgument,
+    flags: WaitFlags,
+    force: Annotated[
+        bool, typer.Option("--force", help="Run beside an active run despite concurrency: forbid.")
+    ] = False,
+) -> None:
     """Run a cron job now and wait for it to complete."""
     with SyncClient.connect() as client:
+        found = client.cron_job(cron_job)
+        if not force and (overlap := forbidden_overlap(found.summary.cron_job, found.runs)):
+            raise InUse(overlap, remedy="wait for it to end, or pass --force")
         started = client.run_cron_job(cron_job)
         render.echo(f"{started.id} {started.spec.name}")
         wait(client, started, flags)

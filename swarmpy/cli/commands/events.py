@@ -37,12 +37,20 @@ def events(
         ),
     ] = "",
     follow: Annotated[bool, typer.Option("--follow", "-f", help="Follow new events.")] = False,
+    since: Annotated[
+        str,
+        typer.Option(
+            metavar="DURATION|TIME",
+            help="Show events since a time (e.g. 2026-12-01T22:00Z) or a duration ago (e.g. 12h).",
+        ),
+    ] = "",
     output: FormatOption = Format.TABLE,
 ) -> None:
     """List events, oldest first."""
+    since_ms = time.past_ms(since) if since else 0
     with SyncClient.connect() as client:
         past = client.events(ref)
-        render.show(past, _COLUMNS, output, plain)
+        render.show([one for one in past if one.created_at_ms >= since_ms], _COLUMNS, output, plain)
         if follow:
             _follow(client, ref, {event.id for event in past}, output)
 

@@ -25,28 +25,32 @@ from swarmpy.cli.flags.base import (
 )
 from swarmpy.cli.flags.resolve_image import ResolveImageOption, check_mode
 from swarmpy.cli.flags.stack import (
+    EnvFilesOption,
     FilesOption,
     NameArgument,
     ProfilesOption,
     ReasonOption,
-    StackArgument,
     VerboseOption,
+    has_project,
     load_compose_files,
     may_have_builds,
+    stack_or_project,
 )
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import note_deferred, show_changes
+from swarmpy.cli.output.logs import LogFlags, print_merged_logs
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.volumes import listed_volumes, report_removed, warn_if_renamed
+from swarmpy.core.model.service import is_bare, is_job, runs_to_completion
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, Service, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc import call_warnings
 
@@ -56,7 +60,7 @@ if TYPE_CHECKING:
     from swarmpy.core.stack.builds import Builder
     from swarmpy.manifest.load import LoadedStack
 
-app = group_app("Manage stacks.\n\nSTACK is the name of a stack.")
+app = group_app("Manage stacks.\n\nIn a project's directory, STACK can be left out, except for rm.")
 
 
 CHANGES_EXIT_CODE = 2
@@ -106,6 +110,7 @@ class DeployFlags(WaitFlags):
     take_over: TakeOverOption = False
     no_build: NoBuildOption = False
     verbose: VerboseOption = False
+    env_files: EnvFilesOption = None
     allow_empty_secrets: AllowEmptySecretsOption = False
     show_values: ShowValuesOption = False
 
@@ -117,6 +122,7 @@ class PlanFlags:
     resolve_image: ResolveImageOption = "always"
     no_build: NoBuildOption = False
     verbose: VerboseOption = False
+    env_files: EnvFilesOption = None
     allow_empty_secrets: AllowEmptySecretsOption = False
     show_values: ShowValuesOption = False
 
@@ -124,10 +130,24 @@ class PlanFlags:
         return DeployFlags(dry_run=True, **asdict(self))
 
 
+def _removed_workloads(planned: DeployStackResponse) -> list[str]:
+    removed = (change for change in planned.changes if change.action == "removed")
+    return [change.name for change in removed if change.kind in {"service", "cron job"}]
+
+
+def _refuse_to_remove(planned: DeployStackResponse) -> None:
+    """Two projects can have directories of the same name, so that name removes nothing."""
+    if names := _removed_workloads(planned):
+        raise InvalidInput(
+            f"the stack's name comes from its directory, and this would remove {', '.join(names)}",
+            remedy=f"if that is intended, name it: swarmpy stack deploy {planned.stack.name}",
+        )
+
+
 def _refuse_to_prune(planned: DeployStackResponse) -> None:
     """Raise InvalidInput if the plan removes a service or cron job; warn of other removals."""
     removed = [change for change in planned.changes if change.action == "removed"]
-    if names := [change.name for change in removed if change.kind in {"service", "cron job"}]:
+    if names := _removed_workloads(planned):
         raise InvalidInput(
             "--prune=false is not supported: a stack always matches its file, so this deployment "
             f"would remove {', '.join(names)}",
@@ -145,7 +165,7 @@ def _load(
     Both take about as long, so the inspection starts first if it will probably be needed.
     """
     builder = _inspect_builder() if not flags.no_build and may_have_builds(files) else None
-    loaded = load_compose_files(files, name, profiles, verbose=flags.verbose)
+    loaded = load_compose_files(files, name, profiles, flags.env_files, verbose=flags.verbose)
     if flags.no_build or not loaded.builds:
         return loaded, None
     return loaded, builder or _inspect_builder()
@@ -164,7 +184,8 @@ def _submit(
     from swarmpy.cli.stack_images import prepare_images  # noqa: PLC0415  slow to import
 
     check_mode(flags.resolve_image)
-    if loaded.builds or not flags.prune:  # find the errors that need no image before building
+    is_guessed = loaded.is_named_after_directory and not flags.dry_run
+    if loaded.builds or is_guessed or not flags.prune:  # find these errors before building
         with call_warnings.handled_by(lambda _text: None):  # the second call repeats them
             planned = client.plan_stack(
                 loaded.spec,
@@ -174,6 +195,8 @@ def _submit(
             )
         if not flags.prune:
             _refuse_to_prune(planned)
+        if is_guessed:
+            _refuse_to_remove(planned)
     return client.deploy_loaded(
         loaded,
         dry_run=flags.dry_run,
@@ -240,22 +263,73 @@ def ls(flags: ListFlags) -> None:
 
 @app.command("ps")
 @with_flags
-def ps(
-    stack: StackArgument,
-    flags: ListFlags,
-) -> None:
+def ps(stack: NameArgument = None, *, flags: ListFlags) -> None:
     """List the tasks in a stack, including replaced tasks."""
     with SyncClient.connect() as client:
-        show_tasks(client, client.tasks(stack=stack, ended=True), flags)
+        show_tasks(client, client.tasks(stack=stack_or_project(stack), ended=True), flags)
 
 
 @app.command("services")
 @with_flags
-def services(stack: StackArgument, flags: ListFlags) -> None:
+def services(stack: NameArgument = None, *, flags: ListFlags) -> None:
     """List the services in a stack."""
     with SyncClient.connect() as client:
-        response = client.services(stack=stack)
+        response = client.services(stack=stack_or_project(stack))
     show_services(response, flags)
+
+
+ServicesArgument = Annotated[
+    list[str] | None,
+    typer.Argument(metavar="[STACK] [SERVICE...]", help="Default: all services of the stack."),
+]
+
+
+def _selected(client: SyncClient, words: list[str] | None) -> list[Service]:
+    """Return the services that `[STACK] [SERVICE...]` means. A cron job stands for its runs."""
+    names = list(words or ())
+    is_stack = names and (
+        not has_project() or any(x.stack.name == names[0] for x in client.stacks())
+    )
+    stack = stack_or_project(names.pop(0) if is_stack else None)
+    found = client.services(stack=stack).services
+    has_runs = names and any(row.cron_job_id for row in found)
+    cron_jobs = client.cron_jobs(stack=stack) if has_runs else []
+    owners = {one.cron_job.id: one.cron_job.spec.name for one in cron_jobs}
+    by_name: dict[str, list[Service]] = {}
+    for row in found:
+        name = owners.get(row.cron_job_id, row.spec.name)
+        by_name.setdefault(name.removeprefix(f"{stack}_"), []).append(row)
+    wanted = [name if name in by_name else name.removeprefix(f"{stack}_") for name in names]
+    if unknown := [name for name in wanted if name not in by_name]:
+        raise NotFound(
+            f"stack {stack!r} has no service {unknown[0]!r}",
+            remedy=f"it has: {', '.join(sorted(by_name)) or 'none'}",
+        )
+    return [row for name in dict.fromkeys(wanted or by_name) for row in by_name[name]]
+
+
+@app.command("logs")
+@with_flags
+def logs(words: ServicesArgument = None, *, flags: LogFlags) -> None:
+    """Fetch the logs of a stack's services, merged in time order, all on stdout."""
+    with SyncClient.connect() as client:
+        print_merged_logs(client, _selected(client, words), flags)
+
+
+@app.command("restart")
+@with_flags
+def restart(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
+    """Restart a stack's services with rolling updates. Jobs and migrations do not run again."""
+    with SyncClient.connect() as client:
+        restarted = [
+            client.restart(row.id)
+            for row in _selected(client, words)
+            if not (is_job(row) or is_bare(row) or runs_to_completion(row) or row.removing)
+        ]
+        for row in restarted:
+            render.echo(row.spec.name)
+        for row in restarted:
+            wait(client, row, flags)
 
 
 @app.command("rm")
@@ -369,10 +443,12 @@ _REVISION_COLUMNS: Columns[StackRevision] = {
 
 @app.command("history")
 @with_flags
-def history(stack: StackArgument, flags: ListFlags, show_values: ShowValuesOption = False) -> None:
+def history(
+    stack: NameArgument = None, *, flags: ListFlags, show_values: ShowValuesOption = False
+) -> None:
     """List the revisions of a stack and their outcomes, oldest first."""
     with SyncClient.connect() as client:
-        revisions = client.stack_revisions(stack)
+        revisions = client.stack_revisions(stack_or_project(stack))
     if not show_values:
         mask_revisions(revisions)
     render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
@@ -380,13 +456,14 @@ def history(stack: StackArgument, flags: ListFlags, show_values: ShowValuesOptio
 
 @app.command("export")
 def export(
-    stack: StackArgument,
+    name: NameArgument = None,
     revision: Annotated[
         int,
         typer.Option(metavar="REVISION", min=0, help="Revision to export. Default: the latest."),
     ] = 0,
 ) -> None:
     """Export a deployed stack as a Compose file. Secret data is not included."""
+    stack = stack_or_project(name)
     with SyncClient.connect() as client:
         rows = {row.number: row for row in client.stack_revisions(stack)}
         found = rows.get(revision) if revision else _latest_revision(client, stack)
@@ -405,10 +482,11 @@ def config(
     name: NameArgument = None,
     files: FilesOption = None,
     profiles: ProfilesOption = None,
+    env_files: EnvFilesOption = None,
     verbose: VerboseOption = False,
 ) -> None:
     """Print the final Compose file, after merging and interpolation."""
-    _print_compose(load_compose_files(files, name, profiles, verbose=verbose).spec)
+    _print_compose(load_compose_files(files, name, profiles, env_files, verbose=verbose).spec)
 
 
 def _print_compose(spec: StackSpec) -> None:
@@ -428,7 +506,7 @@ def _print_compose(spec: StackSpec) -> None:
 @app.command("rollback")
 @with_flags
 def rollback(
-    stack: StackArgument,
+    name: NameArgument = None,
     to: Annotated[
         int,
         typer.Option(
@@ -448,6 +526,7 @@ def rollback(
 
     Configs and secrets are rolled back too. The command waits for the services to converge.
     """
+    stack = stack_or_project(name)
     with SyncClient.connect() as client:
         number = to or _last_good(client, stack)
         response = client.return_stack(

@@ -12,7 +12,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import InvalidInput, SwarmPyError
 
 if TYPE_CHECKING:
     from swarmpy.manifest.load import LoadedStack
@@ -21,10 +21,9 @@ DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-c
 _BUILD_KEY = re.compile(rb"""^[^#\n]*?\bbuild["']?\s*:""", re.MULTILINE)
 PEEK_BYTES = 1 << 20
 
-StackArgument = Annotated[str, typer.Argument(metavar="STACK")]
 NameArgument = Annotated[
     str | None,
-    typer.Argument(metavar="[NAME]", help="Stack name. Default: the name in the Compose file."),
+    typer.Argument(metavar="[STACK]", help="Default: the project in the current directory."),
 ]
 FilesOption = Annotated[
     list[Path] | None,
@@ -42,6 +41,14 @@ ProfilesOption = Annotated[
         "--profile",
         metavar="NAME",
         help="Enable the services of a profile; '*' enables all. Can be repeated.",
+    ),
+]
+EnvFilesOption = Annotated[
+    list[Path] | None,
+    typer.Option(
+        "--env-file",
+        metavar="FILE",
+        help="Read the Compose file's variables from this file, not from .env. Can be repeated.",
     ),
 ]
 VerboseOption = Annotated[
@@ -74,7 +81,12 @@ def _split_paths(given: Path) -> list[Path]:
 
 
 def load_compose_files(
-    files: list[Path] | None, name: str | None, profiles: list[str] | None, *, verbose: bool
+    files: list[Path] | None,
+    name: str | None,
+    profiles: list[str] | None,
+    env_files: list[Path] | None = None,
+    *,
+    verbose: bool,
 ) -> LoadedStack:
     """Load the Compose files and print their warnings; the harmless ones only if `verbose`."""
     from swarmpy.manifest.load import load_stack  # noqa: PLC0415
@@ -85,10 +97,33 @@ def load_compose_files(
         environment=os.environ,
         profiles=profiles or [],
         elsewhere=_labels_of_services,
+        env_files=env_files or (),
     )
+    if not name:
+        render.note(f"stack: {loaded.spec.name}")
     for warning in loaded.warnings if verbose else loaded.important_warnings:
         render.warn(warning)
     return loaded
+
+
+def has_project() -> bool:
+    return bool(_first_default() or os.environ.get("COMPOSE_PROJECT_NAME"))
+
+
+def stack_or_project(name: str | None) -> str:
+    """Return the given name, or else print and return that of the current directory's project."""
+    if name:
+        return name
+    from swarmpy.manifest.load import NAME_VARIABLE, stack_name  # noqa: PLC0415
+
+    paths = _first_default()
+    if not (name := stack_name(paths, os.environ) if paths else os.environ.get(NAME_VARIABLE)):
+        raise InvalidInput(
+            "no stack was named, and this directory has no Compose file",
+            remedy="name one of: swarmpy stack ls",
+        )
+    render.note(f"stack: {name}")
+    return name
 
 
 def may_have_builds(files: list[Path] | None) -> bool:

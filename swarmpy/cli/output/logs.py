@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import groupby
@@ -14,17 +14,15 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render, time
+from swarmpy.cli.output.log_order import in_order
 from swarmpy.cli.output.messages import write_verbatim
 from swarmpy.cli.task_lookup import tasks_and_nodes
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.task import has_node
-from swarmpy.errors import NoLeader, SwarmPyError, Unavailable, WrongState
+from swarmpy.errors import NoLeader, SwarmPyError, WrongState
 from swarmpy.pb.control_pb2 import LogsResponse
 from swarmpy.pb.dispatcher_pb2 import LogLine, LogOptions
 from swarmpy.pb.objects_pb2 import Service, Task
-
-SORT_BUFFER_LINES = 100_000
-"""Maximum number of lines buffered for sorting. Longer logs are sorted in chunks."""
 
 ORIGIN_COLORS = ("cyan", "green", "yellow", "magenta", "blue", "bright_cyan", "bright_green")
 
@@ -51,7 +49,7 @@ class LogFlags:
             "-n",
             parser=_parse_tail,
             metavar="N|all",
-            help="Number of lines to show from the end of the logs.",
+            help="Number of lines to show from the end of each replica's logs.",
         ),
     ] = "all"  # type: ignore[assignment]  # typer parses defaults as well
     since: Annotated[
@@ -60,6 +58,9 @@ class LogFlags:
             metavar="DURATION|TIME",
             help="Show logs since a time (e.g. 2026-12-01T22:00Z) or a duration ago (e.g. 10m).",
         ),
+    ] = ""
+    until: Annotated[
+        str, typer.Option(metavar="DURATION|TIME", help="Show logs up to a time, as for --since.")
     ] = ""
     timestamps: Annotated[bool, typer.Option("--timestamps", "-t", help="Show timestamps.")] = False
     container: Annotated[
@@ -79,28 +80,13 @@ class LogFlags:
     details: Annotated[bool, typer.Option("--details", hidden=True)] = False
     """Accepted for Docker compatibility: nodes store no extra details with log lines."""
 
-
-@dataclass(slots=True)
-class LogOutcome:
-    """Distinguishes logs that are empty from logs that could not be read."""
-
-    has_lines: bool = False
-    has_warnings: bool = False
-
-    def record(self, response: LogsResponse) -> None:
-        """Print the response's warnings, each of which is about missing lines."""
-        for warning in response.warnings:
-            render.warn(warning)
-        self.has_lines |= bool(response.lines)
-        self.has_warnings |= bool(response.warnings)
-
-    def check(self) -> None:
-        """Raise Unavailable if there were warnings and no lines."""
-        if self.has_warnings and not self.has_lines:
-            raise Unavailable(
-                "no logs could be read",
-                remedy="logs are kept only on the node that ran the task; see swarmpy node ls",
-            )
+    def options(self) -> LogOptions:
+        """A time in the past for --until leaves nothing to follow."""
+        follow = self.follow and not (self.until and time.past_ms(self.until) <= time.now_ms())
+        options = LogOptions(follow=follow, tail=self.tail, container=self.container)
+        options.since_ms = time.past_ms(self.since) if self.since else 0
+        options.stdout = options.stderr = True
+        return options
 
 
 def print_logs_of(
@@ -120,12 +106,8 @@ def print_local_logs(client: SyncClient, target: str, flags: LogFlags, cause: Sw
     """Print the logs of a target's tasks on the local node, or raise `cause`."""
     from swarmpy.cli.output.local_logs import read_local_logs  # noqa: PLC0415  rarely needed
 
-    options = LogOptions(follow=flags.follow, tail=flags.tail, container=flags.container)
-    options.since_ms = time.past_ms(flags.since) if flags.since else 0
-    options.stdout = options.stderr = True
-    names, responses = read_local_logs(client, target, options, cause)
-    names = {} if flags.no_resolve else names
-    _print(responses, lambda line: _origin(line, names, names), flags)
+    names, responses = read_local_logs(client, target, flags.options(), cause)
+    _print([responses], lambda line: _origin(line, names, names), flags, _stream_of)
 
 
 def print_logs(client: SyncClient, source: Service | Task, flags: LogFlags) -> None:
@@ -141,53 +123,76 @@ def print_logs(client: SyncClient, source: Service | Task, flags: LogFlags) -> N
             f"{source.pending_reason or 'it has not been assigned to a node'}",
             remedy=f"for its predecessors: swarmpy service logs {source.service_name}",
         )
+    _print_all(client, [source], flags, _stream_of)
+
+
+def print_merged_logs(client: SyncClient, services: Sequence[Service], flags: LogFlags) -> None:
+    """Print the logs of several services, all on stdout. Raises Unavailable."""
+    _print_all(client, services, flags, lambda _line: sys.stdout)
+
+
+def _print_all(
+    client: SyncClient,
+    sources: Sequence[Service | Task],
+    flags: LogFlags,
+    stream_of: Callable[[LogLine], TextIO],
+) -> None:
     if flags.details:
         render.warn("--details has no effect: nodes store no extra attributes with log lines")
     if flags.no_task_ids and flags.no_resolve:
         render.warn("--no-task-ids has no effect: with --no-resolve, only IDs identify the tasks")
-    since_ms = time.past_ms(flags.since) if flags.since else 0
+    options = flags.options()
     hosts: dict[str, str] = {}
     names: dict[str, str] = {}
-    if not flags.no_resolve:
+    for source in sources:
         tasks, nodes = tasks_and_nodes(
             client, source.service_id if isinstance(source, Task) else source.id
         )
-        hosts = {node.id: node.description.hostname for node in nodes.values()}
-        names = {task.id: task_name(task, hosts) for task in tasks}
-    responses = client.logs(
-        source.id,
-        follow=flags.follow,
-        tail=flags.tail,
-        since_ms=since_ms,
-        container=flags.container,
-    )
+        hosts |= {node.id: node.description.hostname for node in nodes.values()}
+        names |= {task.id: task_name(task, hosts) for task in tasks}
+    streams = [
+        client.logs(
+            source.id,
+            follow=options.follow,
+            tail=options.tail,
+            since_ms=options.since_ms,
+            container=options.container,
+        )
+        for source in sources
+    ]
 
     def origin_of(line: LogLine) -> str:
-        if not flags.no_resolve and line.task_id not in names:
+        if line.task_id not in names:
             _resolve(client, line, names, hosts)
         return _origin(line, names, hosts)
 
-    _print(responses, origin_of, flags)
+    _print(streams, origin_of, flags, stream_of, lambda line: names.get(line.task_id, line.task_id))
 
 
 def _print(
-    responses: Iterable[LogsResponse], origin_of: Callable[[LogLine], str], flags: LogFlags
+    streams: Sequence[Iterable[LogsResponse]],
+    origin_of: Callable[[LogLine], str],
+    flags: LogFlags,
+    stream_of: Callable[[LogLine], TextIO],
+    replica_of: Callable[[LogLine], str] | None = None,
 ) -> None:
     prefixes: dict[tuple[str, str, bool], str] = {}
 
     def prefix_of(line: LogLine) -> str:
         key = (line.task_id, line.container, line.stderr)
         if key not in prefixes:
-            origin = origin_of(line)
+            origin = _origin(line, {}, {}) if flags.no_resolve else origin_of(line)
             color = ORIGIN_COLORS[sum(origin.encode()) % len(ORIGIN_COLORS)]
-            prefixes[key] = render.styled(f"{origin} | ", _stream_of(line), fg=color)
+            prefixes[key] = render.styled(f"{origin} | ", stream_of(line), fg=color)
         return prefixes[key]
 
-    for lines in _in_order(responses, immediate=flags.follow):
+    until_ms = time.past_ms(flags.until) if flags.until else 0
+    for lines in in_order(streams, flags.options(), until_ms, replica_of or origin_of):
         if flags.raw:
             _print_raw(lines, flags)
         else:
-            _print_prefixed(lines, prefix_of, flags)
+            for stream, run in groupby(lines, stream_of):
+                _print_prefixed(run, prefix_of, flags, stream)
 
 
 def _stream_of(line: LogLine) -> TextIO:
@@ -206,15 +211,13 @@ def _print_raw(lines: Iterable[LogLine], flags: LogFlags) -> None:
 
 
 def _print_prefixed(
-    lines: Iterable[LogLine], prefix_of: Callable[[LogLine], str], flags: LogFlags
+    lines: Iterable[LogLine], prefix_of: Callable[[LogLine], str], flags: LogFlags, stream: TextIO
 ) -> None:
-    """Print lines with one write for each run of lines of the same stream."""
-    for stream, run in groupby(lines, _stream_of):
-        text = "".join(
-            f"{prefix_of(line)}{_timestamp(line, flags)}{line.data.decode(errors='replace')}\n"
-            for line in run
-        )
-        write_verbatim(_OVERWRITING.sub("", text), stream)
+    text = "".join(
+        f"{prefix_of(line)}{_timestamp(line, flags)}{line.data.decode(errors='replace')}\n"
+        for line in lines
+    )
+    write_verbatim(_OVERWRITING.sub("", text), stream)
 
 
 def _resolve(
@@ -232,17 +235,3 @@ def _origin(line: LogLine, names: Mapping[str, str], hosts: Mapping[str, str]) -
     name = names.get(line.task_id, line.task_id)
     origin = name if "@" in name else f"{name}@{hosts.get(line.node_id, line.node_id)}"
     return f"{origin} {line.container}" if line.container else origin
-
-
-def _in_order(responses: Iterable[LogsResponse], *, immediate: bool) -> Iterator[list[LogLine]]:
-    """Yield batches of lines, each sorted by time."""
-    buffered: list[LogLine] = []
-    outcome = LogOutcome()
-    for response in responses:
-        outcome.record(response)
-        buffered.extend(response.lines)
-        if immediate or len(buffered) >= SORT_BUFFER_LINES:
-            yield sorted(buffered, key=lambda line: line.at_ms)
-            buffered.clear()
-    yield sorted(buffered, key=lambda line: line.at_ms)
-    outcome.check()

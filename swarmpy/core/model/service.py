@@ -26,12 +26,13 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
+    CronJob,
     DependencyStatus,
     JobStatus,
     Service,
     Task,
 )
-from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, ServiceSpec
 from swarmpy.pb.types_pb2 import (
     RESTART_CONDITION_ANY,
     TASK_STATE_COMPLETE,
@@ -320,6 +321,14 @@ def update_pause_reason(service: Service) -> str:
 def active_runs(runs: Iterable[Service]) -> list[Service]:
     """Return the runs that have not finished and are not being removed."""
     return [run for run in runs if not run.removing and not is_job_finished(run)]
+
+
+def forbidden_overlap(cron_job: CronJob, runs: Iterable[Service]) -> str:
+    """Describe the active run that another run must not overlap, or return ""."""
+    is_forbidden = cron_job.spec.concurrency_policy == CONCURRENCY_POLICY_FORBID
+    active = active_runs(runs) if is_forbidden else []
+    names = ", ".join(run.spec.name for run in active)
+    return names and f"{cron_job.spec.name} has concurrency: forbid, and {names} is still running"
 
 
 _EPSILON = 1e-9

@@ -14,7 +14,7 @@ A volume is only removed on request, or if its retention policy says so:
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import (
@@ -40,10 +40,10 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.standby import standby_holder_ids
-from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot
+from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot, ran_ms
 from swarmpy.core.model.volumes import is_slot_volume
 from swarmpy.core.orchestrator.previous_version import previous_task
-from swarmpy.core.orchestrator.restart import history_needed
+from swarmpy.core.orchestrator.restart import count_failure, history_needed
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.stack.objects import StackObject
 from swarmpy.core.status.fallback import last_started
@@ -231,4 +231,16 @@ def _excess_history(slot: Slot, history: int) -> list[Task]:
     ]
     policy = slot.tasks[-1].spec.restart
     keep = max(history, history_needed(policy))
-    return ended[: max(0, len(ended) - keep)]
+    excess = ended[: max(0, len(ended) - keep)]
+    origin = _crash_loop_origin(ended) if excess and any(map(has_failed, ended[-keep:])) else ()
+    return [task for task in excess if task not in origin]
+
+
+def _crash_loop_origin(ended: Sequence[Task]) -> Sequence[Task]:
+    """Return the crash that began the latest crash loop and the run before it, for their logs."""
+    for index in reversed(range(len(ended) - 1)):
+        task = ended[index]
+        if has_failed(task) and count_failure(task.previous.failures, ran_ms(task)) == 1:
+            is_loop = ended[index + 1].previous.failures > 0
+            return ended[max(0, index - 1) : index + 1] if is_loop else ()
+    return ()

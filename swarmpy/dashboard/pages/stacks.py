@@ -107,7 +107,7 @@ async def stack(ctx: ViewContext) -> Json:
 
 def _removal(stack: Stack, *, with_namespace: bool) -> Offer:
     effect = "Its services stop, and its configs, secrets, routes and history are deleted. " + (
-        "So is its namespace, with the members and role bindings."
+        "So is its namespace, with all that is in it, unless it has members."
         if with_namespace
         else "Its namespace stays, with the members and what they created outside the file."
     )

@@ -7,7 +7,7 @@ from copy import deepcopy
 from dataclasses import replace
 
 from swarmpy.core.container.images import cron_digests
-from swarmpy.core.model.service import active_runs
+from swarmpy.core.model.service import active_runs, forbidden_overlap
 from swarmpy.core.orchestrator.cron import new_run, next_ms
 from swarmpy.core.stack.images import digest_change
 from swarmpy.core.stack.plan import StackPlan
@@ -33,6 +33,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import CronJob, Service
 from swarmpy.pb.specs_pb2 import CronJobSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -86,6 +87,9 @@ class CronJobs:
 
         def decide(tx: Transaction) -> None:
             cron_job = _resolve_active(tx.view, request.cron_job)
+            runs = tx.view.services.by("cron_job_id", cron_job.id)
+            if overlap := forbidden_overlap(cron_job, runs):
+                warn(f"{overlap}; both run at once")
             run = new_run(cron_job, name=run_id[:8])
             run.id = run_id
             tx.services.create(run)

@@ -184,6 +184,9 @@ def test_rollout_exec_cp_and_port_forward_work_on_a_deployment(
     kubectl("cp", str(tmp_path / "notes.txt"), f"{pod}:/tmp/notes.txt")
     kubectl("cp", f"{pod}:/tmp/notes.txt", str(tmp_path / "back.txt"))
     assert (tmp_path / "back.txt").read_text() == "kept"
+    for number, name in enumerate(["default_web", "deployment/web"]):
+        kubectl("cp", f"{name}:/tmp/notes.txt", str(tmp_path / f"{number}.txt"))
+        assert (tmp_path / f"{number}.txt").read_text() == "kept"
     forwarding = kubectl.start("port-forward", "deploy/web", "18080:80")
     assert forwarding.stdout is not None
     assert forwarding.stdout.readline().startswith("Forwarding from 127.0.0.1:18080")

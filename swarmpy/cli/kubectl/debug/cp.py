@@ -10,17 +10,22 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.flags.stack import has_project, stack_or_project
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption
 from swarmpy.cli.kubectl.objects import find_pods
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render
-from swarmpy.errors import InvalidInput, TaskRefused
+from swarmpy.cli.task_lookup import find_native, pick_task
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, TaskRefused
 from swarmpy.kubernetes.encode.selectors import Selection
+from swarmpy.pb.objects_pb2 import Service
 
 app = verb()
 
 BYTES_MAX = 256 << 20
 """Size limit of one copy, because the archive is held in memory."""
+WORKLOAD_PREFIXES = ("deployment/", "statefulset/", "daemonset/")
+"""These begin TYPE/NAME. Any other name with a slash is NAMESPACE/POD."""
 ContainerOption = Annotated[
     str, typer.Option("--container", "-c", help="Container name. Default: the first container.")
 ]
@@ -35,23 +40,36 @@ def cp(
 ) -> None:
     """Copy files and directories to or from a container.
 
-    Examples: cp notes.txt web-0:/tmp/notes.txt; cp web-0:/var/log ./log
+    Name a service, a task or a pod: cp notes.txt shop_web:/tmp; cp web-0:/var/log ./log
     """
     remote_source, remote_target = _parse_remote_path(source), _parse_remote_path(target)
     if (remote_source is None) == (remote_target is None):
         raise InvalidInput(
             "exactly one of SOURCE and TARGET must be in a container",
-            remedy="write it as POD:/PATH",
+            remedy="write it as SERVICE:PATH or POD:PATH",
         )
     pod, path = remote_source or remote_target or ("", "")
-    if "/" in pod:
+    if "/" in pod and not pod.startswith(WORKLOAD_PREFIXES):
         namespace, _, pod = pod.partition("/")
     with SyncClient.connect() as client:
-        task_id = find_pods(client, pod, Selection(namespace))[0]["metadata"]["uid"]
+        task_id = _find_task(client, pod, namespace)
         if remote_source:
             _download(client, task_id, container, path, Path(target))
         else:
             _upload(client, task_id, container, Path(source), path)
+
+
+def _find_task(client: SyncClient, name: str, namespace: str) -> str:
+    """Return the id of a pod's task, or else of a service's."""
+    try:
+        return str(find_pods(client, name, Selection(namespace))[0]["metadata"]["uid"])
+    except (NotFound, PermissionDenied):
+        found = find_native(client, name)
+        if found is None and has_project():
+            found = find_native(client, f"{stack_or_project(None)}_{name}")
+        if found is None:
+            raise
+        return pick_task(client, found).id if isinstance(found, Service) else found.id
 
 
 def _parse_remote_path(text: str) -> tuple[str, str] | None:

@@ -16,7 +16,8 @@ from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE, NamespaceOption, Select
 from swarmpy.cli.kubectl.objects import find_pods
 from swarmpy.cli.kubectl.verb import Verb, verb
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.logs import ALL, LogFlags, LogOutcome, print_local_logs, print_logs
+from swarmpy.cli.output.log_order import LogOutcome
+from swarmpy.cli.output.logs import ALL, LogFlags, print_local_logs, print_logs
 from swarmpy.cli.task_lookup import find_native
 from swarmpy.errors import InvalidInput, NoLeader, NotFound, WrongState
 from swarmpy.kubernetes.encode.cluster import Object
