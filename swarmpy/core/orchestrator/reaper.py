@@ -43,7 +43,7 @@ from swarmpy.core.model.standby import standby_holder_ids
 from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot, ran_ms
 from swarmpy.core.model.volumes import is_slot_volume
 from swarmpy.core.orchestrator.previous_version import previous_task
-from swarmpy.core.orchestrator.restart import count_failure, history_needed
+from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS, history_needed
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.stack.objects import StackObject
 from swarmpy.core.status.fallback import last_started
@@ -238,9 +238,7 @@ def _excess_history(slot: Slot, history: int) -> list[Task]:
 
 def _crash_loop_origin(ended: Sequence[Task]) -> Sequence[Task]:
     """Return the crash that began the latest crash loop and the run before it, for their logs."""
-    for index in reversed(range(len(ended) - 1)):
-        task = ended[index]
-        if has_failed(task) and count_failure(task.previous.failures, ran_ms(task)) == 1:
-            is_loop = ended[index + 1].previous.failures > 0
-            return ended[max(0, index - 1) : index + 1] if is_loop else ()
-    return ()
+    stable = (index for index, task in enumerate(ended) if ran_ms(task) >= BACKOFF_RESET_MS)
+    since = range(max(stable, default=0), len(ended))
+    first = next((index for index in since if has_failed(ended[index])), None)
+    return () if first is None else ended[max(0, first - 1) : first + 1]

@@ -82,7 +82,7 @@ def test_each_slot_keeps_its_newest_ended_tasks(
     for row in rows:
         row.spec.restart.CopyFrom(policy)
     deleted = [a.task_id for a in pick(reap("s1", service(), rows, NODES, history), DeleteTask)]
-    assert deleted == [f"t{i:02}" for i in range(30 - kept)]
+    assert deleted == [f"t{i:02}" for i in range(1, 30 - kept)]  # t00 began the crash loop
 
 
 def test_a_removed_service_is_deleted_after_its_last_task() -> None:
