@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 from swarmpy.core.auth.rbac import USE, USER_PREFIX
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.container.template import STACK_LABEL
+from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import NO_STACK
@@ -26,6 +27,7 @@ from swarmpy.core.network.kubernetes_service import POD_NETWORK, SHARED_NETWORKS
 from swarmpy.core.network.reserved_ports import port_claims
 from swarmpy.core.routes.dns_challenge import base_name, dns_domain_of, is_wildcard
 from swarmpy.core.routes.host_claims import ANY_HOST, patterns_of
+from swarmpy.core.scheduler.constraint import matches
 from swarmpy.manager.auth.scope import VARIABLE, Requirement, Scope
 from swarmpy.manager.auth.users import user_named
 from swarmpy.manager.queries.selectors import cluster_settings
@@ -465,13 +467,25 @@ def _names_on(scope: Scope, networks: list[Network]) -> set[str]:
 
 @rule("EndpointSpec", "PortConfig.protocol PortConfig.published PortConfig.mode PortConfig.address")
 def _service_ports(scope: Scope, endpoint: EndpointSpec) -> Requirements:
-    """A loopback port needs no permission here, because it never displaces another port."""
     for port in endpoint.ports:
         is_host_port = port.mode == PUBLISH_MODE_HOST
         if port.address and not is_host_port:
             yield _external_address(scope, port.address)
         else:
             yield from _published(scope, port.protocol, port.published, is_host_port=is_host_port)
+
+
+@rule("ServiceSpec", "PortConfig.published")
+def _loopback_ports(scope: Scope, spec: ServiceSpec) -> Requirements:
+    """Its container would get the other namespace's clients as soon as that one's task is gone."""
+    for port in spec.endpoint.loopback_ports:
+        yield from _published(scope, port.protocol, port.published, only_on=_node_ids(scope, spec))
+
+
+def _node_ids(scope: Scope, spec: ServiceSpec) -> set[str]:
+    """Return the nodes that a service's constraints allow, or all if it has none yet."""
+    nodes, rules = scope.cluster.view.nodes, all_constraints(spec.task)
+    return {node.id for node in nodes if matches(rules, node)} or set(nodes.by_id())
 
 
 @rule(
@@ -504,7 +518,14 @@ def _external_address(scope: Scope, address: str) -> Requirement:
     return Requirement(reason, USE, "externaladdresses", scope.namespace, address)
 
 
-def _published(scope: Scope, protocol: Any, number: int, *, is_host_port: bool) -> Requirements:
+def _published(
+    scope: Scope,
+    protocol: Any,
+    number: int,
+    *,
+    is_host_port: bool = False,
+    only_on: Iterable[str] = (),
+) -> Requirements:
     """Several services may use the same host port: the scheduler puts them on different nodes."""
     if not number:
         return
@@ -518,7 +539,8 @@ def _published(scope: Scope, protocol: Any, number: int, *, is_host_port: bool) 
                 holders.append(namespace)
     for namespace, service in scope.foreign("services"):
         loopback = (*service.spec.endpoint.loopback_ports, *service.loopback_ports)
-        if any((port.protocol, port.published) == (protocol, number) for port in loopback):
+        is_same = any((port.protocol, port.published) == (protocol, number) for port in loopback)
+        if is_same and not (only_on and _node_ids(scope, service.spec).isdisjoint(only_on)):
             holders.append(namespace)
     if holders:
         reason = f"port {port_name(protocol, number)} is in use by namespace {min(holders)!r}"

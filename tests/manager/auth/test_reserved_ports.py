@@ -106,4 +106,26 @@ async def test_an_account_cannot_displace_the_loopback_port_of_another_namespace
     await swarm.admin.create_service(on_loopback(5432, name="db"))
     with pytest.raises(PermissionDenied, match="5432/tcp is in use by namespace"):
         await swarm.ed.apply_objects(publishing(5432))
-    assert (await swarm.ed.apply_objects(stack(services=[on_loopback(5432)]))).changes
+    with pytest.raises(PermissionDenied, match="5432/tcp is in use by namespace"):
+        await swarm.ed.apply_objects(stack(services=[on_loopback(5432)]))
+
+
+async def test_namespaces_share_a_loopback_port_only_on_different_nodes(swarm):
+    def on(node, name="a_x"):
+        spec = on_loopback(5432, name=name)
+        spec.task.placement.constraints.append(f"node.id == {node}")
+        return spec
+
+    await swarm.admin.create_service(on("m2", "db"))
+    assert (await swarm.ed.apply_objects(stack(services=[on("w1")]))).changes
+    for node in ("m2", "future"):
+        with pytest.raises(PermissionDenied, match="5432/tcp is in use by namespace"):
+            await swarm.ed.apply_objects(stack(services=[on(node)]))
+
+
+async def test_a_loopback_port_that_two_namespaces_already_have_can_be_kept(swarm):
+    spec = on_loopback(5432)
+    await swarm.ed.apply_objects(stack(services=[spec]))
+    await swarm.admin.create_service(on_loopback(5432, name="db"))
+    spec.task.containers[0].image = "demo:2"
+    assert (await swarm.ed.apply_objects(stack(services=[spec]))).changes[0].action == "updated"
