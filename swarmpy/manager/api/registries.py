@@ -8,10 +8,15 @@ from __future__ import annotations
 
 import asyncio
 
-from swarmpy.core.container.images import registry_name
+from swarmpy.core.container.images import registry_name, registry_of
+from swarmpy.core.model.pod import all_containers
 from swarmpy.core.validation.access import validate_login
 from swarmpy.errors import NotFound, Unavailable
+from swarmpy.manager.api.lookup import caller_may
+from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.storage.users import all_workloads
+from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import (
     ListRegistriesRequest,
     ListRegistriesResponse,
@@ -22,6 +27,7 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.objects_pb2 import RegistryCredential
 from swarmpy.rpc import call_warnings
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 VERIFY_TIMEOUT_S = 10.0
 
@@ -58,6 +64,7 @@ class Registries:
                     )
                 )
                 return new_id
+            _warn_of_replacement(tx.view, existing[0], request)
             with tx.registry_credentials.edit(existing[0].id) as row:
                 row.username, row.password = request.username, request.password
             return existing[0].id
@@ -96,6 +103,24 @@ class Registries:
 
         await self._ctx.write(decide)
         return LogoutRegistryResponse()
+
+
+def _warn_of_replacement(view: View, old: RegistryCredential, new: LoginRegistryRequest) -> None:
+    """Name the workloads that use a login. A new token for the images of one project is routine."""
+    names, projects, namespaces = set[str](), set[str](), Namespaces(view)
+    for row in all_workloads(view):
+        images = (one.image for one in all_containers(row.spec.task))
+        if used := {one.rpartition("/")[0] for one in images if registry_of(one) == old.registry}:
+            projects |= used
+            namespace = namespaces.of_object(row)
+            question = AccessQuestion(verb="list", resource="deployments", namespace=namespace)
+            names.add(row.spec.name if caller_may(view, question) else "other services")
+    is_routine = old.password == new.password or len(projects) == 1
+    if names and not (is_routine and old.username == new.username):
+        call_warnings.warn(
+            f"this replaces the login of {old.username} for {old.registry}, which the whole swarm "
+            f"shares; the new one must allow the images of {', '.join(sorted(names))}"
+        )
 
 
 def without_password(row: RegistryCredential) -> RegistryCredential:

@@ -19,7 +19,7 @@ from swarmpy.pb.control_pb2 import (
     LogoutRegistryRequest,
     WatchRequest,
 )
-from swarmpy.pb.objects_pb2 import RegistryCredential
+from swarmpy.pb.objects_pb2 import RegistryCredential, Service
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_RUNNING, TaskState
 from swarmpy.rpc import call_warnings
 from swarmpy.testing import builders
@@ -116,3 +116,31 @@ async def test_a_refused_login_changes_nothing_and_an_unverified_one_warns() -> 
     stored = {row.registry: row.password for row in ctx.store.view.registry_credentials}
     assert stored == {"r.example": CANARY, "down.example": b"any", "s.example": b"x"}
     assert warnings == ["the login for down.example was not verified: connection refused"]
+
+
+@pytest.mark.parametrize(
+    ("projects", "username", "password", "named"),
+    [
+        (["red"], "blue", b"other", "red_web"),
+        (["red", "blue"], "me", b"other", "blue_web, red_web"),
+        (["red"], "me", b"renewed", ""),
+        (["red", "blue"], "me", CANARY, ""),
+        ([], "blue", b"other", ""),
+    ],
+)
+async def test_replacing_a_login_names_the_services_that_use_it(
+    projects: list[str], username: str, password: bytes, named: str
+) -> None:
+    ctx, warnings = await leader_context(), list[str]()
+    await login(ctx, "r.example")
+    images = {f"{one}_web": f"r.example/{one}/app:1" for one in projects} | {"db": "postgres"}
+    async with ctx.store.update() as tx:
+        for name, image in images.items():
+            spec = builders.service_spec(name, task=builders.task_spec(image))
+            tx.services.create(Service(id=name, spec=spec))
+    request = LoginRegistryRequest(
+        registry="r.example/blue", username=username, password=password, skip_verify=True
+    )
+    with call_warnings.handled_by(warnings.append):
+        await Registries(ctx).login_registry(request)
+    assert [text.partition("images of ")[2] for text in warnings] == ([named] if named else [])
