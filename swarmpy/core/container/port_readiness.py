@@ -6,8 +6,8 @@ The wait for a port has a limit. A task that reaches it gets traffic and a warni
 if it is a new version, its predecessor did listen, and it is healthy or listens elsewhere. A task
 does not wait if its predecessor did not listen either, or if its sockets cannot be read.
 
-A service that only other services call names no port. If one of them depends on it, its tasks wait
-for a port that their predecessor had. That is a guess, so it never fails a task or warns.
+A service that only other services call names no port. If it has a network or a dependent, its
+tasks wait for a port that their predecessor had. That is a guess, so it never fails or warns.
 """
 
 from __future__ import annotations
@@ -132,7 +132,8 @@ def _check_learned(
     if is_starting and is_missing and waited_ms < _limit_ms(previous, has_started=False):
         return _wait(waited_ms)
     nothing = Listening(spec_version=task.spec_version) if is_starting else None
-    return None if ports else PortCheck(listening=nothing, next_s=LATE_POLL_S)
+    next_s = LATE_POLL_S if waited_ms < MAX_LIMIT_MS else None  # a worker never listens
+    return None if ports else PortCheck(listening=nothing, next_s=next_s)
 
 
 def _limit_ms(previous: Listening, *, has_started: bool) -> int:

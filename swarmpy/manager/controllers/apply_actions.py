@@ -379,7 +379,9 @@ def _name_data(tx: Transaction, task: Task) -> None:
 def _set_awaited_ports(tx: Transaction, task: Task, known: dict[str, Listening | None]) -> None:
     """`known` caches `last_listening` by service id."""
     ports = awaited_ports(task)
-    is_called = not ports and bool(tx.view.services.among("depends_on", [task.service_name]))
+    is_called = not ports and bool(
+        task.spec.networks or tx.view.services.among("depends_on", [task.service_name])
+    )
     service = tx.view.services.find(task.service_id) if ports or is_called else None
     if service is None or is_job(service) or is_one_off(service) or task.spec.HasField("pod"):
         return
