@@ -40,6 +40,7 @@ from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Node, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 
+OUTSIDE_CAUSE = " (the cause may be outside the swarm, such as a database or a firewall)"
 CONFIRM_MS = 30_000
 """How long a crash loop must last. It covers the detection of a failed node."""
 CONFIRM_AT_START_MS = 120_000
@@ -136,9 +137,10 @@ class Probation:
         if self._due_ms > self._now_ms:
             return ""
         last, verb = self.crashes[-1], "keeps crashing, last" if self.crashes[1:] else "crashed"
+        had_worked = self._verdict.outcome == REVISION_OUTCOME_SUCCEEDED
         return (
             f"{task_name(last)} {verb} after {round(ran_ms(last) / 1000)} s: "
-            f"{termination_reason(last)}"
+            f"{termination_reason(last)}{OUTSIDE_CAUSE if had_worked else ''}"
         )
 
     @property
