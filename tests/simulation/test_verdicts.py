@@ -174,6 +174,7 @@ async def test_a_late_crash_loop_gets_the_failure_action(
     assert await history(client) == ["succeeded", "failed"]
     assert (await verdicts(client))[:2] == ["succeeded", "failed"]
     assert (set(serving(swarm)), problems(swarm)) == ({image}, [problem])
+    assert "keeps crashing" in (await client.stack_revisions("shop"))[1].outcome_message
 
 
 @simulated
@@ -221,6 +222,9 @@ async def test_a_version_that_no_longer_starts_is_rolled_back_late(client, swarm
     assert (await history(client))[1] == "succeeded"
     await swarm.run_for(50)
     assert ((await history(client))[1], serving(swarm)) == ("failed", ["web:1"])
+    message = (await client.stack_revisions("shop"))[1].outcome_message
+    assert "the cause may be outside the swarm" in message
+    assert "stack rollback also undoes" in message
 
 
 async def assert_not_blamed(client, swarm, for_s=100):

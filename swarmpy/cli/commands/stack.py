@@ -7,7 +7,7 @@ error, so that scripts can distinguish the three.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -43,8 +43,9 @@ from swarmpy.cli.output.services import show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.volumes import listed_volumes, report_removed, warn_if_renamed
+from swarmpy.core.model.service import dependency_wait, runs_to_completion, update_pause_reason
 from swarmpy.core.stack.masking import mask_revisions
-from swarmpy.errors import InvalidInput, NotFound, SwarmPyError
+from swarmpy.errors import CannotBePlaced, InvalidInput, NotFound, SwarmPyError, Unhealthy
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -217,7 +218,28 @@ def deploy(
         note_deferred(response.changes)
         for note in (*response.volume_notes, *response.bind_notes):
             render.note(note)
-        wait(client, response, flags)
+        try:
+            wait(client, response, flags)
+        except (Unhealthy, CannotBePlaced):
+            with suppress(SwarmPyError):
+                _warn_of_kept_versions(client, response)
+            raise
+
+
+def _warn_of_kept_versions(client: SyncClient, response: DeployStackResponse) -> None:
+    """Name the services whose update the failure of a deployment has neither ended nor undone."""
+    updated = {x.name for x in response.changes if (x.kind, x.action) == ("service", "updated")}
+    versions = {row.id: row.spec_version for row in response.services if row.spec.name in updated}
+    if names := sorted(
+        row.spec.name
+        for row in client.stack(response.stack.name).services
+        if row.spec_version == versions.get(row.id) and not update_pause_reason(row)
+        if not (dependency_wait(row) or runs_to_completion(row))
+    ):
+        render.warn(
+            f"the deployment has failed, but these services keep their new version: "
+            f"{', '.join(names)}; to undo it: swarmpy stack rollback {response.stack.name}"
+        )
 
 
 _COLUMNS: Columns[StackSummary] = {

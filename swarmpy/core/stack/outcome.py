@@ -64,7 +64,10 @@ def revocation(revision: StackRevision, verdicts: Verdicts) -> Assessment | None
     if revision.outcome == REVISION_OUTCOME_SUCCEEDED:
         for key in sorted(revision.spec_versions.items()):
             verdict = verdicts.get(key, Revision()).verdict
-            if verdict.has_crash_loop or verdict.outcome == REVISION_OUTCOME_SUPERSEDED:
+            if verdict.has_crash_loop:
+                remedy = "swarmpy stack rollback also undoes the revision's other changes"
+                return Assessment(verdict.outcome, f"{verdict.message}; {remedy}")
+            if verdict.outcome == REVISION_OUTCOME_SUPERSEDED:
                 return Assessment(verdict.outcome, verdict.message)
     return None
 

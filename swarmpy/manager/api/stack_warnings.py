@@ -127,6 +127,17 @@ def broken_calls(view: View, planned: StackPlan) -> Iterator[str]:
         )
 
 
+def immediate_removals(planned: StackPlan) -> Iterator[str]:
+    """Name the workloads that a deployment removes although it can still fail."""
+    removed = (one for one in planned.changes if one.action == "removed" and not one.deferred)
+    names = [one.name for one in removed if one.kind in {"service", "cron job"}]
+    if names and (planned.create_services or planned.update_services):
+        yield (
+            f"{', '.join(names[:NAMES_PER_WARNING])}: removed at once, also if this deployment "
+            "fails; swarmpy stack rollback undoes that"
+        )
+
+
 def encrypted_values(request: DeployStackRequest) -> Iterator[str]:
     """Warn of ciphertext from a client that is too old to decrypt it."""
     if request.refuse_emptied_secrets:

@@ -30,6 +30,7 @@ from swarmpy.manager.api.stack_warnings import (
     check_migrations,
     check_secrets,
     encrypted_values,
+    immediate_removals,
     missing_fallbacks,
     shared_hosts,
     warn_of_removed_workloads,
@@ -265,6 +266,7 @@ def _apply(
     return planned, [
         *warnings,
         *broken_calls(view, planned),
+        *(() if request.remove_now else immediate_removals(planned)),
         *missing_fallbacks(view, spec, planned),
     ]
 
