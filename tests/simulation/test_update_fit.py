@@ -208,6 +208,8 @@ def test_a_volume_moves_to_a_node_with_room_unless_it_is_pinned(volume):
         old = site.serving()
         filler = app(1, "api", on=next(iter(old.values())), cpus=3)
         await site.deploy(app(1, data=True), filler, **volume)
+        plan = await site.deploy(app(2, data=True, cpus=3), filler, dry_run=True, **volume)
+        assert ("its volume moves there" in plan.forecasts[0].reason) == (not volume)
         await site.deploy(app(2, data=True, cpus=3), filler, wait_s=20, **volume)
         assert site.rollout().state == (PAUSED if volume else COMPLETED)
         [node] = site.serving().values()

@@ -18,7 +18,7 @@ from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import desired_replicas, desired_slots, is_skipped, mode_of
 from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
-from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, volume_uses
+from swarmpy.core.model.volumes import VolumeAffinity, VolumeLookup, follows_tasks, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.core.orchestrator.task_factory import is_current, near_data_of, new_task
@@ -78,6 +78,9 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
                 reasons[task_id] = reason
     for task in created:
         task.node_id = node_ids.get(task.id, "")
+        rows = [use.volume for use in volume_uses(task, cluster.find_volume) if use.node_id]
+        if task.id in reasons and rows and all(row and follows_tasks(row) for row in rows):
+            reasons[task.id] += "; if another node has room, its volume moves there"
         if task.loopback_ports:
             stamp_claims(task, own.get(task.service_id, ()), cluster.now_ms)
     notes = loopback_notes(created, staying, services, cluster.nodes, cluster.ports, cluster.now_ms)
