@@ -62,6 +62,7 @@ class FakeVolumeSnapshots:
         """A change takes this long before and after its effect, so a crash can precede either."""
         self.on_change: Callable[[str, bool], None] = lambda _method, _is_done: None
         """Called before and after each change, with the name of the method. It may raise."""
+        self._is_on_btrfs_host = False
         self._runtime = runtime
         self._check_available = check_available
         self._clock = clock
@@ -126,6 +127,8 @@ class FakeVolumeSnapshots:
             limit = self.capacity_bytes
             total = (stated_bytes or DEFAULT_POOL_BYTES) if limit is None else limit
             space = self._runtime.space
+            if self._is_on_btrfs_host:
+                return PoolUsage(total_bytes=space.total_bytes, free_bytes=space.free_bytes)
             room = host_room_bytes(space.free_bytes, space.total_bytes) if limit is None else 0
             if volume.standby.pool_limit_bytes and not stated_bytes:
                 room = max(0, min(room, volume.standby.pool_limit_bytes - total))

@@ -52,6 +52,14 @@ def growth_limits(volumes: Iterable[Volume], claims: Claims, free_bytes: int) ->
     }
 
 
+def is_unlimited(volume: Volume) -> bool:
+    """Return whether a pool ignores its size or quota. Only a node of 0.4 limits a pool file."""
+    status = volume.standby
+    limit_bytes = volume.spec.standby.pool_bytes or status.pool_limit_bytes
+    pools = (status.source_pool, status.standby_pool) if limit_bytes else ()
+    return any(not x.file_bytes and (x.can_grow or x.total_bytes > limit_bytes) for x in pools)
+
+
 def _pools_bytes(volume: Volume) -> int:
     """The standby must hold what the source holds, so the larger pool counts twice."""
     status = volume.standby
