@@ -28,6 +28,7 @@ from swarmpy.core.storage.protection import (
     quorum_obstacle,
     unprotected,
 )
+from swarmpy.core.storage.standby.quota import is_unlimited
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.health.certificates import certificate_states, expiry_problems
@@ -153,6 +154,14 @@ class _Summary:
         visible = (row for row in all_workloads(view) if self._may_read_workload(row))
         names = unprotected(visible, volume_finder(view))
         for row in view.volumes:
+            if is_unlimited(row) and self._may_read("persistentvolumeclaims", row):
+                yield HealthProblem(
+                    reason="PoolUnlimited", kind="volume", id=row.id, name=row.spec.name,
+                    namespace=namespace_of(view, row),
+                    cause=f"no quota or pool_size limits volume {row.spec.name}, because its pool "
+                    "is on a host's own btrfs file system or on a node before 0.4",
+                    remedy="watch the free space of its hosts",
+                )  # fmt: skip
             is_anonymous = kind_of(row) == ANONYMOUS and not row.anonymous.superseded
             sources = [nodes[key] for key in row.node_ids if row.standby.node_id and key in nodes]
             obstacle = quorum_obstacle(sources, nodes.values()) if sources else None

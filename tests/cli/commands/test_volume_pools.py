@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from swarmpy.core.status.standby import standby_problems
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUCCEEDED
+from swarmpy.core.storage.standby.quota import is_unlimited
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUCCEEDED, Volume
 from swarmpy.pb.standby_pb2 import VOLUME_STORAGE_DIRECTORY, VOLUME_STORAGE_SUBVOLUME
 
 STANDBY = "standby: {every: 5s}"
@@ -116,3 +117,28 @@ def test_only_an_orphaned_pool_is_removed_and_only_on_request(run, deploy, swarm
     assert "has no pool" in run("volume", "pools", "--remove", "../x", "--node", "w1").stderr
     assert run("volume", "pools", "--remove", "gone.1", "--node", "w1").exit_code == 0
     assert run("volume", "pools", "--node", "w1", "-q").stdout.split() == [used]
+
+
+@pytest.mark.parametrize(
+    ("pool", "limit", "expected"),
+    [
+        ({"total_bytes": 100}, {"pool_limit_bytes": 10}, True),
+        ({"total_bytes": 5, "can_grow": True}, {"pool_limit_bytes": 10}, True),
+        ({"total_bytes": 5, "can_grow": True, "file_bytes": 5}, {"pool_limit_bytes": 10}, False),
+        ({"total_bytes": 100}, {}, False),
+        ({}, {"pool_limit_bytes": 10}, False),
+    ],
+    ids=["btrfs host", "node of 0.3", "pool file", "no quota", "no pool yet"],
+)
+def test_only_a_pool_file_obeys_a_quota(pool, limit, expected):
+    assert is_unlimited(Volume(standby={"source_pool": pool, **limit})) == expected
+
+
+def test_status_notes_a_pool_that_nothing_limits(run, deploy, swarm):
+    deploy("standby: {every: 5s, pool_size: 1GiB}")
+    swarm.run_for(20)
+    assert "no quota or pool_size limits" not in run("status").stdout
+    for pools in pools_of(swarm):
+        pools._is_on_btrfs_host = True
+    swarm.run_for(60)
+    assert "note: no quota or pool_size limits volume shop_data" in run("status").stdout
