@@ -24,6 +24,7 @@ from swarmpy.manager.kubernetes.native_changes import reflect_native_changes
 from swarmpy.manager.kubernetes.native_review import NativeReview
 from swarmpy.manager.kubernetes.webhooks import has_admission_webhooks
 from swarmpy.manager.notifications.sender import ProcessSender
+from swarmpy.manager.service_warnings import warn_of_service_changes
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.manager.version_gate import VersionGate
 from swarmpy.manager.write_size import check_write_size
@@ -191,6 +192,7 @@ class ManagerContext:
         result = admit(tx, decide, self.kubernetes)
         self.store.check(tx)
         warn_of_ignored_fields(tx, self.store.view.nodes)
+        warn_of_service_changes(tx)
         check_write_size(tx.view, tx, len(tx.entry("dry run", self.now_ms)))
         if self.kubernetes is not None and has_admission_webhooks(tx.view):
             review = NativeReview(self.kubernetes, dry_run=True)
@@ -218,6 +220,7 @@ class ManagerContext:
             self.require_leader()
             result = admit(tx, decide, self.kubernetes)
             warn_of_ignored_fields(tx, self.store.view.nodes)
+            warn_of_service_changes(tx)
             if review is not None:
                 review.check(tx, reflect_native_changes(review.backend, tx))
             self.store.check(tx)

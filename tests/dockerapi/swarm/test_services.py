@@ -206,7 +206,7 @@ async def test_volume_drivers_are_declared_only_with_their_service(docker, api):
 
     await docker.create(mounting("web", "data", ":/a"))
     assert (await docker("POST", "/services/create", mounting("web", "other", ":/a")))[0] == 409
-    [warning] = (await docker.create(mounting("second", "data", ":/b")))["Warnings"]
+    warning = (await docker.create(mounting("second", "data", ":/b")))["Warnings"][0]
     assert "exists with other settings" in warning
     await api.swarm.run_for(5)
     volumes = [(row.spec.name, dict(row.spec.options)) for row in api.store.view.volumes]
@@ -333,3 +333,20 @@ async def test_only_a_service_with_networks_needs_a_read_before_it_is_created(do
             await docker.create(service(name, task={"Networks": networks}))
         assert bool(lines["Watch.watch"]) == bool(networks)
     assert (await docker.spec("attached"))["TaskTemplate"]["Networks"] == [{"Target": network.id}]
+
+
+@simulated
+async def test_data_that_does_not_bind_its_tasks_is_announced(docker, api):
+    mounts = [
+        {"Type": "volume", "Source": "data", "Target": "/data", "VolumeOptions": {}},
+        {"Type": "bind", "Source": "/srv/db", "Target": "/db"},
+        {"Type": "bind", "Source": "/srv/conf", "Target": "/conf", "ReadOnly": True},
+    ]
+    created = await docker.create(service(container={"Mounts": mounts}, Labels=SHOP))
+    assert "each node has a separate copy of data, /srv/db, so" in created["Warnings"][0]
+    assert await docker.update("web") == (200, {"Warnings": None})
+    _, body = await docker.update("web", lambda spec: container_of(spec).update(Image="hello:2"))
+    assert body["Warnings"] == created["Warnings"]
+    pinned = {"Placement": {"Constraints": ["node.hostname == m1"]}}
+    _, body = await docker.update("web", lambda spec: spec["TaskTemplate"].update(pinned))
+    assert body["Warnings"] is None

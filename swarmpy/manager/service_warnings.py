@@ -1,0 +1,79 @@
+"""Warns when a change to one service risks its data or its requests, whichever client makes it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, has_capability
+from swarmpy.core.model.service import is_job, runs_to_completion
+from swarmpy.core.model.task import is_serving
+from swarmpy.core.model.volumes import is_per_node, path_key
+from swarmpy.core.network.hold import hold_time_s
+from swarmpy.core.scheduler.constraint import matches
+from swarmpy.core.storage.model import Location, data_of
+from swarmpy.core.storage.volumes.binding import concurrency
+from swarmpy.core.update.strategies import starts_first
+from swarmpy.manager.auth.admission import RPC
+from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
+from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST
+from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.transaction import Transaction
+
+
+def warn_of_service_changes(tx: Transaction) -> None:
+    """Warn the caller of an API call about the services that it creates, replaces or removes."""
+    for old, new in tx.services.written() if RPC.get() else ():
+        if new.spec.task.HasField("pod") or (old is not None and old.removing):
+            continue
+        name, tasks = new.spec.name, tx.view.tasks.by("service_id", new.id)
+        if new.removing or new.HasField("retirement"):
+            nodes = (tx.view.nodes.find(x.node_id) for x in tasks if x.status.has_anonymous_volumes)
+            if any(node and not has_capability(node, DATA_LOCATIONS) for node in nodes):
+                warn(
+                    f"if {name} is deployed again, its anonymous volume starts empty, because its "
+                    "node runs a version before 0.4; the data stays there: docker volume ls"
+                )
+        elif old is None or old.spec.task != new.spec.task:
+            if new.spec.HasField("docker") and concurrency(new):
+                _warn_of_unbound_data(tx, new)
+            serving = list(filter(is_serving, tasks))
+            if serving and not (is_job(new) or runs_to_completion(new)):
+                for cause in _unheld_traffic(new, serving):
+                    warn(f"requests to {name} can fail during this update, because {cause}")
+
+
+def _warn_of_unbound_data(tx: Transaction, service: Service) -> None:
+    """The volumes and host paths of the Docker API keep Swarm's model: they bind no task."""
+    name, task, stored = service.spec.name, service.spec.task, volume_finder(tx.view)
+    created = {row.spec.name: row for _, row in tx.volumes.written()}
+    keys = [
+        data.key
+        for data in data_of(task, lambda key: created.get(key) or stored(key))
+        if data.key and data.is_written and data.location is Location.NODE
+        if not (row := stored(path_key(name, data.mount.source) if data.path else data.key))
+        or is_per_node(row)
+    ]
+    if keys and sum(matches(task.placement.constraints, node) for node in tx.view.nodes) > 1:
+        warn(
+            f"each node has a separate copy of {', '.join(keys)}, so a task of {name} that moves "
+            "finds other data or none; constrain it to one node, or use swarmpy stack deploy"
+        )
+
+
+def _unheld_traffic(service: Service, serving: Sequence[Task]) -> Iterator[str]:
+    has_gap = len(serving) == 1 and not starts_first(service.spec.update, 1)
+    if service.spec.endpoint.mode == ENDPOINT_MODE_DNS:
+        yield "its clients connect to the addresses of its tasks; remove endpoint_mode: dnsrr"
+    task, ports = serving[0], service.ports
+    if any(x.mode == PUBLISH_MODE_HOST or (has_gap and x.protocol != PROTOCOL_TCP) for x in ports):
+        yield "host ports, UDP and SCTP are not held while a task is replaced"
+    old, new = ({x.target for x in some} for some in (ports, service.spec.endpoint.ports))
+    if old - new and new - old:
+        yield f"other services may still call port {min(old - new)}; listen on both ports at first"
+    # Only in an update is the image pulled, and a node found, before the task is created.
+    replaced_ms = task.status.started_at_ms - task.created_at_ms if task.stop_first else 0
+    took_s = max(replaced_ms, task.status.listening.after_ms) // 1000
+    if has_gap and took_s > hold_time_s(service) > 0:
+        yield f"its last start took {took_s} s, longer than they are held; raise x-swarmpy.hold"
