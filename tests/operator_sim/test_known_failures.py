@@ -56,3 +56,9 @@ def test_every_announced_exception_has_a_test():
         assert tests or message.startswith("None"), message
         for name in tests:
             assert name in KNOWN_FAILURES or f"def {name}(" in sources
+
+
+def test_no_exception_lacks_a_message_or_a_test():
+    assert [
+        row for row in rows() if "`" not in row[0] or row[0].startswith("None") or not row[1]
+    ] == []
