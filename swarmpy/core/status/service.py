@@ -231,7 +231,7 @@ def slow_start_problems(status: ServiceStatus, now_ms: int) -> Iterator[Problem]
     if status.problems or replicas.ready or is_job(status.service) or is_one_off(status.service):
         return
     for task in replicas.unsteady:
-        has_callers = task.ports or task.loopback_ports or task.learns_ports
+        has_callers = task.ports or task.loopback_ports or task.previous_listening.other_ports
         if has_callers and now_ms - task.created_at_ms >= OUTAGE_GRACE_MS:
             cause = f"requests fail, because no replica is ready; {_not_ready(task)}"
             remedy = f"wait, or see: swarmpy service logs {name}"
