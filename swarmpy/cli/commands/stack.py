@@ -6,6 +6,7 @@ error, so that scripts can distinguish the three.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
@@ -487,6 +488,14 @@ def config(
 ) -> None:
     """Print the final Compose file, after merging and interpolation."""
     _print_compose(load_compose_files(files, name, profiles, env_files, verbose=verbose).spec)
+
+
+@app.command("schema")
+def schema() -> None:
+    """Print a JSON Schema of Compose files with the x-swarmpy keys, for editors."""
+    from swarmpy.manifest.schema import compose_schema  # noqa: PLC0415
+
+    render.echo_document(json.dumps(compose_schema(), indent=2))
 
 
 def _print_compose(spec: StackSpec) -> None:

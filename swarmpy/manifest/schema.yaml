@@ -1,0 +1,224 @@
+# SwarmPy's keys in Compose files, as `KEY: TYPE - TEXT`, or `KEY TYPE - TEXT:` above nested keys.
+# TYPE is a scalar type of schema.py, enum(a,b), or the nested keys: `closed` refuses other keys, and
+# `open` allows them and short forms. A[] is a list, A|B is either, and A|B{} maps any key to A or B.
+services open{} - The stack's services: &service
+  pre_start open[] - Init containers of each task: &container
+    volumes open[] - Volumes and host paths to mount:
+      x-swarmpy closed - SwarmPy's settings for this mount:
+        data: enum(local,shared,disposable) - The data policy of this mount.
+    configs open[] - Configs to mount: &reference
+      x-swarmpy closed - SwarmPy's settings for this file:
+        key: text - Mounts only this key.
+        version: integer - Pins this version.
+        update: enum(roll,live) - Whether new content starts a rolling update or replaces the file in place.
+    secrets open[] - Secrets to mount: *reference
+    x-swarmpy open - SwarmPy's settings for this container: &container_extension
+      data: enum(local,shared,disposable){} - The data policy for each mount path in the container.
+      environment_from closed[] - Variables from configs and secrets:
+        config: text - The config to read.
+        secret: text - The secret to read.
+        key: text - The one key to read.
+        variable: text - The name of the variable to set.
+        prefix: text - A prefix for the names of the variables.
+        optional: boolean - Skips the source if it does not exist.
+  <<: *container
+  x-swarmpy closed - SwarmPy's settings for this service:
+    <<: *container_extension
+    ingress text|closed|closed[] - HTTP routes to the service. The short form is HOST/PATH:
+      host: text|text[] - Host names. *.shop.example matches one more label. The default is any host.
+      path: text - The path to match, by default as a prefix of whole segments.
+      path_match: enum(prefix,exact,regex) - How the path is matched.
+      scheme: enum(http,https) - Matches only this scheme.
+      method: text|text[] - Matches only these methods.
+      header: pairs - Matches only requests with these headers.
+      client: text|text[] - Matches only clients in these address ranges.
+      priority: integer - Among matching routes, the highest priority wins.
+      port: integer - The container port. The default is the only TCP port under ports, or else 80.
+      weight: integer - Splits requests between services with the same conditions.
+      mirror: integer - Copies this percentage of another service's requests to this one.
+      tls enum(acme,cluster)|closed - Serves HTTPS with a certificate from this source:
+        from: enum(acme,cluster) - The issuer of the certificate.
+        secret: text - A secret of this file that holds the certificate and its key.
+        redirect: boolean - Redirects HTTP to HTTPS. The default is true.
+        hsts: duration - The max-age of the Strict-Transport-Security header.
+      strip_prefix: text - Removes this prefix from the path.
+      replace_prefix: text - Replaces the matched prefix of the path with this one.
+      add_prefix: text - Adds this prefix to the path.
+      preserve_path: boolean - Forwards the path as received.
+      allow: text|text[] - Refuses clients outside these address ranges.
+      basic_auth: text|text[] - Users, as printed by htpasswd -nB.
+      forward_auth text|closed - Asks a login service about each request. The short form is its URL:
+        address: text - The login service's URL.
+        request_headers: text|text[] - The client's headers that the service gets. The default is all.
+        response_headers: text|text[] - Identity headers to copy from a 2xx response into the request.
+        response_cookies: text|text[] - Cookies that a 2xx response may set on the client.
+        sign_in_url: text - Status 401 becomes a redirect to this URL.
+      rate_limit closed - Limits the requests of each client:
+        average: number - Requests per period.
+        period: duration - The period that average refers to.
+        burst: integer - Requests that may arrive at once.
+      compress: boolean - Compresses responses with gzip.
+      request_headers: pairs - Request headers to set. An empty value removes one.
+      response_headers: pairs - Response headers to set. An empty value removes one.
+      balance: enum(fastest,round-robin,least-connections,client-hash) - How a task is chosen.
+      sticky_cookie: text - The name of a cookie for session affinity.
+      protocol: enum(http,h2c,grpc) - The protocol to the tasks. h2c and grpc are HTTP/2 without TLS.
+      health_check: text - A path that every node requests from the tasks.
+      timeout: duration - The time limit for the first response byte.
+      max_body: size - The largest request body.
+      max_in_flight: integer - The most concurrent requests per task.
+      proxy_protocol: boolean - Sends the client address with the PROXY protocol.
+    update closed - Budgets, deadline and canary of rolling updates:
+      max_surge: budget - Extra tasks during an update, as a number or a percentage.
+      max_unavailable: budget - Unavailable tasks during an update, as a number or a percentage.
+      progress_deadline: duration - How long an update may make no progress before it fails.
+      canary closed - Tries the new version on a part of the requests first:
+        percent: integer - The share of replicas and requests, from 1 to 99. The default is 10.
+        for: duration - How long the canary is observed. The default is 2m.
+    drain: duration - How long a stopping task may finish its requests.
+    hold: duration - How long requests wait for a replacement task.
+    revisions_kept: integer - Earlier revisions to keep. The default is 10.
+    autoscale closed - Adjusts the replica count to CPU or memory usage:
+      min: integer - The fewest replicas. The default is 1.
+      max: integer - The most replicas. Required.
+      cpu: ratio - Target CPU usage, relative to a task's reservation or else its limit.
+      memory: ratio - Target memory usage, relative to a task's reservation or else its limit.
+      tolerance: ratio - Deviation from the target that causes no scaling. The default is 10%.
+      scale_up_window: duration - Scaling up uses the lowest recommendation in this period.
+      scale_down_window: duration - Scaling down uses the highest recommendation in this period.
+    stateful boolean|closed - Gives each replica a stable ordinal and hostname:
+      parallel: boolean - Starts and stops all replicas at once.
+      partition: integer - Updates only this ordinal and higher ones.
+      first_ordinal: integer - The ordinal of the first task.
+    bare: boolean - Runs a single task that is not replaced when it ends.
+    job closed - Limits of a replicated or global job:
+      parallelism: integer - Tasks of a replicated job that run at once. The default is all.
+      backoff_limit: integer - Failed tasks that a run tolerates.
+      active_deadline: duration - Maximum duration of a run.
+      ttl_after_finish: duration - Removes the service this long after its run ends.
+    cron text|closed - Runs the service on a schedule, such as "30 3 * * *": &cron
+      schedule: text - A cron expression, a name such as @daily, or @every DURATION. Required.
+      time_zone: text - The schedule's IANA time zone. The default is UTC.
+      concurrency: enum(allow,forbid,replace) - What happens if the previous run is still active.
+      starting_deadline: duration - Skips a run that is later than this.
+      suspend: boolean - Starts no runs.
+      successful_history: integer - Successful runs to keep. The default is 3.
+      failed_history: integer - Failed runs to keep. The default is 1.
+    containers open{} - More containers in each task, by name: &pod_container
+      <<: *container
+      probes closed - Startup, readiness and liveness probes: &probes
+        startup closed - The other probes wait for this one. A failure restarts the container: &probe
+          exec: text[] - A command that must exit with 0. No shell is used.
+          http text|closed - An HTTP GET request. The short form is :PORT/PATH: &http
+            port: integer - The container port.
+            path: text - The path to request.
+            scheme: enum(http,https) - With https, the certificate is not verified.
+            headers: pairs - Request headers.
+            host: text - The host to request.
+          tcp: integer - A port that must accept a connection.
+          grpc integer|closed - A port whose gRPC health check must return SERVING:
+            port: integer - The container port.
+            service: text - The service name in the health check request.
+          initial_delay: duration - The time before the first check.
+          period: duration - The time between checks. The default is 10s.
+          timeout: duration - The time limit of a check. The default is 1s.
+          success_threshold: integer - Consecutive successes that count as passing. The default is 1.
+          failure_threshold: integer - Consecutive failures that count as failing. The default is 3.
+          grace: duration - Replaces stop_grace_period after a failed probe.
+        readiness closed - While this fails, the task receives no traffic: *probe
+        liveness closed - A failure restarts the container: *probe
+      hooks closed - Actions after the container starts and before it stops: &hooks
+        post_start closed - Runs after the container has started: &hook
+          exec: text[] - A command that must exit with 0. No shell is used.
+          http text|closed - An HTTP GET request. The short form is :PORT/PATH: *http
+          user: text - The user that runs the command.
+          privileged: boolean - Runs the command with all privileges.
+        pre_stop closed - Runs before the container is stopped: *hook
+      resources closed - Limits and reservations of this container:
+        reservations closed - What the scheduler reserves for the container: &reservations
+          cpus: number - CPU cores.
+          memory: size - Memory.
+        limits closed - The most that the container may use:
+          <<: *reservations
+          pids: integer - Processes.
+    init_containers open{} - Containers that run to completion before the others start: *pod_container
+    container_restart: enum(always,on-failure,never) - When to restart a container within its task.
+    probes closed - Startup, readiness and liveness probes: *probes
+    hooks closed - Actions after the container starts and before it stops: *hooks
+    placement closed - Preferences, tolerations, affinity and topology spread:
+      strategy: enum(spread,binpack) - Spreads tasks over the nodes, or fills one node after another.
+      prefer closed[] - Constraints that are preferred but not required:
+        constraint: text - A constraint such as node.labels.disk == ssd.
+        weight: integer - How much a match counts.
+      tolerations closed[] - Node taints that the tasks tolerate:
+        key: text - The taint's key.
+        operator: enum(equal,exists) - With exists, any value matches.
+        value: text - The taint's value.
+        effect: enum(no-schedule,prefer-no-schedule,no-execute) - The taint's effect. The default is all.
+        stay: duration - How long running tasks stay on a node with the taint.
+      affinity closed[] - Places tasks near matching tasks: &affinity
+        service: text - Matches the tasks of this service.
+        external: boolean - The service belongs to another stack and is given by its full name.
+        labels: pairs - Matches the tasks with these labels.
+        key: text - The node attribute that defines a domain, such as node.labels.zone.
+        weight: integer - Makes the rule a preference. Without a weight it is required.
+      anti_affinity closed[] - Places tasks away from matching tasks: *affinity
+      topology_spread closed[] - Spreads tasks evenly over the values of a node attribute:
+        key: text - The node attribute that defines a domain, such as node.labels.zone.
+        max_skew: integer - The largest difference in tasks between domains. The default is 1.
+        schedule_anyway: boolean - Places a task even if that exceeds max_skew.
+    reserve_disk: size - Disk space to reserve for a task's writable layer.
+    priority: integer - Scheduling priority. A task may preempt tasks with a lower one.
+    never_preempts: boolean - Waits for room instead of preempting other tasks.
+    disruption closed - Limits how many tasks may be evicted at once:
+      max_unavailable: budget - Tasks that may be unavailable, as a number or a percentage.
+      min_available: budget - Tasks that must stay available, as a number or a percentage.
+    depends_on closed{} - Services of other stacks to wait for, by their full names:
+      condition: enum(service_started,service_healthy,service_completed_successfully) - What to wait for.
+    docker_socket: enum(swarm,engine) - Which API a mount of /var/run/docker.sock gives.
+    resolve_image: enum(once,never) - Whether the image's tag is pinned to a digest.
+  ports open[] - Ports to publish:
+    x-swarmpy closed - SwarmPy's settings for this port:
+      proxy_protocol: boolean - Sends the client address with the PROXY protocol.
+      snat: boolean - Replaces the client's address with the node's.
+  deploy open - Mode, replicas, resources and updates:
+    schedule text|closed - Runs the service on a schedule, such as "30 3 * * *": *cron
+  x-cron text|closed - Runs the service on a schedule, such as "30 3 * * *": *cron
+jobs open{} - Containers that run to completion, on a schedule or on demand: *service
+networks open{} - The stack's networks:
+  x-swarmpy closed - SwarmPy's settings for this network:
+    scope: enum(swarm,node) - Whether the network spans all nodes or is separate on each.
+volumes open{} - The stack's volumes:
+  x-swarmpy closed - SwarmPy's settings for this volume:
+    scope: enum(node,pinned,slot) - One volume on each node, on one node, or for each replica.
+    retain boolean|closed - With false, a volume of scope slot is deleted with its replica:
+      when_deleted: enum(retain,delete) - What happens to the volume when its service is removed.
+      when_scaled: enum(retain,delete) - What happens to the volume when its service is scaled down.
+    backup boolean|closed - Backs up the volume on a schedule:
+      schedule: text - When to back up, as for a cron job. The default is @daily.
+      time_zone: text - The schedule's IANA time zone. The default is UTC.
+      repository: text - The repository's name, if it is not the default one.
+      keep closed - How many snapshots to keep. The default is all:
+        last: integer - The latest snapshots to keep.
+        hourly: integer - Hourly snapshots to keep.
+        daily: integer - Daily snapshots to keep.
+        weekly: integer - Weekly snapshots to keep.
+        monthly: integer - Monthly snapshots to keep.
+        yearly: integer - Yearly snapshots to keep.
+      pause_limit: duration - How long the containers may be paused. The default is 10s.
+      command: text|text[] - Saves this command's output instead of the files.
+      service: text - The service in which the command runs.
+    standby boolean|closed - Keeps a copy of the volume on another node:
+      every: duration - The time between copies.
+      failover: enum(manual,auto) - Whether the standby takes over by itself when the node fails.
+      failover_after: duration - How long the node must be unreachable first. The default is 60s.
+      max_age: duration - An older copy is used only by swarmpy volume failover.
+      pool_size: size - The size of the pool file that holds the volume.
+configs open{} - The stack's configs: &content
+  x-swarmpy closed - SwarmPy's settings for this config or secret:
+    keys text|closed{} - Several files in one object, each as its content or a source:
+      file: text - The file to read.
+      content: text - The content itself.
+      environment: text - The variable to read.
+    decrypt: boolean - Decrypts content that sops encrypted. The default for a secret is true.
+secrets open{} - The stack's secrets: *content
