@@ -258,6 +258,8 @@ class Cluster(_message.Message):
     ACME_DNS_FIELD_NUMBER: _builtins.int
     DASHBOARD_TICKETS_FIELD_NUMBER: _builtins.int
     SSO_FIELD_NUMBER: _builtins.int
+    FAULTS_FIELD_NUMBER: _builtins.int
+    CLOCK_STEPPED_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -273,6 +275,8 @@ class Cluster(_message.Message):
     """Set by the first KubernetesObject, to its format."""
     pushed_images_format: _builtins.int
     """the same for the first PushedImage"""
+    clock_stepped_at_ms: _builtins.int
+    """when the leader's clock was last set, by its new time"""
     @_builtins.property
     def spec(self) -> _specs_pb2.ClusterSpec: ...
     @_builtins.property
@@ -305,6 +309,10 @@ class Cluster(_message.Message):
     def sso(self) -> _sso_pb2.SsoSettings:
         """only GetSso returns it"""
 
+    @_builtins.property
+    def faults(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeFault]:
+        """of the servers that the leader calls"""
+
     def __init__(
         self,
         *,
@@ -327,10 +335,12 @@ class Cluster(_message.Message):
         acme_dns: _specs_pb2.AcmeDnsSettings | None = ...,
         dashboard_tickets: _dashboard_pb2.DashboardTickets | None = ...,
         sso: _sso_pb2.SsoSettings | None = ...,
+        faults: _abc.Iterable[Global___NodeFault] | None = ...,
+        clock_stepped_at_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "ca_rotation", b"ca_rotation", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "spec", b"spec", "sso", b"sso"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "sso", b"sso", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acme_dns", b"acme_dns", "acme_external_account", b"acme_external_account", "acme_key_pem", b"acme_key_pem", "ca_certificate_pem", b"ca_certificate_pem", "ca_key_pem", b"ca_key_pem", "ca_rotation", b"ca_rotation", "clock_stepped_at_ms", b"clock_stepped_at_ms", "created_at_ms", b"created_at_ms", "dashboard_tickets", b"dashboard_tickets", "faults", b"faults", "gossip_keys", b"gossip_keys", "id", b"id", "kubernetes_format", b"kubernetes_format", "pushed_images_format", b"pushed_images_format", "removed_node_ids", b"removed_node_ids", "required_capabilities", b"required_capabilities", "spec", b"spec", "sso", b"sso", "unlock_key", b"unlock_key", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1258,6 +1268,7 @@ class Service(_message.Message):
     ORPHANED_FIELD_NUMBER: _builtins.int
     RETIREMENT_FIELD_NUMBER: _builtins.int
     RETIRING_PORTS_FIELD_NUMBER: _builtins.int
+    CRASH_HISTORY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1353,6 +1364,8 @@ class Service(_message.Message):
     def retiring_ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortConfig]:
         """earlier ports, which serve until that has succeeded"""
 
+    @_builtins.property
+    def crash_history(self) -> Global___CrashHistory: ...
     def __init__(
         self,
         *,
@@ -1395,14 +1408,56 @@ class Service(_message.Message):
         orphaned: _builtins.bool = ...,
         retirement: Global___Retirement | None = ...,
         retiring_ports: _abc.Iterable[_types_pb2.PortConfig] | None = ...,
+        crash_history: Global___CrashHistory | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["crash_history", b"crash_history", "dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Service: _TypeAlias = Service  # noqa: Y015
+
+@_typing.final
+class CrashHistory(_message.Message):
+    """The recent crashes of one version of a service. Times are on the leader's clock."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SPEC_VERSION_FIELD_NUMBER: _builtins.int
+    INCIDENTS_MS_FIELD_NUMBER: _builtins.int
+    IS_FREQUENT_FIELD_NUMBER: _builtins.int
+    LAST_CRASH_FIELD_NUMBER: _builtins.int
+    MEMORY_KILL_MS_FIELD_NUMBER: _builtins.int
+    MEMORY_KILL_FIELD_NUMBER: _builtins.int
+    spec_version: _builtins.int
+    is_frequent: _builtins.bool
+    """it stays set until a whole window has passed without an incident"""
+    last_crash: _builtins.str
+    memory_kill_ms: _builtins.int
+    """when a child process was last killed for memory"""
+    memory_kill: _builtins.str
+    @_builtins.property
+    def incidents_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """the latest ones, oldest first"""
+
+    def __init__(
+        self,
+        *,
+        spec_version: _builtins.int = ...,
+        incidents_ms: _abc.Iterable[_builtins.int] | None = ...,
+        is_frequent: _builtins.bool = ...,
+        last_crash: _builtins.str = ...,
+        memory_kill_ms: _builtins.int = ...,
+        memory_kill: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["incidents_ms", b"incidents_ms", "is_frequent", b"is_frequent", "last_crash", b"last_crash", "memory_kill", b"memory_kill", "memory_kill_ms", b"memory_kill_ms", "spec_version", b"spec_version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CrashHistory: _TypeAlias = CrashHistory  # noqa: Y015
 
 @_typing.final
 class Retirement(_message.Message):
@@ -1876,6 +1931,8 @@ class TaskStatus(_message.Message):
     LOOPBACK_TARGETS_FIELD_NUMBER: _builtins.int
     HAS_HEALTH_CHECK_FIELD_NUMBER: _builtins.int
     LISTENING_FIELD_NUMBER: _builtins.int
+    MEMORY_KILL_MS_FIELD_NUMBER: _builtins.int
+    MEMORY_KILL_CONTAINER_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
     since_ms: _builtins.int
@@ -1900,6 +1957,10 @@ class TaskStatus(_message.Message):
     """its replacement finds their data only on the same node"""
     has_health_check: _builtins.bool
     """from its spec or its image; set from RUNNING on"""
+    memory_kill_ms: _builtins.int
+    """When the kernel last killed a process in a container that kept running. On the node's clock."""
+    memory_kill_container: _builtins.str
+    """its name, in a pod"""
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]: ...
     @_builtins.property
@@ -1957,10 +2018,12 @@ class TaskStatus(_message.Message):
         loopback_targets: _abc.Iterable[_types_pb2.PortBinding] | None = ...,
         has_health_check: _builtins.bool = ...,
         listening: Global___Listening | None = ...,
+        memory_kill_ms: _builtins.int = ...,
+        memory_kill_container: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["listening", b"listening", "offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -46,6 +46,11 @@ SAFE_TO_IGNORE = {
     "Task.previous_listening": "as above",
     "TaskStatus.listening": "as above",
     "TaskStatus.has_health_check": "it watches all tasks for the same time",
+    "Service.crash_history": "it reports only crash loops, as it always did",
+    "TaskStatus.memory_kill_ms": "it does not report child processes that are killed",
+    "TaskStatus.memory_kill_container": "as above",
+    "Cluster.faults": "it neither checks nor reports webhooks and the identity provider",
+    "Cluster.clock_stepped_at_ms": "it may report a backup as overdue until that has run",
     "VolumeLease.released": "it reports the missing lease without its cause",
 }
 """New fields and enum values that a manager of release 0.3 may ignore -> why.
