@@ -19,6 +19,7 @@ RESTARTED: Final = "stopped when the Docker Engine or the host restarted"
 SHUT_DOWN: Final = "stopped from outside the swarm, as in a host shutdown"
 INTERRUPTIONS: Final = frozenset({SIGNALED, RESTARTED, SHUT_DOWN})
 """The errors of tasks that ended through no fault of their own."""
+OUT_OF_MEMORY: Final = "killed for exceeding its memory limit"
 
 _SIGNALED: Final = 128
 _STANDARD_SIGNALS: Final = (
@@ -42,7 +43,7 @@ _EXIT_CODE_CAUSES: Final = {
 def describe_exit(result: Exit) -> str:
     """Describe how a container exited."""
     if result.oom_killed:
-        return "killed for exceeding its memory limit"
+        return OUT_OF_MEMORY
     return result.error or result.interrupted or describe_exit_code(result.code)
 
 

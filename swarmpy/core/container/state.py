@@ -63,6 +63,8 @@ class Container:
     stop_grace_s: float = 0.0
     """The grace period it was created with; 0 if the runtime has no record of it."""
     has_anonymous_volumes: bool = False
+    memory_kill_ms: int = 0
+    """When the kernel last killed a process of this run, which has continued; 0: never."""
     has_own_kernel: bool = False
     """Its OCI runtime may be a sandbox such as gVisor, whose sockets the host does not see."""
     health_probe: Probe | None = field(default=None, compare=False)

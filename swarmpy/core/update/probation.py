@@ -17,17 +17,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from math import inf
-from typing import NamedTuple
 
-from swarmpy.core.container.messages import INTERRUPTIONS, describe_exit_code
 from swarmpy.core.model.events import task_name, termination_reason
-from swarmpy.core.model.node import is_ready as is_node_ready
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.service import is_current_version, is_job, runs_to_completion
 from swarmpy.core.model.slots import oldest_first, slot_key
 from swarmpy.core.model.task import (
-    HEALTH_CHECK_FAILED,
-    has_failed,
     is_serving,
     is_terminated,
     ran_ms,
@@ -35,9 +30,10 @@ from swarmpy.core.model.task import (
     since_ms,
 )
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
+from swarmpy.core.status.crashes import Neighbor, has_crashed, is_healthy_node
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Node, Task, Verdict
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 
 CONFIRM_MS = 30_000
@@ -47,15 +43,6 @@ CONFIRM_AT_START_MS = 120_000
 swarm cannot see has probably changed, such as an outside database."""
 REPORT_SKEW_MS = 2_000
 """Crashes on different nodes that are this close may have happened in either order."""
-_FROM_OUTSIDE = INTERRUPTIONS | {describe_exit_code(137), describe_exit_code(143)}
-
-
-class Neighbor(NamedTuple):
-    """Another service that this one may need: in its stack, on its networks or in `depends_on`."""
-
-    replicas: Replicas
-    is_declared: bool
-    is_deployed_together: bool
 
 
 def recovery_ms(crashed_after_ms: int) -> int:
@@ -72,7 +59,7 @@ def available_since_ms(other: Replicas, needed_since_ms: int) -> float:
         return 0
     started = [task for task in other.all_tasks if task.status.started_at_ms]
     changes_ms = [since_ms(x) if is_terminated(x) else readiness_since_ms(x) for x in started]
-    if any(is_serving(x) and _is_healthy(other.nodes.get(x.node_id)) for x in other.tasks):
+    if any(is_serving(x) and is_healthy_node(other.nodes.get(x.node_id)) for x in other.tasks):
         return max(changes_ms, default=0)
     nodes = (other.nodes.get(task.node_id) for task in started)
     changes_ms += (node.status.since_ms for node in nodes if node is not None)
@@ -107,10 +94,10 @@ class Probation:
             (
                 task
                 for task in replicas.all_tasks
-                if _has_crashed(task)
+                if has_crashed(task)
                 and is_current_version(service, task)
                 and since_ms(task) >= from_ms
-                and _is_healthy(replicas.nodes.get(task.node_id))
+                and is_healthy_node(replicas.nodes.get(task.node_id))
             ),
             key=since_ms,
         )
@@ -204,7 +191,7 @@ class Probation:
         recent = [
             x for x in other.all_tasks if is_terminated(x) and since_ms(x) >= self._started_ms
         ]
-        is_victim = any(map(_has_crashed, recent)) and (
+        is_victim = any(map(has_crashed, recent)) and (
             neighbor.is_deployed_together
             or min(map(since_ms, recent)) > first_crash_ms + REPORT_SKEW_MS
         )
@@ -221,20 +208,7 @@ class Probation:
         return up_ms < BACKOFF_RESET_MS or not last.status.started_at_ms
 
 
-def _has_crashed(task: Task) -> bool:
-    status = task.status
-    is_own = bool(status.exit_code) and status.error not in _FROM_OUTSIDE
-    return has_failed(task) and (is_own or status.error.startswith(HEALTH_CHECK_FAILED))
-
-
 def _has_worked(task: Task) -> bool:
     """Return whether a crashed task got past its start."""
     has_passed = bool(task.status.started_at_ms) and has_health_check(task)
     return has_passed or ran_ms(task) >= DEFAULT_MONITOR_MS
-
-
-def _is_healthy(node: Node | None) -> bool:
-    if node is None or not is_node_ready(node):
-        return False
-    status = node.status
-    return not (status.engine_silence or status.disk_pressure or status.memory_pressure)

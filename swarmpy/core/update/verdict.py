@@ -29,8 +29,9 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.task import awaits_handover, ran_ms, readiness_since_ms, since_ms
 from swarmpy.core.orchestrator.task_factory import can_create_tasks
+from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
-from swarmpy.core.update.probation import CONFIRM_MS, Neighbor, Probation, recovery_ms
+from swarmpy.core.update.probation import CONFIRM_MS, Probation, recovery_ms
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
 from swarmpy.core.update.status import fail_update
 from swarmpy.core.update.update import current_update, deadline_ms

@@ -13,9 +13,9 @@ from swarmpy.core.model.service import desired_replicas, is_one_off
 from swarmpy.core.model.task import just_terminated
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.stack.outcome import evaluate_outcome, is_open, revocation
+from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.update import verdict
-from swarmpy.core.update.probation import Neighbor
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.controllers.base import Controller
@@ -112,7 +112,7 @@ class VerdictController(_OpenKeyController):
         lookup, stored = service_lookup(view), revision.verdict
 
         def neighbors() -> list[Neighbor]:
-            found = list(_neighbors(view, service, verdict.start_of(revision), lookup))
+            found = list(neighbors_of(view, service, verdict.start_of(revision), lookup))
             self._neighbor_ids[key] = {one.replicas.service.id for one in found}
             return found
 
@@ -125,7 +125,7 @@ class VerdictController(_OpenKeyController):
         return decision
 
 
-def _neighbors(
+def neighbors_of(
     view: View, service: Service, started_ms: int, lookup: ServiceLookup
 ) -> Iterator[Neighbor]:
     """Yield the services that `service` may need. Those that depend on it are left out."""

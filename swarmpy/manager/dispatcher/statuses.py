@@ -13,17 +13,22 @@ from collections.abc import Iterable
 
 import structlog
 
-from swarmpy.core.model.task import is_valid_transition
+from swarmpy.core.model.events import service_event
+from swarmpy.core.model.service import is_current_version
+from swarmpy.core.model.task import is_valid_transition, should_run
 from swarmpy.core.orchestrator.pod_events import pod_events
+from swarmpy.core.status.crashes import new_crash, with_crash, with_memory_kill
 from swarmpy.errors import Conflict, StorageFull
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.controllers.base import FULL_DISK_RETRY_S
+from swarmpy.manager.controllers.verdicts import neighbors_of
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.queries.image_pins import pin_reported_digests
+from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.storage.volumes.inventory import adopt_identities
 from swarmpy.pb.dispatcher_pb2 import TaskReport
-from swarmpy.pb.objects_pb2 import TaskStatus
+from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_REJECTED
 from swarmpy.store.transaction import Transaction
 
@@ -122,3 +127,23 @@ def write_status(ctx: ManagerContext, tx: Transaction, task_id: str, status: Tas
         if status.volume_identities:
             apply_actions(tx, adopt_identities(tx.view, task, status), ctx.ids, ctx.now_ms)
         apply_actions(tx, pod_events(task, status), ctx.ids, ctx.now_ms)
+        _record_crash(ctx, tx, task, edited)
+
+
+def _record_crash(ctx: ManagerContext, tx: Transaction, old: Task, task: Task) -> None:
+    """Add what is new in a task's status to its service's crash history."""
+    crash, view, now_ms = new_crash(old, task), tx.view, ctx.now_ms
+    if not (crash or task.status.memory_kill_ms > old.status.memory_kill_ms):
+        return
+    service = tx.services.find(task.service_id)
+    if service is None or not (should_run(task) and is_current_version(service, task)):
+        return
+    if crash:
+        neighbors = neighbors_of(view, service, 0, service_lookup(view))
+        history = with_crash(service, crash, view.nodes.find(task.node_id), neighbors, now_ms)
+    elif history := with_memory_kill(service, task, now_ms):
+        event = service_event(service, "OutOfMemory", history.memory_kill, warning=True)
+        apply_actions(tx, [event], ctx.ids, now_ms)
+    if history is not None:
+        with tx.services.edit(service.id) as edited:
+            edited.crash_history.CopyFrom(history)

@@ -30,7 +30,7 @@ from swarmpy.runtime.docker.exec import kill_health_check_children
 
 log = structlog.get_logger()
 
-EVENT_TYPES = ["start", "die", "destroy", "health_status", "exec_start", "exec_die"]
+EVENT_TYPES = ["start", "die", "oom", "destroy", "health_status", "exec_start", "exec_die"]
 KILLED_EXIT_CODES = ("126", "127", "137", "143")
 """What the engine reports for a health check that it has killed, depending on its version."""
 BACK_OFF_MIN_S = 0.1
@@ -38,6 +38,9 @@ BACK_OFF_MAX_S = 5.0
 OVERLAP_S = 2
 """The engine subscribes shortly after it responds, so slightly older events are requested too."""
 CLOSE_TIMEOUT_S = 5.0
+MEMORY_KILL_DELAY_S = 5.0
+"""An `oom` event does not name the process. If it was the main one, the exit follows by then."""
+MEMORY_KILL_INTERVAL_MS = 60_000
 
 
 class EventWatch:
@@ -54,6 +57,8 @@ class EventWatch:
         self._closed = threading.Event()
         self._exec_starts_s: dict[str, float] = {}
         """When each running exec began, by its id. Only the thread uses it."""
+        self.memory_kills_ms: dict[str, dict[str, int]] = {}
+        """Task id -> container id -> the engine's time of a recent kill for memory."""
 
     @contextlib.contextmanager
     def changes(self, task_id: str) -> Iterator[asyncio.Event]:
@@ -90,6 +95,13 @@ class EventWatch:
             self._thread = threading.Thread(target=self._read, name="docker-events", daemon=True)
             self._thread.start()
 
+    def _record_memory_kill(self, task_id: str, container_id: str, at_ms: int) -> None:
+        if task_id in self._waiting:
+            kills_ms = self.memory_kills_ms.setdefault(task_id, {})
+            if at_ms - kills_ms.get(container_id, 0) >= MEMORY_KILL_INTERVAL_MS:
+                kills_ms[container_id] = at_ms
+                self.wake(task_id)
+
     # In the thread
 
     def _read(self) -> None:
@@ -113,6 +125,12 @@ class EventWatch:
 
     def _handle(self, event: dict[str, Any]) -> None:
         attributes = event["Actor"]["Attributes"]
+        if event["Action"] == "oom" and (loop := self._loop):
+            kill = attributes.get(TASK_LABEL, ""), event["Actor"]["ID"], event["timeNano"] // 10**6
+            record = partial(self._record_memory_kill, *kill)
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                loop.call_soon_threadsafe(loop.call_later, MEMORY_KILL_DELAY_S, record)
+            return
         if not (exec_id := attributes.get("execID")):
             self._notify(attributes.get(TASK_LABEL, ""))
             return
