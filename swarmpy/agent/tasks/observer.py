@@ -24,7 +24,8 @@ from swarmpy.core.container.step import (
     retry_delay_s,
     should_stop,
 )
-from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.pod import all_containers, is_pod
+from swarmpy.core.model.requests import limits_of
 from swarmpy.errors import SwarmPyError, TaskRefused
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
@@ -37,16 +38,18 @@ WATCH_RETRY_S = 1.0
 
 
 async def watch_container(
-    runtime: Runtime, clock: Clock, task_id: str, on_change: Callable[[], None], *, has_check: bool,
+    runtime: Runtime, clock: Clock, task: Task, on_change: Callable[[], None], *, has_check: bool,
     container: str = "",
 ) -> None:  # fmt: skip
-    """Call `on_change` for each health change.
+    """Call `on_change` for each health change, and each process that is killed for memory.
 
     When the container exits or the watch fails, call it once more and return.
     """
+    task_id, specs = task.id, all_containers(task.spec)
+    may_change = has_check or any(limits_of(task.spec, spec).memory_bytes for spec in specs)
     try:
         async with TaskGroup() as group:
-            checks = [_watch_health(runtime, task_id, container, on_change)] if has_check else []
+            checks = [_watch_health(runtime, task_id, container, on_change)] if may_change else []
             watching = [group.create_task(check) for check in checks]
             await runtime.wait(task_id, container)
             for watcher in watching:

@@ -97,7 +97,7 @@ class PodExecutor:
         await watch_container(
             self._runtime,
             self._clock,
-            container.task_id,
+            self._task(),
             self._on_change,
             has_check=container.healthy is not None,
             container=container.name,

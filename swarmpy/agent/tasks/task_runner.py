@@ -336,7 +336,7 @@ class TaskRunner:
         async with TaskGroup() as group:
             checks = [group.create_task(self._check_health_early())] if has_check else []
             await watch_container(
-                context.runtime, context.clock, self._task.id, self.wake, has_check=has_check
+                context.runtime, context.clock, self._task, self.wake, has_check=has_check
             )
             for check in checks:
                 check.cancel()

@@ -72,7 +72,20 @@ def next_step(task: Task, observed: ObservedState, now_ms: int) -> Step:
     step = decide(task, observed, now_ms)
     if now_ms < observed.retry_at_ms and isinstance(step, ENGINE_STEPS):
         return Wait(observed.retry_at_ms)
-    return _with_anonymous_volumes(task, observed, step)
+    return _with_anonymous_volumes(task, observed, _with_memory_kill(observed, step))
+
+
+def _with_memory_kill(observed: ObservedState, step: Step) -> Step:
+    """Report a new kill in place of a step that only waits."""
+    for container in (observed.container, *observed.pod.containers.values()):
+        is_waiting = isinstance(step, AwaitExit | Wait | Idle)
+        if is_waiting and container and container.memory_kill_ms > observed.status.memory_kill_ms:
+            status = TaskStatus()
+            status.CopyFrom(observed.status)
+            status.memory_kill_ms = container.memory_kill_ms
+            status.memory_kill_container = container.name
+            return Report(status)
+    return step
 
 
 def _with_anonymous_volumes(task: Task, observed: ObservedState, step: Step) -> Step:
@@ -238,6 +251,7 @@ def _report(
         started_at_ms=before.started_at_ms,
         image_digests=before.image_digests,
         has_anonymous_volumes=before.has_anonymous_volumes,
+        memory_kill_ms=before.memory_kill_ms,
         has_health_check=before.has_health_check,
         volume_identities=before.volume_identities,
         warnings=before.warnings or (container.warnings if container else ()),

@@ -44,7 +44,7 @@ from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.containers import Containers
 from swarmpy.runtime.docker.events import EventWatch
 from swarmpy.runtime.docker.exec import attach, exec_body, kill_exec, run_exec
-from swarmpy.runtime.docker.exits import ExitCauses
+from swarmpy.runtime.docker.exits import ExitCauses, parse_time_s
 from swarmpy.runtime.docker.images.store import DockerImageStore
 from swarmpy.runtime.docker.logs import read_logs
 from swarmpy.runtime.docker.mounts import find_mount_conflicts, outside_writers
@@ -202,6 +202,9 @@ class DockerRuntime:
         container = container_of(inspected)
         if warnings := self._containers.warnings(container.task_id, container.name):
             container = replace(container, warnings=warnings)
+        kill_ms = self._events.memory_kills_ms.get(container.task_id, {}).get(inspected["Id"])
+        if kill_ms and container.running and kill_ms > parse_time_s(container.run_id) * 1000:
+            container = replace(container, memory_kill_ms=kill_ms)
         if container.exit is None:
             return container
         return replace(container, exit=await self._exits.explain(inspected, container.exit))
@@ -323,6 +326,7 @@ class DockerRuntime:
         await self._containers.remove(task_id)
         self._pauses.forget(task_id)
         self._exits.forget(task_id)
+        self._events.memory_kills_ms.pop(task_id, None)
         self._events.wake(task_id)
 
     async def anonymous_volumes(
