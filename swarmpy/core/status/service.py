@@ -28,6 +28,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.task import is_running, is_terminated, readiness_since_ms, should_run
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
+from swarmpy.core.status.crashes import crash_problems
 from swarmpy.core.status.fallback import pause_message
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas, ReplicaState
@@ -121,6 +122,8 @@ def service_status(service: Service, lookup: ServiceLookup, now_ms: int) -> Serv
     if not problems and (verdict := lookup.verdict_of(service)).has_crash_loop:
         remedy = f"swarmpy service logs {name}; then deploy a corrected version, or roll back"
         problems.append(Problem(SEVERITY_WARNING, "TasksFailing", verdict.message, remedy))
+    if not any(problem.reason.startswith("Tasks") for problem in problems):
+        problems += crash_problems(replicas, now_ms)
     if delay and replicas.all_tasks:
         remedy = f"correct the dependency and deploy again, or: swarmpy service rollback {name}"
         problems.append(Problem(SEVERITY_WARNING, "UpdateBlocked", delay, remedy))
