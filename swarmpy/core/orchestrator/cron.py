@@ -41,6 +41,7 @@ from swarmpy.core.model.actions import (
     RemoveService,
     batch_steps,
 )
+from swarmpy.core.model.clock_steps import CLOCK_STEPPED, SCHEDULE_CONTINUES, is_in_future
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.service import active_runs, is_job_finished
 from swarmpy.errors import InvalidInput
@@ -78,7 +79,7 @@ class Interval:
 
     def newest(self, after_ms: int, until_ms: int) -> int | None:
         time_ms = self._at_or_before(until_ms)
-        return time_ms if time_ms > max(after_ms, self.origin_ms) else None
+        return time_ms if time_ms > after_ms and time_ms != self.origin_ms else None
 
     def _at_or_before(self, time_ms: int) -> int:
         return time_ms - (time_ms - self.origin_ms) % self.period_ms
@@ -217,12 +218,15 @@ def reconcile(
         removal = batch_steps((RemoveService(run.id),) for run in remaining)
         return removal if all_runs else Decision((DeleteRow("cron_jobs", cron_job.id),))
     if cron_job.spec.suspend:
-        return batch_steps(_prune_history(cron_job, remaining))
+        return batch_steps(_prune_history(cron_job, remaining, now_ms))
+    if is_in_future(cron_job.considered_until_ms, now_ms):
+        event = events.cron_job_event(cron_job, CLOCK_STEPPED, SCHEDULE_CONTINUES, warning=True)
+        return Decision((RecordSchedule(cron_job.id, now_ms, 0, cron_job.quota_error), event))
     schedule = _schedule_of(cron_job)
     due_ms = schedule.newest(cron_job.considered_until_ms, now_ms)
     steps = _run_steps(cron_job, remaining, due_ms, now_ms, check) if due_ms is not None else ()
     return batch_steps(
-        (*steps, *_prune_history(cron_job, remaining)), requeue_at_ms=schedule.after(now_ms)
+        (*steps, *_prune_history(cron_job, remaining, now_ms)), requeue_at_ms=schedule.after(now_ms)
     )
 
 
@@ -263,6 +267,9 @@ def _run_steps(
     if spec.HasField("starting_deadline_s") and late_ms > spec.starting_deadline_s * 1000:
         yield _skip(cron_job, due_ms, "it missed its starting deadline")
         return
+    if any(run.scheduled_at_ms == due_ms for run in runs):
+        yield _skip(cron_job, due_ms, "it has run before the clock was set back")
+        return
     if running and spec.concurrency_policy == CONCURRENCY_POLICY_FORBID:
         return
     name = due_ms // 1000 if due_ms % 60_000 else due_ms // 60_000
@@ -285,7 +292,14 @@ def _skip(cron_job: CronJob, due_ms: int, reason: str, quota_error: str = "") ->
     return RecordSchedule(cron_job.id, until_ms=due_ms, quota_error=quota_error), skipped
 
 
-def _prune_history(cron_job: CronJob, runs: Sequence[Service]) -> Iterator[tuple[Action, ...]]:
+def oldest_first(runs: Iterable[Service], now_ms: int) -> list[Service]:
+    """Sort runs by creation. Those from a clock that was ahead are older than the rest."""
+    return sorted(runs, key=lambda x: (not is_in_future(x.created_at_ms, now_ms), x.created_at_ms))
+
+
+def _prune_history(
+    cron_job: CronJob, runs: Sequence[Service], now_ms: int
+) -> Iterator[tuple[Action, ...]]:
     """Yield the steps that remove finished runs beyond the history limits."""
     spec = cron_job.spec
     successful = spec.successful_history if spec.HasField("successful_history") else None
@@ -294,8 +308,7 @@ def _prune_history(cron_job: CronJob, runs: Sequence[Service]) -> Iterator[tuple
         (JOB_STATE_COMPLETE, SUCCESSFUL_HISTORY if successful is None else successful),
         (JOB_STATE_FAILED, FAILED_HISTORY if failed is None else failed),
     ):
-        finished = sorted(
-            (run for run in runs if is_job_finished(run) and run.job.state == state),
-            key=lambda run: run.created_at_ms,
+        finished = oldest_first(
+            (run for run in runs if is_job_finished(run) and run.job.state == state), now_ms
         )
         yield from ((RemoveService(run.id),) for run in finished[: max(0, len(finished) - kept)])

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.status.problem import Problem
@@ -31,7 +32,9 @@ def volume_backup_problems(volume: Volume, now_ms: int) -> Iterator[Problem]:
 def state_backup_problems(row: Repository, now_ms: int) -> Iterator[Problem]:
     if row.state_policy.schedule:
         check = f"swarmpy repository check {row.name}"
-        for problem in backup_problems(row.state_policy, row.state_backup, "", now_ms):
+        status = BackupStatus(scheduled_since_ms=row.updated_at_ms)  # the first attempt may hang
+        status.MergeFrom(row.state_backup)
+        for problem in backup_problems(row.state_policy, status, "", now_ms):
             cause = f"the swarm's state: {problem.cause}"
             yield problem._replace(cause=cause, remedy=row.state_backup.remedy or check)
 
@@ -50,7 +53,7 @@ def backup_problems(
     policy: BackupPolicy, status: BackupStatus, command: str, now_ms: int
 ) -> Iterator[Problem]:
     """Yield at most one problem. `command` runs a backup now."""
-    is_overdue = 0 < _overdue_at_ms(policy, status) <= now_ms
+    is_overdue = 0 < _overdue_at_ms(policy, status, now_ms) <= now_ms
     if not (status.error or is_overdue):
         return
     last = "there is no backup yet"
@@ -65,12 +68,13 @@ def backup_problems(
         yield Problem(SEVERITY_WARNING, "BackupOverdue", cause, retry)
 
 
-def _overdue_at_ms(policy: BackupPolicy, status: BackupStatus) -> int:
+def _overdue_at_ms(policy: BackupPolicy, status: BackupStatus, now_ms: int) -> int:
     """Return when the next backup becomes overdue, or 0 if none is expected."""
     if not status.scheduled_since_ms:
         return 0
     schedule = parse(policy.schedule, policy.time_zone, status.scheduled_since_ms)
-    due_ms = schedule.after(max(status.snapshot_at_ms, status.scheduled_since_ms))
+    snapshot_ms = 0 if is_in_future(status.snapshot_at_ms, now_ms) else status.snapshot_at_ms
+    due_ms = schedule.after(max(snapshot_ms, status.scheduled_since_ms))
     if due_ms is None:
         return 0
     period_ms = (schedule.after(due_ms) or due_ms) - due_ms

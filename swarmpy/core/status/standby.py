@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.events import format_utc_time, node_name
 from swarmpy.core.model.standby import fails_over_automatically, interval_s
 from swarmpy.core.status.problem import Problem
@@ -80,7 +81,8 @@ def _copy_problems(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> It
 
 def _is_stale(volume: Volume, now_ms: int) -> bool:
     limit_ms = LATE_ROUNDS * interval_s(volume.spec.standby) * 1000 + ROUND_GRACE_MS
-    return now_ms - volume.standby.snapshot.taken_at_ms > limit_ms
+    taken_at_ms = volume.standby.snapshot.taken_at_ms
+    return now_ms - taken_at_ms > limit_ms or is_in_future(taken_at_ms, now_ms)
 
 
 def _free_ratio(pool: PoolUsage) -> float:

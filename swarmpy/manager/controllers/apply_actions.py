@@ -436,7 +436,8 @@ def _with_id(row: R, ids: IdSource) -> R:
 def _record_schedule(tx: Transaction, action: RecordSchedule) -> None:
     with tx.cron_jobs.edit(action.cron_job_id) as cron_job:
         cron_job.considered_until_ms = action.until_ms
-        cron_job.last_scheduled_at_ms = action.started_ms or cron_job.last_scheduled_at_ms
+        last_ms = min(cron_job.last_scheduled_at_ms, action.until_ms)
+        cron_job.last_scheduled_at_ms = action.started_ms or last_ms
         cron_job.quota_error = action.quota_error
 
 

@@ -74,6 +74,9 @@ async def wait_for_either(*waits: Coroutine[None, None, None]) -> None:
 
 MAX_STALE_REQUEUES = 1000
 """Superseded requeue entries that may stay in the heap before it is rebuilt."""
+MAX_WAIT_S = 30.0
+CLOCK_STEP_S = 5.0
+"""Requeue times are on the wall clock, so their keys are decided again after a larger step."""
 
 
 PASS_INTERVAL_S = 0.04
@@ -94,6 +97,19 @@ each of them several times.
 """
 
 
+class ClockSteps:
+    """Detects that the wall clock was set, by comparing it with the monotonic clock."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._offset_s = clock.now() - clock.monotonic()
+
+    def take_s(self) -> float:
+        """Return the step since the last call, or 0. It is negative if the clock was set back."""
+        before_s, self._offset_s = self._offset_s, self._clock.now() - self._clock.monotonic()
+        return step_s if abs(step_s := self._offset_s - before_s) > CLOCK_STEP_S else 0.0
+
+
 class Controller(ABC):
     """A level-triggered controller. It acts on the current state rather than on events, so a missed
     event or a new leader needs no special handling.
@@ -108,6 +124,7 @@ class Controller(ABC):
     def __init__(self, store: Store, clock: Clock, ids: IdSource) -> None:
         self.store = store
         self._clock = clock
+        self._clock_steps = ClockSteps(clock)
         self._ids = ids
         self._due: dict[str, None] = {}
         self._backlog: dict[str, None] = {}
@@ -171,7 +188,9 @@ class Controller(ABC):
             return
         delay_ms = self._requeue_heap[0][0] - self._now_ms()
         if delay_ms > 0:
-            await wait_for_either(watch.ready(), self._clock.sleep(delay_ms / 1000))
+            await wait_for_either(
+                watch.ready(), self._clock.sleep(min(delay_ms / 1000, MAX_WAIT_S))
+            )
 
     async def _pace(self, watch: Watch) -> None:
         """Limit the rate of passes with a token bucket, so that each handles many commits."""
@@ -192,6 +211,8 @@ class Controller(ABC):
             if self._requeue_at.get(key) == at_ms:
                 del self._requeue_at[key]
                 self._due[key] = None
+        if self._clock_steps.take_s():
+            self._backlog.update(dict.fromkeys(self._requeue_at))
         for commit in watch.take():
             if commit.resync:
                 self._backlog.update(dict.fromkeys(self.keys(self.store.view)))

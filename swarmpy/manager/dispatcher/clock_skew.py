@@ -1,4 +1,4 @@
-"""Warns about nodes whose clock differs from the leader's.
+"""Warns about nodes whose clock differs from the leader's, and about steps of the leader's.
 
 A heartbeat that was delayed looks like one from a clock that is behind. Delays vary and skew does
 not, so only a steady difference is reported.
@@ -7,10 +7,13 @@ not, so only a steady difference is reported.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 
 import structlog
 
+from swarmpy.core.model.clock_steps import CLOCK_STEPPED
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.base import ClockSteps
 from swarmpy.manager.events import record_node_event
 from swarmpy.store.transaction import Transaction
 
@@ -33,9 +36,12 @@ class ClockSkewMonitor:
         self._ctx = ctx
         self._observed: dict[str, Observation] = {}
         self._reported: set[str] = set()
+        self._steps = ClockSteps(ctx.clock)
 
     async def check(self, node_id: str, sent_at_ms: int) -> None:
         """Compare a heartbeat's time with this manager's clock."""
+        if step_s := self._steps.take_s():
+            await self._ctx.write(partial(self._record_step, step_s))
         skew_s = (sent_at_ms - self._ctx.now_ms) / 1000
         if abs(skew_s) <= self._ctx.settings.agent_clock_skew_s or node_id in self._reported:
             self._observed.pop(node_id, None)
@@ -48,6 +54,14 @@ class ClockSkewMonitor:
         elif now_s - first.since_s >= STEADY_FOR_S:
             self._reported.add(node_id)
             await self._report(node_id, skew_s)
+
+    def _record_step(self, step_s: float, tx: Transaction) -> None:
+        ctx, direction = self._ctx, "forward" if step_s > 0 else "back"
+        with tx.clusters.edit(tx.view.cluster.id) as cluster:
+            cluster.clock_stepped_at_ms = ctx.now_ms
+        if node := tx.view.nodes.find(ctx.node_id):
+            message = f"the leader's clock was set {direction} by {abs(step_s):.0f} s"
+            record_node_event(ctx, tx, node, CLOCK_STEPPED, message, warning=True)
 
     def _forget_removed_nodes(self) -> None:
         nodes = self._ctx.store.view.nodes

@@ -81,7 +81,7 @@ def cluster_metrics(snapshot: Snapshot, restarts: RestartCounter) -> Iterator[Me
     view, services = snapshot.view, service_statuses(snapshot.view, snapshot.now_ms)
     yield from _node_metrics(view)
     yield from _service_metrics(view, [status.replicas for status in services], restarts)
-    yield from _cron_job_metrics(view)
+    yield from _cron_job_metrics(view, snapshot.now_ms)
     yield from _volume_metrics(view)
     yield gauge(
         "certificate_expiry_timestamp_seconds",
@@ -192,13 +192,13 @@ def _service_metrics(
     yield counter
 
 
-def _cron_job_metrics(view: View) -> Iterator[Metric]:
+def _cron_job_metrics(view: View, now_ms: int) -> Iterator[Metric]:
     names = ("namespace", "cron_job")
     rows = [
         (
             (namespace_of(view, row), row.spec.name),
             row,
-            cron_job_status(row, view.services.by("cron_job_id", row.id)),
+            cron_job_status(row, view.services.by("cron_job_id", row.id), now_ms),
         )
         for row in view.cron_jobs
         if not row.removing

@@ -220,7 +220,7 @@ async def test_runs_of_an_accounts_cron_jobs_start_only_while_they_fit(swarm):
     assert "exceeded quota: q" in events[1].message
     async with swarm.store.update() as tx:
         apply_actions(tx, decided["a_three"], IdSource(random.Random(1)), 0)
-    [problem] = cron_job_status(view.cron_jobs.resolve("a_three"), ()).problems
+    [problem] = cron_job_status(view.cron_jobs.resolve("a_three"), (), 0).problems
     assert (problem.reason, "exceeded quota: q" in problem.cause) == ("CronJobSkipped", True)
     await swarm.ed.run_cron_job("a_one")
     with pytest.raises(PermissionDenied, match="exceeded quota"):

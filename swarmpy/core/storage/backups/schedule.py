@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.volumes import is_held, is_moving
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.errors import SwarmPyError
@@ -13,6 +14,7 @@ from swarmpy.pb.objects_pb2 import Volume
 RETRY_DELAYS_MS: Final = (60_000, 300_000, 1_500_000)
 """The first failures are retried before the next scheduled time. The delays add up to more than
 the 30 minutes for which the lock of a killed restic lasts."""
+_TIMES: Final = ("scheduled_since_ms", "attempted_at_ms", "finished_at_ms", "keep_lowered_at_ms")
 
 
 def busy_reason(volume: Volume) -> str:
@@ -33,6 +35,7 @@ def planned_status(volume: Volume, obstacle: SwarmPyError | None, now_ms: int) -
     """
     status, policy = BackupStatus(), volume.spec.backup
     status.CopyFrom(volume.backup)
+    correct_times(status, now_ms)
     is_scheduled = volume.spec.HasField("backup") and bool(volume.node_ids)
     schedule = f"{policy.schedule} {policy.time_zone}".strip() if is_scheduled else ""
     if status.schedule != schedule:
@@ -42,6 +45,18 @@ def planned_status(volume: Volume, obstacle: SwarmPyError | None, now_ms: int) -
     elif status.is_blocked or not is_scheduled:
         status.is_blocked, status.error, status.remedy, status.failures = False, "", "", 0
     return status
+
+
+def has_future_time(status: BackupStatus, now_ms: int) -> bool:
+    return any(is_in_future(getattr(status, name), now_ms) for name in _TIMES)
+
+
+def correct_times(status: BackupStatus, now_ms: int) -> None:
+    """Let the schedule count from now if it has a time in the future."""
+    if has_future_time(status, now_ms):
+        for name in _TIMES:
+            setattr(status, name, min(getattr(status, name), now_ms))
+        status.scheduled_since_ms = status.scheduled_since_ms and now_ms
 
 
 def due_at_ms(policy: BackupPolicy, status: BackupStatus) -> int | None:

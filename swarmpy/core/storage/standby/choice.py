@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.node import is_down, is_drained, is_ready
 from swarmpy.core.model.standby import interval_s, snapshots_error
 from swarmpy.core.model.volumes import describe
@@ -84,8 +85,8 @@ def due_at_ms(volumes: Sequence[Volume], now_ms: int) -> int:
         return 0
     shortest_s = min(interval_s(volume.spec.standby) for volume in volumes)
     taken_at_ms = volumes[0].standby.snapshot.taken_at_ms
-    if taken_at_ms > now_ms:
-        return 0  # the clock was set back, or an earlier leader's was ahead
+    if is_in_future(taken_at_ms, now_ms, tolerance_ms=0):
+        return 0  # an extra round is harmless, and a late one risks data
     return taken_at_ms + round(shortest_s * 1000)
 
 

@@ -10,6 +10,7 @@ from typing import Final
 import structlog
 
 from swarmpy.core.container.pushed_images import subject_of
+from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.storage.backups.repositories import is_scheduled_to
 from swarmpy.core.storage.backups.retention import expired_ids
 from swarmpy.core.storage.backups.snapshots import Snapshot, owner_tags, volume_snapshot
@@ -59,6 +60,8 @@ class Retention:
         row = view.repositories.find(self._id)
         if row is None:
             return False
+        if is_in_future(row.retention.at_ms, self._ctx.now_ms):
+            return True
         ends_ms = _backup_ends_ms(view, row)
         # Without such backups, a run only clears the error of an earlier one.
         return max(ends_ms) > row.retention.at_ms if ends_ms else bool(row.retention.error)
@@ -72,6 +75,8 @@ class Retention:
             return False
         snapshots = await engine.snapshots(row.access, owner_tags(view.cluster.id, row))
         self._listing_s = ctx.clock.monotonic() - started_at
+        # A snapshot from a clock that was ahead stays, and does not displace later ones.
+        snapshots = [one for one in snapshots if not is_in_future(one.at_ms, ctx.now_ms)]
         if not _expired(ctx.store.view, row, snapshots):
             return False
         try:
@@ -83,7 +88,7 @@ class Retention:
                 expired = _expired(view, row, snapshots)
                 # A restore reads without a lock, and would fail if its data were repacked.
                 is_read = any(volume.restore.repository == row.name for volume in view.volumes)
-                prune = not is_read and ctx.now_ms - row.pruned_at_ms >= PRUNE_INTERVAL_MS
+                prune = not is_read and abs(ctx.now_ms - row.pruned_at_ms) >= PRUNE_INTERVAL_MS
                 with _suggesting_append_only():
                     await engine.forget(row.access, expired, prune=prune)
         except TimeoutError:

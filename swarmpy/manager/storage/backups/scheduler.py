@@ -12,9 +12,15 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from swarmpy.core.model.clock_steps import CLOCK_STEPPED, SCHEDULE_CONTINUES
 from swarmpy.core.model.events import volume_event
 from swarmpy.core.storage.backups.repositories import repository_for
-from swarmpy.core.storage.backups.schedule import busy_reason, due_at_ms, planned_status
+from swarmpy.core.storage.backups.schedule import (
+    busy_reason,
+    due_at_ms,
+    has_future_time,
+    planned_status,
+)
 from swarmpy.core.storage.backups.source import check_source
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.brokers.transfer import TransferBroker
@@ -43,7 +49,7 @@ class LeaderBackups:
         self.locks = defaultdict[str, RepositoryLock](RepositoryLock)
         """By repository id. Whatever writes to a repository for this swarm holds its lock."""
         self.attempts = BackupAttempts(ctx, transfers, self.locks)
-        self._not_before_ms = ctx.now_ms + int(RECONNECT_S * 1000)
+        self._not_before_s = ctx.clock.monotonic() + RECONNECT_S
 
     async def run(self) -> None:
         store = self._ctx.store
@@ -73,7 +79,8 @@ class LeaderBackups:
             await ctx.write(partial(self._update_status, volume.id))
             return
         due_ms = None if busy_reason(volume) else due_at_ms(volume.spec.backup, volume.backup)
-        wait_s = None if due_ms is None else (max(due_ms, self._not_before_ms) - ctx.now_ms) / 1000
+        least_s = self._not_before_s - ctx.clock.monotonic()
+        wait_s = None if due_ms is None else max((due_ms - ctx.now_ms) / 1000, round(least_s, 3))
         if wait_s is not None and wait_s <= 0:
             await self.attempts.run(volume, repository_for(volume, view.repositories))
             return
@@ -100,6 +107,9 @@ class LeaderBackups:
             volume.backup.CopyFrom(status)
             if not status.ListFields():
                 volume.ClearField("backup")
+        if has_future_time(row.backup, self._ctx.now_ms):
+            event = volume_event(row, CLOCK_STEPPED, f"backup: {SCHEDULE_CONTINUES}", warning=True)
+            apply_actions(tx, [event], self._ctx.ids, self._ctx.now_ms)
         if status.is_blocked and status.error != row.backup.error:
             event = volume_event(row, "VolumeBackupFailed", status.error, warning=True)
             apply_actions(tx, [event], self._ctx.ids, self._ctx.now_ms)

@@ -14,7 +14,12 @@ from typing import Final
 import structlog
 
 from swarmpy.core.container.pushed_images import subject_of
-from swarmpy.core.storage.backups.schedule import due_at_ms, record_attempt
+from swarmpy.core.storage.backups.schedule import (
+    correct_times,
+    due_at_ms,
+    has_future_time,
+    record_attempt,
+)
 from swarmpy.core.storage.backups.snapshots import owner_tags
 from swarmpy.core.storage.recovery.state_snapshots import (
     IMAGE_FILE,
@@ -63,7 +68,9 @@ class StateBackups:
         while (row := ctx.store.view.repositories.find(self._id)) is not None:
             digest = state_digest(ctx.store.view, row)
             due_ms = due_at_ms(row.state_policy, row.state_backup)
-            if digest != row.state_digest or (due_ms is not None and due_ms <= ctx.now_ms):
+            is_due = due_ms is not None and due_ms <= ctx.now_ms
+            is_ahead = has_future_time(row.state_backup, ctx.now_ms)
+            if digest != row.state_digest or is_due or is_ahead:
                 with suppress(SwarmPyError):  # the outcome was not stored, so it is still due
                     await self._attempt(row, digest)
             await ctx.clock.sleep(CHECK_S)
@@ -83,6 +90,7 @@ class StateBackups:
             with tx.repositories.edit(self._id) as edited:
                 status, edited.state_digest = edited.state_backup, digest
                 failures = status.failures
+                correct_times(status, ctx.now_ms)
                 status.scheduled_since_ms = status.scheduled_since_ms or started_ms
                 for outcome in outcomes:
                     status.failures = failures

@@ -1,0 +1,25 @@
+"""The rule for stored times that are in the future.
+
+They come from a clock that was ahead and has been corrected, or from an earlier leader whose clock
+was ahead. A schedule that counted from such a time would stop until the clock has reached it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+SMALL_STEP_MS: Final = 300_000
+CATCH_UP_MS: Final = 600_000
+LATE_REASONS: Final = frozenset({"BackupOverdue", "StandbyStale", "CronJobBlocked"})
+"""These problems are not reported for `CATCH_UP_MS` after a step."""
+CLOCK_STEPPED: Final = "ClockStepped"
+"""The reason of the events."""
+SCHEDULE_CONTINUES: Final = "its last time is in the future, so its schedule continues from now"
+
+
+def is_in_future(time_ms: int, now_ms: int, tolerance_ms: int = SMALL_STEP_MS) -> bool:
+    """Return whether a stored time must be disregarded.
+
+    One within the tolerance is kept, so a schedule waits out a small step and repeats nothing.
+    """
+    return time_ms > now_ms + tolerance_ms
