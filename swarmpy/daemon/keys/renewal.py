@@ -27,6 +27,7 @@ from swarmpy.interfaces import Clock, Disk
 from swarmpy.pb.dispatcher_pb2 import CaUpdate, RenewCertificateRequest, ReportCaRequest
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.local_pb2 import NodeCondition
+from swarmpy.pb.objects_pb2 import NodeFault
 from swarmpy.rpc.grpc_channel import channel_to
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.join_client import rejoin
@@ -48,6 +49,7 @@ RETRY_MAX_S = 300.0
 REFUSED_RETRY_S = 30.0
 """Older managers block a host after five refusals within a minute."""
 CALL_TIMEOUT_S = 10.0
+NOT_RENEWED = "CertificateExpiring"
 
 
 class Renewal:
@@ -79,6 +81,8 @@ class Renewal:
         self._has_ca_update = asyncio.Event()
         self._error: SwarmPyError | None = None
         """Why the invalid certificate was not renewed."""
+        self.faults: list[NodeFault] = []
+        """Has an entry once the renewal of a valid certificate has failed for several minutes."""
         self.sign_locally: Callable[[NodeIdentity], Awaitable[NodeIdentity]] | None = None
         """Set while this node is a manager whose stored state is unlocked."""
 
@@ -115,6 +119,10 @@ class Renewal:
                     renew_at_s, retry_s = now_s + RENEW_EVERY_S, CHECK_S
                 except SwarmPyError as error:
                     log.warning("certificate_not_renewed", error=str(error))
+                    if retry_s >= RETRY_MAX_S and not self.faults:
+                        cause = f"its certificate is not renewed: {error.message}"
+                        remedy = error.remedy or "see the log of that node"
+                        self.faults = [NodeFault(reason=NOT_RENEWED, cause=cause, remedy=remedy)]
                     renew_at_s, retry_s = now_s + retry_s, min(2 * retry_s, RETRY_MAX_S)
             await self._clock.sleep(CHECK_S)
 
@@ -244,6 +252,7 @@ class Renewal:
 
     def _use(self, identity: NodeIdentity, source: str) -> None:
         previous, self.identity, self._error = self.identity, identity, None
+        self.faults = []
         log.info("node_certificate_replaced", source=source)
         self._on_change(previous)
 

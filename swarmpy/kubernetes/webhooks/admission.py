@@ -17,6 +17,7 @@ from swarmpy.core.model.kubernetes_object import (
     Object,
     with_field,
 )
+from swarmpy.core.status.service import STARTUP_GRACE_MS
 from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError
 from swarmpy.kubernetes.machinery.defaults import apply_defaults
 from swarmpy.kubernetes.machinery.errors import InvalidObject
@@ -36,6 +37,7 @@ from swarmpy.kubernetes.webhooks.transport import (
     RESPONSE_MAX_BYTES,
     CallFailed,
     call,
+    exchange,
     new_uid,
     parse_json,
 )
@@ -109,6 +111,15 @@ class Webhooks:
             for hook in _all(request, objects, VALIDATING):
                 if hook.matches(request):
                     group.create_task(hook.review(request))
+
+    async def check(self, objects: ObjectSet, now_ms: int) -> None:
+        for row, spec in (*webhooks_of(MUTATING, objects), *webhooks_of(VALIDATING, objects)):
+            try:
+                if abs(now_ms - row.created_at_ms) >= STARTUP_GRACE_MS:
+                    await exchange(objects.view, spec["clientConfig"], b"", spec["timeoutSeconds"])
+            except CallFailed as error:
+                cause = printable(f'the admission webhook "{spec["name"]}" is down: {error}')
+                raise SwarmPyError(cause, remedy=_remedy(row)) from error
 
 
 def _all(request: AdmissionRequest, objects: ObjectSet, *kinds: str) -> list[_Webhook]:
@@ -249,11 +260,12 @@ class _Webhook:
         return operations
 
     def _failure(self, subject: str, error: Exception | str) -> SwarmPyError:
-        row = self.configuration
-        return SwarmPyError(
-            f"Internal error occurred: {subject}: {printable(str(error))}",
-            remedy=f"repair the webhook, or delete {row.kind.lower()}/{row.name}",
-        )
+        message = f"Internal error occurred: {subject}: {printable(str(error))}"
+        return SwarmPyError(message, remedy=_remedy(self.configuration))
+
+
+def _remedy(row: KubernetesObject) -> str:
+    return f"repair the webhook, or delete {row.kind.lower()}/{row.name}"
 
 
 def _group_version(api_version: str) -> Object:

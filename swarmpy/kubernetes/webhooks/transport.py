@@ -67,22 +67,26 @@ async def call(view: View, client_config: Object, review: Object, timeout_s: int
         )
     _waiting[key] += 1
     try:
-        return await _call(view, client_config, review, timeout_s)
+        body = json.dumps(review).encode()
+        answer = parse_json(await exchange(view, client_config, body, timeout_s))
     finally:
         _waiting[key] -= 1
         if not _waiting[key]:
             del _waiting[key]
+    if not isinstance(answer, dict) or not isinstance(answer.get("response"), dict):
+        raise CallFailed(f"expected a JSON {review['kind']} with a response")
+    return answer
 
 
-async def _call(view: View, client_config: Object, review: Object, timeout_s: int) -> Object:
-    body = json.dumps(review).encode()
+async def exchange(view: View, client_config: Object, body: bytes, timeout_s: int) -> bytes:
+    """Connect, post `body` unless it is empty, and return the response. Raises CallFailed."""
     try:
         async with asyncio.timeout(timeout_s):
             target = find_target(view, client_config, zlib.crc32(body))
             tls = await asyncio.to_thread(_tls_context, client_config.get("caBundle") or "")
             reader, writer = await _connect(target, tls, timeout_s)
             try:
-                data = await _post(reader, writer, target, f"?timeout={timeout_s}s", body)
+                return body and await _post(reader, writer, target, f"?timeout={timeout_s}s", body)
             finally:
                 writer.transport.abort()
     except TimeoutError:
@@ -94,10 +98,6 @@ async def _call(view: View, client_config: Object, review: Object, timeout_s: in
         raise CallFailed(str(error) or "the connection was closed") from error
     except h11.ProtocolError as error:
         raise CallFailed("the response is incomplete or is not HTTP/1.1") from error
-    answer = parse_json(data)
-    if not isinstance(answer, dict) or not isinstance(answer.get("response"), dict):
-        raise CallFailed(f"expected a JSON {review['kind']} with a response")
-    return answer
 
 
 def new_uid() -> str:

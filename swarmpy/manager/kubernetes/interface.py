@@ -154,6 +154,9 @@ class KubernetesWebhooks(Protocol):
     async def validate(self, request: AdmissionRequest, objects: ObjectSet) -> None:
         """Call the validating webhooks concurrently."""
 
+    async def check(self, objects: ObjectSet, now_ms: int) -> None:
+        """Connect to each admission webhook that has had time to start, and send no request."""
+
     async def convert(
         self,
         target: KubernetesObject,

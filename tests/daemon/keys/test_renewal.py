@@ -29,7 +29,7 @@ from swarmpy.security.sealed import FileCipher
 from swarmpy.security.tokens import mint
 from tests.manager.auth.test_join import NoTransport
 from tests.manager.auth.test_rejoin import DAY_S, expired, swarm_with_workers, token_for
-from tests.manager.stopped_clock import EPOCH_S
+from tests.manager.stopped_clock import EPOCH_S, StoppedClock
 
 RAFT_PROTOCOL = "swarmpy-raft/1"
 LONG_LIVED = Authority.create("c1", EPOCH_S)
@@ -123,3 +123,15 @@ async def test_raft_finds_a_moved_peer_and_refuses_a_removed_one(caller, answer)
         reader, writer = streams_of(await dialler.dial(recorded, "swarmpy-raft/1", "m1"))
         assert await reader.read() == answer
         await close_connection(writer)
+
+
+async def test_a_renewal_that_keeps_failing_is_a_fault(tmp_path):
+    clock, disk = StoppedClock(), LocalDisk()
+    known, settings = KnownManagers(disk, tmp_path), Settings(tmp_path, "127.0.0.1")
+    renewal = Renewal(expired(days=-20), settings, disk, SEAL, clock, known, list, print)
+    running = asyncio.create_task(renewal.run())
+    await clock.advance(300)
+    assert not renewal.faults
+    await clock.advance(300)
+    running.cancel()
+    assert [fault.reason for fault in renewal.faults] == ["CertificateExpiring"]
