@@ -232,6 +232,7 @@ class Node:
             addresses.change_applied()
         self._status.watch_agent(agent.session_state, runtime)
         self._status.logs = agent.logs
+        agent.fault_sources.append(lambda: self._renewal.faults)
         self._docker_api = docker_api = DockerApi(settings, agent, self._is_manager)
         log.info("node_started", node=node_id, role=self._role_name())
         try:

@@ -35,6 +35,7 @@ from swarmpy.manager.dispatcher.liveness import LivenessMonitor
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.dispatcher.statuses import StatusBatcher
 from swarmpy.manager.health.sampler import MetricSampler
+from swarmpy.manager.health.servers import watch_servers
 from swarmpy.manager.images.keeper import ImageKeeper
 from swarmpy.manager.images.puller import ImagePuller
 from swarmpy.manager.keyed_jobs import Job
@@ -125,6 +126,7 @@ class LeaderState:
             "host certificates": HostCertificateIssuer(ctx).run,
             "acme certificates": AcmeIssuer(ctx).run,
             "dns certificates": DnsIssuer(ctx).run,
+            "server checks": partial(watch_servers, ctx),
         }
         if ctx.kubernetes is not None:
             jobs["kubernetes objects"] = KubernetesController(ctx, ctx.kubernetes).run

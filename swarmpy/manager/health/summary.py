@@ -8,6 +8,7 @@ from typing import Any
 from swarmpy.core.auth.rbac import EVERYTHING, READ, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permission, resource_of
 from swarmpy.core.cluster.dashboard import dashboard_route
+from swarmpy.core.model.clock_steps import CATCH_UP_MS, LATE_REASONS
 from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
 from swarmpy.core.model.node import is_down, is_drained, is_incompatible, is_ready
 from swarmpy.core.model.service import desired_slots, is_job
@@ -95,6 +96,8 @@ class _Summary:
         self._view = snapshot.view
         self._rights = rights
         self._may_list_nodes = self._allows([AccessQuestion(verb="list", resource="nodes")])
+        steps_ms = filter(None, (row.clock_stepped_at_ms for row in self._view.clusters))
+        self._has_clock_step = any(0 <= snapshot.now_ms - at < CATCH_UP_MS for at in steps_ms)
         self.problems: list[HealthProblem] = []
         self.totals = HealthTotals()
 
@@ -106,6 +109,9 @@ class _Summary:
         self.totals.managers_reachable = len(snapshot.reachable)
         for cluster in self._view.clusters:
             self._add(_quorum_problems(snapshot), "cluster", cluster.id, "swarm")
+            for fault in cluster.faults:
+                problem = Problem(SEVERITY_WARNING, fault.reason, fault.cause, fault.remedy)
+                self._add([problem], "cluster", cluster.id, "swarm")
         for node in self._view.nodes:
             self.totals.nodes += 1
             self.totals.nodes_ready += is_ready(node)
@@ -128,7 +134,10 @@ class _Summary:
         for cron_job in self._view.cron_jobs:
             if self._may_read("cronjobs", cron_job):
                 runs = self._view.services.by("cron_job_id", cron_job.id)
-                self._add_for_row(cron_job_status(cron_job, runs).problems, "cron job", cron_job)
+                problems = cron_job_status(cron_job, runs, self._snapshot.now_ms).problems
+                if {run.id for run in runs} & {item.id for item in self.problems}:  # the cause
+                    problems = tuple(one for one in problems if one.reason != "CronJobBlocked")
+                self._add_for_row(problems, "cron job", cron_job)
 
     def add_volumes(self, statuses: Iterable[ServiceStatus]) -> None:
         view, nodes = self._view, self._view.nodes.by_id()
@@ -262,6 +271,7 @@ class _Summary:
         self.problems += (
             HealthProblem(kind=kind, id=row_id, name=name, namespace=namespace, **item._asdict())
             for item in problems
+            if not (self._has_clock_step and item.reason in LATE_REASONS)
         )
 
 
