@@ -15,7 +15,6 @@ EXAMPLES = Path(__file__).with_name("examples")
 KNOWN_FAILURES: dict[str, str] = {
     # 4. Status
     "blocked-path-is-silent": "silent-failure firewall",
-    "rare-crash-is-silent": "silent-crashes rare-crash",
 }
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.
