@@ -49,6 +49,7 @@ from swarmpy.core.container.step import (
     stop_grace_period_s,
     wait_for_mounts,
 )
+from swarmpy.core.model.clock_steps import is_delayed
 from swarmpy.core.model.pod import (
     DEADLINE_EXCEEDED,
     SANDBOX,
@@ -138,7 +139,7 @@ def _before_start(task: Task, observed: ObservedState, now_ms: int) -> Step | No
         return pod_status.report(task, observed, TASK_STATE_READY, now_ms)
     if task.desired_state < TASK_STATE_RUNNING:
         return Idle()
-    if now_ms < task.start_after_ms:
+    if is_delayed(task, now_ms):
         return Wait(task.start_after_ms)
     has_begun = any(
         entry.run_id for name, entry in observed.pod.containers.items() if name != SANDBOX

@@ -45,6 +45,7 @@ from swarmpy.core.container.step import (
     stop_grace_period_s,
     wait_for_mounts,
 )
+from swarmpy.core.model.clock_steps import is_delayed
 from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.requests import has_gpus
 from swarmpy.core.network.loopback import loopback_targets
@@ -151,7 +152,7 @@ def _before_start(task: Task, observed: ObservedState, now_ms: int) -> Step:
         return _report(observed, TASK_STATE_READY, now_ms)
     if task.desired_state < TASK_STATE_RUNNING:
         return Idle()
-    if now_ms < task.start_after_ms:
+    if is_delayed(task, now_ms):
         return Wait(task.start_after_ms)
     return wait_for_mounts(task, observed, now_ms) or Start()
 

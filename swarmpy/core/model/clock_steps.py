@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from swarmpy.pb.objects_pb2 import Task
+
 SMALL_STEP_MS: Final = 300_000
 CATCH_UP_MS: Final = 600_000
 LATE_REASONS: Final = frozenset({"BackupOverdue", "StandbyStale", "CronJobBlocked"})
@@ -23,3 +25,9 @@ def is_in_future(time_ms: int, now_ms: int, tolerance_ms: int = SMALL_STEP_MS) -
     One within the tolerance is kept, so a schedule waits out a small step and repeats nothing.
     """
     return time_ms > now_ms + tolerance_ms
+
+
+def is_delayed(task: Task, now_ms: int) -> bool:
+    """Return whether a task must not start yet. The wait for a predecessor is never cut short."""
+    is_void = not task.stop_first and is_in_future(task.created_at_ms, now_ms)
+    return now_ms < task.start_after_ms and not is_void
