@@ -22,7 +22,7 @@ def stop(state_dir: StateDirOption = None) -> None:
     """
     from swarmpy.cli.output.what_if import report_local_loss  # noqa: PLC0415
     from swarmpy.daemon import bootstrap, recovery  # noqa: PLC0415  # keeps --help fast
-    from swarmpy.daemon.lifecycle import stop_report  # noqa: PLC0415
+    from swarmpy.daemon.lifecycle import leases, stop_report  # noqa: PLC0415
 
     settings = bootstrap.stored_settings(settings_of(state_dir))
     report_local_loss(settings)
@@ -30,6 +30,14 @@ def stop(state_dir: StateDirOption = None) -> None:
     with stop_report.printed(settings.state_dir, render.echo, render.warn) as volumes:
         bootstrap.stop(settings)
         bootstrap.stop_foreground(settings)
+    if was_running and not volumes and leases.holds_leases(settings.state_dir):
+        if cause := leases.release_leases(settings.state_dir):
+            render.warn(f"{leases.NOT_RELEASED} ({cause}). To prevent that, run swarmpy start now")
+        else:
+            render.warn(
+                "the daemon was too old to hand over its volumes with failover: auto. They stay on "
+                "this node, and there is no automatic failover until it starts"
+            )
     containers = "other containers" if volumes else "containers"
     render.echo(
         f"✔ the daemon has stopped; its {containers} keep running"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.cli.flags.node import StateDirOption
 from swarmpy.cli.lazy import command_app
-from swarmpy.cli.local.locate import local_socket_path
+from swarmpy.cli.local.locate import local_socket_path, local_state_dir
 from swarmpy.cli.output import render
 from swarmpy.cli.output.prompts import prompt_secret
 from swarmpy.client.local import LocalClient
@@ -38,10 +38,17 @@ def unlock(state_dir: StateDirOption = None) -> None:
 
     Keys are prompted for on a terminal, or read from stdin, one per line.
     """
+    from swarmpy.daemon.lifecycle import leases  # noqa: PLC0415  keeps --help fast
+    from swarmpy.daemon.settings import default_state_dir  # noqa: PLC0415
+
     local = LocalClient(local_socket_path(state_dir))
     kind = local.lock()
     if kind == LOCK_KIND_NONE:
         raise WrongState("this node is not locked", remedy="check its status with swarmpy node ls")
+    # `swarmpy upgrade` shows the output of this command, but not that of `swarmpy restart`.
+    directory = local_state_dir(state_dir, default_state_dir())
+    if kind != LOCK_KIND_UNLOCK_KEY and leases.holds_leases(directory):  # autolock stops no renewal
+        render.warn(leases.NOT_RELEASED)
     while kind != LOCK_KIND_NONE:
         local.unlock(prompt_for_key(kind))
         kind = local.next_lock(kind)

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Final
 
 from swarmpy.agent.restart import announce_restart
@@ -27,7 +28,7 @@ def announcing(
 ) -> Iterator[None]:
     """Call `stop`, and keep the managers from declaring the node down during the block."""
     try:
-        identity = _identity(settings)
+        identity = stored_identity(settings.state_dir)
     except SwarmPyError as error:
         warn(f"cannot announce the restart, so this node's tasks may be replaced: {error.message}")
         stop()
@@ -45,10 +46,10 @@ def announcing(
         thread.join()
 
 
-def _identity(settings: Settings) -> NodeIdentity:
-    stored = StoredIdentity.load(LocalDisk(), settings.state_dir)
+def stored_identity(state_dir: Path) -> NodeIdentity:
+    stored = StoredIdentity.load(LocalDisk(), state_dir)
     if stored is None:
-        raise WrongState(f"{settings.state_dir} contains no certificate")
+        raise WrongState(f"{state_dir} contains no certificate")
     return stored.open()
 
 

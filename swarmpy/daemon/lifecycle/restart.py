@@ -8,7 +8,7 @@ import signal
 from collections.abc import Callable, Iterator
 
 from swarmpy.daemon import bootstrap, config, systemd
-from swarmpy.daemon.lifecycle import processes
+from swarmpy.daemon.lifecycle import leases, processes
 from swarmpy.daemon.settings import Settings
 from swarmpy.daemon.supervise import RESTART_SIGNAL
 from swarmpy.errors import WrongState
@@ -40,9 +40,11 @@ def restarted(settings: Settings, warn: Callable[[str], None]) -> Iterator[None]
     environment = {name: inherited[name] for name in KEPT_VARIABLES if name in inherited}
     environment |= os.environ
     if main_pid is not None and processes.handles(main_pid, RESTART_SIGNAL):
-        if supervisor is not None:
-            processes.send_signal(supervisor, RESTART_SIGNAL)
-            processes.wait_for_exit(supervisor)
+        if supervisor is not None or leases.holds_leases(state_dir):
+            processes.send_signal(main_pid, RESTART_SIGNAL)
+            processes.wait_for_exit(main_pid)
+        if cause := leases.release_leases(state_dir):
+            warn(f"{leases.NOT_RELEASED} ({cause})")
         bootstrap.start(settings, environment, restart=True)
         yield
         return

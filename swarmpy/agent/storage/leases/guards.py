@@ -96,6 +96,7 @@ class Guards:
             EngineUnavailable: the engine does not respond.
         """
         runtime = self._parts.runtime
+        assert runtime is not None
         for task in self._parts.tasks():
             if volume_id not in task.volumes.values():
                 continue

@@ -50,7 +50,8 @@ def stays_note(volume_name: str) -> str:
 @dataclass(kw_only=True, slots=True)
 class LeaseParts:
     node_id: str
-    runtime: Runtime
+    runtime: Runtime | None
+    """None in a command that only releases leases."""
     create_fence: Callable[[], Fence]
     port: LeasePort
     disk: Disk
