@@ -8,6 +8,7 @@ import random
 import pytest
 
 from swarmpy.agent.storage.volumes.moves import VolumeMoveHandlers
+from swarmpy.core.storage.recovery.rewinds import undoing
 from swarmpy.core.storage.volumes.move import COPY_STALL_MS
 from swarmpy.core.storage.volumes.transfers import source_subject
 from swarmpy.errors import AlreadyExists, CannotBePlaced, InUse, WrongState
@@ -467,6 +468,9 @@ async def test_only_the_operator_returns_to_the_kept_source(scene):
     assert scene.nodes_running(SERVICE) == [scene.source]
     assert scene.data(scene.source).files(scene.volume.volume_id)
     assert not scene.row.copies
+    switched_ms = scene.row.move.switched_at_ms
+    assert undoing(scene.row, switched_ms + 1), "a migration on the target has to run again"
+    assert not undoing(scene.row, switched_ms - 1)
 
 
 @pytest.mark.parametrize("phase", PHASES[:5])

@@ -30,6 +30,7 @@ from swarmpy.core.storage.volumes.identity import accept_found, replacement_for
 from swarmpy.core.storage.volumes.reattach import (
     can_be_reattached,
     check_reattach,
+    has_copy_from_before_move,
     owner_id,
     reattach,
 )
@@ -197,6 +198,8 @@ class Volumes:
                 )
                 with tx.volumes.edit(row.id) as volume:
                     volume.ClearField("restore")  # it must not replace the chosen data
+                    if has_copy_from_before_move(row, node):
+                        record_rewind(volume, row.move.switched_at_ms, now_ms)
             return row.id
 
         volume_id = await self._ctx.write(decide)
@@ -254,9 +257,8 @@ def redeclare_volume(tx: Transaction, row: Volume, spec: VolumeSpec, now_ms: int
 
     Raises as `binding.redeclared`.
     """
-    changed = redeclared(row, spec, volume_users(tx.view, spec.name), now_ms)
-    with tx.volumes.edit(row.id) as volume:
-        volume.CopyFrom(changed)
+    with tx.volumes.edit(row.id) as volume:  # the transaction may have changed it already
+        volume.CopyFrom(redeclared(volume, spec, volume_users(tx.view, spec.name), now_ms))
         if keeps_less(row.spec, spec):
             volume.backup.keep_lowered_at_ms = now_ms
     for made in tx.view.volumes.by("made_like", spec.name):

@@ -110,6 +110,12 @@ def reconcile(
         yield events.volume_event(volume, "VolumeStranded", message, warning=True)
 
 
+def has_copy_from_before_move(volume: Volume, node: Node) -> bool:
+    """Return whether the node's host has data from before the switch of the volume's last move."""
+    left = (one.hostname for one in volume.copies if one.has_volume and not one.in_place)
+    return bool(volume.move.switched_at_ms) and node.description.hostname in left
+
+
 def _has_other_data(volume: Volume, node: Node) -> bool:
     found = volume.found_identities.get(node.id, "")
     return has_plain_name(volume) and volume.identity not in {"", ANY_IDENTITY, found}
