@@ -15,6 +15,7 @@ from swarmpy.core.model.kubernetes_object import (
     encode_object,
     object_of,
 )
+from swarmpy.core.storage.standby.quota import PoolLimit
 from swarmpy.errors import AlreadyExists, InvalidInput
 from swarmpy.kubernetes import controllers, migration
 from swarmpy.kubernetes.controllers import native_limits
@@ -119,7 +120,7 @@ class Backend:
     def check_limits(self, tx: Transaction, namespace: str) -> None:
         native_limits.check_limits(tx, namespace)
 
-    def pool_limits(self, view: View, namespace: str) -> dict[str, tuple[int, str]]:
+    def pool_limits(self, view: View, namespace: str) -> dict[str, PoolLimit]:
         return native_limits.pool_limits(view, namespace)
 
     def derive(self, row: KubernetesObject, objects: ObjectSet) -> Derivation:

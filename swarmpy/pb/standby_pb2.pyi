@@ -111,6 +111,7 @@ class StandbyStatus(_message.Message):
     DISCARDS_FIELD_NUMBER: _builtins.int
     POOL_LIMIT_BYTES_FIELD_NUMBER: _builtins.int
     POOL_QUOTA_FIELD_NUMBER: _builtins.int
+    EXCEEDS_QUOTA_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """increases whenever the source or the standby node changes"""
     node_id: _builtins.str
@@ -130,6 +131,8 @@ class StandbyStatus(_message.Message):
     """a pool without a stated size grows to this at most; 0: no limit"""
     pool_quota: _builtins.str
     """the name of the ResourceQuota that sets that limit"""
+    exceeds_quota: _builtins.bool
+    """its StorageClass gave it pools, and the namespace uses more than that quota"""
     @_builtins.property
     def snapshot(self) -> Global___StandbySnapshot:
         """the newest that is complete and flushed there; unset: none"""
@@ -165,10 +168,11 @@ class StandbyStatus(_message.Message):
         discards: _builtins.int = ...,
         pool_limit_bytes: _builtins.int = ...,
         pool_quota: _builtins.str = ...,
+        exceeds_quota: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["lease", b"lease", "snapshot", b"snapshot", "source_pool", b"source_pool", "standby_pool", b"standby_pool"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["discards", b"discards", "diverged", b"diverged", "epoch", b"epoch", "error", b"error", "lease", b"lease", "next_node_id", b"next_node_id", "node_id", b"node_id", "pool_limit_bytes", b"pool_limit_bytes", "pool_node_ids", b"pool_node_ids", "pool_quota", b"pool_quota", "remedy", b"remedy", "since_ms", b"since_ms", "snapshot", b"snapshot", "source_node_id", b"source_node_id", "source_pool", b"source_pool", "standby_pool", b"standby_pool"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["discards", b"discards", "diverged", b"diverged", "epoch", b"epoch", "error", b"error", "exceeds_quota", b"exceeds_quota", "lease", b"lease", "next_node_id", b"next_node_id", "node_id", b"node_id", "pool_limit_bytes", b"pool_limit_bytes", "pool_node_ids", b"pool_node_ids", "pool_quota", b"pool_quota", "remedy", b"remedy", "since_ms", b"since_ms", "snapshot", b"snapshot", "source_node_id", b"source_node_id", "source_pool", b"source_pool", "standby_pool", b"standby_pool"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -33,6 +33,7 @@ SAFE_TO_IGNORE = {
     "StackRevision.awaited_volume_ids": "its outcomes ignore conversions, as they always did",
     "StandbyStatus.pool_limit_bytes": "it leaves the limit as it is until a newer manager leads",
     "StandbyStatus.pool_quota": "as above",
+    "StandbyStatus.exceeds_quota": "it does not report that problem",
     "PoolUsage.file_bytes": "it applies no quota to pools",
     "PoolUsage.room_bytes": "it counts all free space of the host as room",
     "Revision.verdict": "clients stop waiting for a verdict that is not updated",

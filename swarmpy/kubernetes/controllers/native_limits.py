@@ -23,7 +23,7 @@ from swarmpy.core.model.service import (
     mode_of,
 )
 from swarmpy.core.scheduler.constraint import matches
-from swarmpy.core.storage.standby.quota import growth_limits
+from swarmpy.core.storage.standby.quota import PoolLimit, growth_limits, with_pools_of_class
 from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.controllers.quota import (
     Pods,
@@ -134,8 +134,8 @@ def volumes_and_services(view: View, namespace: str) -> tuple[list[Volume], list
     return stored.rows("volumes", is_after=False), stored.rows("services", is_after=False)
 
 
-def pool_limits(view: View, namespace: str) -> dict[str, tuple[int, str]]:
-    """Return by volume id how large its pools may grow, and the name of the quota that says so."""
+def pool_limits(view: View, namespace: str) -> dict[str, PoolLimit]:
+    """Return by volume id what the namespace's smallest storage quota means for its pools."""
     quotas = [
         (parse_quantity(quota["spec"]["hard"][STORAGE]), quota["metadata"]["name"], quota)
         for quota in _stored(view, "ResourceQuota", namespace)
@@ -149,7 +149,8 @@ def pool_limits(view: View, namespace: str) -> dict[str, tuple[int, str]]:
     objects = with_pools(namespace, claims, volumes, services)
     free_bytes = min(int(hard - parse_quantity(quota_usage(quota, objects)[STORAGE])), AMOUNT_MAX)
     limits = growth_limits(volumes, claimed_bytes(namespace, objects), free_bytes)
-    return {volume_id: (limit, name) for volume_id, limit in limits.items()}
+    excess = with_pools_of_class(volumes) if free_bytes < 0 else set()
+    return {key: PoolLimit(limits.get(key, 0), name, key in excess) for key in {*limits, *excess}}
 
 
 @contextmanager

@@ -13,6 +13,7 @@ from typing import Protocol
 
 from swarmpy.core.model.kubernetes_index import index_terms, kind_term
 from swarmpy.core.model.kubernetes_object import Object, key_of, object_key
+from swarmpy.core.storage.standby.quota import PoolLimit
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import ClaimState, KubernetesObject, ResourceDefaults, Service, Volume
@@ -202,8 +203,8 @@ class KubernetesBackend(Protocol):
             PermissionDenied: it increases the usage, and a limit does not allow that.
         """
 
-    def pool_limits(self, view: View, namespace: str) -> dict[str, tuple[int, str]]:
-        """Return by volume id how large its pools may grow, and the name of the quota."""
+    def pool_limits(self, view: View, namespace: str) -> dict[str, PoolLimit]:
+        """Return by volume id what the namespace's quota means for its pools."""
 
     def derive(self, row: KubernetesObject, objects: ObjectSet) -> Derivation:
         """Return the native objects of a stored object.

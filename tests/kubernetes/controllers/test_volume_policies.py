@@ -1,5 +1,10 @@
 """Backup and standby settings of claims, from annotations and StorageClass parameters."""
 
+import asyncio
+
+import pytest
+
+from swarmpy.core.status.standby import standby_problems
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_MANUAL
 from tests.kubernetes.apiserver.simulated import CORE
 from tests.kubernetes.controllers import cluster as k
@@ -56,6 +61,9 @@ async def test_the_claims_of_a_stateful_set_get_the_policies_of_their_class(kube
     await kubectl.apply(SAFE)
     assert [policies(kubectl, name) for name in names] == [("@hourly", 300)] * 2
 
+    await kubectl.delete("/apis/storage.k8s.io/v1/storageclasses/safe")
+    assert [policies(kubectl, name) for name in names] == [("@hourly", 300)] * 2
+
 
 @simulated
 async def test_an_invalid_value_is_refused(kubectl):
@@ -92,3 +100,30 @@ async def test_a_rollback_by_helm_keeps_the_policies_and_an_upgrade_says_what_it
     assert policies(kubectl) == ("@hourly", None)
     assert "no longer backed up" in await helm(10, "pending-upgrade", {BACKUP: "false"})
     assert policies(kubectl) == (None, None)
+
+
+@pytest.mark.parametrize("is_template", [False, True])
+def test_pools_that_a_later_class_adds_beyond_the_quota_are_a_problem(is_template):
+    def quota(size):
+        return k.quota(**{"requests.storage": size})
+
+    async def scenario(kubectl):
+        async def causes():
+            await asyncio.sleep(15)
+            found = (one for row in kubectl.view.volumes for one in standby_problems(row, {}, 0))
+            return [one.cause for one in found if one.reason == "PoolOverQuota"]
+
+        users = (
+            [stateful_set(1, storageClassName="safe")]
+            if is_template
+            else [k.claim(storageClassName="safe"), k.mounting("data")]
+        )
+        await kubectl.apply(NAMESPACE, quota("1500Mi"), *users)
+        assert await causes() == []
+        await kubectl.apply(SAFE)
+        [cause] = await causes()
+        assert "is exceeded" in cause
+        await kubectl.apply(quota("2Gi"))
+        assert await causes() == []
+
+    simulated(scenario)()

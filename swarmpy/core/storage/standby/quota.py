@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from typing import NamedTuple
 
 from swarmpy.core.model.service import desired_replicas
 from swarmpy.core.model.standby import is_subvolume
@@ -13,6 +14,20 @@ from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 
 Claims = Mapping[str, int]
 """A volume's name -> the bytes that its claim requests. The quota counts these already."""
+
+
+class PoolLimit(NamedTuple):
+    limit_bytes: int = 0
+    quota: str = ""
+    is_exceeded: bool = False
+
+
+def with_pools_of_class(volumes: Collection[Volume]) -> set[str]:
+    """Return the ids of volumes whose standby is from a StorageClass, which no quota refuses."""
+    names = {row.spec.name for row in volumes if "standby" in row.claim.class_policies}
+    return {
+        row.id for row in volumes if _wants_pools(row) and names & {row.spec.name, row.made_like}
+    }
 
 
 def charged_bytes(volumes: Collection[Volume], services: Iterable[Service], claims: Claims) -> int:

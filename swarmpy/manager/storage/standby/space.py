@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from swarmpy.core.model.kubernetes_index import kind_term
+from swarmpy.core.storage.standby.quota import PoolLimit
 from swarmpy.core.storage.standby.sizing import host_room_bytes, initial_bytes
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.auth.namespaces import Namespaces
@@ -20,11 +21,11 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 CHECK_S: Final = 5.0
-NO_LIMIT: Final = (0, "")
+NO_LIMIT: Final = PoolLimit()
 
 
-def pool_limits(ctx: ManagerContext, view: View) -> dict[str, tuple[int, str]]:
-    """Return by volume id how large its pools may grow, and the name of the quota."""
+def pool_limits(ctx: ManagerContext, view: View) -> dict[str, PoolLimit]:
+    """Return by volume id what a quota means for its pools."""
     volumes, limits = view.volumes.by("has_standby_work", "yes"), {}
     for namespace in sorted(set(map(Namespaces(view).of_object, volumes))):
         quotas = view.kubernetes_objects.by("term", kind_term("", "ResourceQuota", namespace))
@@ -36,17 +37,18 @@ def pool_limits(ctx: ManagerContext, view: View) -> dict[str, tuple[int, str]]:
 async def keep_pool_limits(ctx: ManagerContext) -> None:
     """Store the limits until cancelled. Nodes get them with the next step on their pools."""
 
-    def outdated(view: View) -> Iterator[tuple[str, tuple[int, str]]]:
+    def outdated(view: View) -> Iterator[tuple[str, PoolLimit]]:
         limits = pool_limits(ctx, view)
         for row in view.volumes.by("has_standby_work", "yes"):
-            limit = limits.get(row.id, NO_LIMIT)
-            if limit != (row.standby.pool_limit_bytes, row.standby.pool_quota):
+            limit, status = limits.get(row.id, NO_LIMIT), row.standby
+            if limit != (status.pool_limit_bytes, status.pool_quota, status.exceeds_quota):
                 yield row.id, limit
 
     def decide(tx: Transaction) -> None:
         for volume_id, limit in outdated(tx.view):
             with tx.volumes.edit(volume_id) as volume:
-                volume.standby.pool_limit_bytes, volume.standby.pool_quota = limit
+                status = volume.standby
+                status.pool_limit_bytes, status.pool_quota, status.exceeds_quota = limit
 
     while True:
         if any(outdated(ctx.store.view)):

@@ -330,7 +330,7 @@ class _PhaseJob:
 
         request = _request(volume, self._move)
         limits = pool_limits(self._ctx, self._ctx.store.view)
-        request.standby.pool_limit_bytes = limits.get(volume.id, NO_LIMIT)[0]
+        request.standby.pool_limit_bytes = limits.get(volume.id, NO_LIMIT).limit_bytes
         request.copies.append(incoming_copy(volume))
         target_id = self._move.target_node_id
         await self._transfers.run_step(target_id, kinds.SYNC, volume.id, request, on_progress)
