@@ -39,6 +39,10 @@ def standby_problems(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> 
         yield Problem(
             SEVERITY_WARNING, "FailoverUnavailable", status.lease.error, status.lease.remedy
         )
+    if status.exceeds_quota:
+        cause = f"with the pools from its StorageClass, quota {status.pool_quota} is exceeded"
+        remedy = 'raise its requests.storage, or give the claim swarmpy.io/standby: "false"'
+        yield Problem(SEVERITY_WARNING, "PoolOverQuota", cause, remedy)
     pools = ((volume.node_ids[0], status.source_pool), (status.node_id, status.standby_pool))
     ratio, node_id, pool = min(
         ((_free_ratio(pool), node_id, pool) for node_id, pool in pools), key=lambda item: item[0]
