@@ -83,6 +83,13 @@ class Site:
         count = last.found[target].get(record_file(first.id, target))
         return count and (self.swarm.epoch_s + first.writes_s[count - 1]) * 1000
 
+    def last_found_ms(self, target="/mnt/0"):
+        """Return the time of the newest write of any earlier task that the last one has found."""
+        *earlier, last = self.swarm.tasks
+        assert last.ended_s > self.swarm.now(), "it does not run"
+        counts = ((one, last.found[target].get(record_file(one.id, target))) for one in earlier)
+        return (self.swarm.epoch_s + max(one.writes_s[n - 1] for one, n in counts if n)) * 1000
+
     def check_copy(self, data, name, target):
         promised = next((one["taken_at_ms"] for one in data["copies"] if one["is_usable"]), None)
         expected = promised and pytest.approx(promised, abs=1500)
@@ -379,3 +386,74 @@ def test_a_backup_command_that_several_services_could_run_is_a_warning(simulate)
         assert "backup.service" not in await site.deploy(services, "plan", 2, db=named)
 
     simulate(scenario)
+
+
+@pytest.mark.parametrize(("role", "lost", "fits"), [("worker", "w1", 0), ("manager", "m1", 1)])
+def test_a_role_constraint_counts_for_tasks_and_standbys(simulate, role, lost, fits):
+    async def scenario(site):
+        await site.label(lost)
+        placement = {"constraints": ["node.labels.app == yes", f"node.role == {role}"]}
+        services = {"web": service(), "db": service("db")}
+        for one in services.values():
+            one["deploy"]["placement"] = placement
+        await site.deploy(services, db=STANDBY)
+        await site.label(*{"m1", "m2", "w1"} - {lost})
+        await asyncio.sleep(45)
+        answer = await site.lose(lost)
+        running = {one.service for one in site.swarm.tasks if one.node != lost}
+        assert running == (set(services) if fits else set())
+        unplaceable = {one["service"].removeprefix("shop_") for one in answer["unplaceable"]}
+        assert unplaceable == services.keys() - running
+        [data] = answer["data"]
+        assert data["recovery"] == ("failover" if fits else "none")
+
+    simulate(scenario, managers=3, workers=1)
+
+
+@pytest.mark.parametrize("policy", [STANDBY, AUTOMATIC, BACKUP])
+@pytest.mark.parametrize("wait_s", [5, 45])
+def test_the_answer_holds_for_the_node_that_a_drain_has_moved_a_volume_to(simulate, policy, wait_s):
+    async def scenario(site):
+        await site.add_repository()
+        await site.label("w1")
+        await site.deploy({"db": service("db")}, db=policy)
+        await site.label("w2", "m1")
+        await asyncio.sleep(45)
+        await site.run("node", "drain", "w1")
+        async with asyncio.timeout(60):
+            while (moved := site.swarm.tasks[-1]).node == "w1":
+                await asyncio.sleep(1)
+        await asyncio.sleep(wait_s)
+        assert (await site.what_if("w1"))["data"] == []
+        [data] = (await site.lose(moved.node))["data"]
+        promised = next((one["taken_at_ms"] for one in data["copies"] if one["is_usable"]), None)
+        assert promised or wait_s < 10, data
+        assert promised is None or site.last_found_ms() == pytest.approx(promised, abs=1500), data
+
+    simulate(scenario, managers=3, workers=2)
+
+
+@pytest.mark.parametrize("policy", [STANDBY, AUTOMATIC])
+@pytest.mark.parametrize("constraint", ["node.hostname == w1", "node.labels.none == yes"])
+def test_a_source_dies_during_an_update_that_fits_on_no_other_node(simulate, policy, constraint):
+    async def scenario(site):
+        await site.label("w1")
+        await site.deploy({"db": service("db")}, db=policy)
+        await site.label("w2")
+        await asyncio.sleep(45)
+        await site.run("service", "update", "--detach", "--constraint", constraint, "shop_db")
+        [data] = (await site.what_if("w1"))["data"]
+        [copy] = data["copies"]
+        # An update that fits nowhere keeps the previous version, which fits on the standby.
+        assert copy["is_usable"] == ("none" in constraint)
+        await site.swarm.break_node("lose", "w1")
+        await asyncio.sleep(90)
+        if not copy["is_usable"]:
+            assert len(site.swarm.tasks) == 1
+            await site.run("service", "rollback", "--detach", "shop_db")
+        if policy is STANDBY:
+            await site.run("volume", "failover", "--force", "shop_db")
+        await asyncio.sleep(20)
+        assert site.last_found_ms() == pytest.approx(copy["taken_at_ms"], abs=1500)
+
+    simulate(scenario, managers=3, workers=2)

@@ -275,3 +275,16 @@ async def test_an_object_may_need_fewer_routes_than_before() -> None:
     assert left() == ["shop_web", "shop_web_2", "shop_other", "shop_other_2"]
     await delete(ctx, "route shop_other")
     assert left() == ["shop_web", "shop_web_2"]
+
+
+async def test_a_volume_that_an_older_client_replaces_keeps_its_protection() -> None:
+    ctx = await leader_context()
+    protected = VolumeSpec(
+        name="shop_data", backup={"schedule": "@hourly"}, standby={"interval_s": 30}
+    )
+    await apply(ctx, StackSpec(name="shop", volumes=[protected]))
+    edited = VolumeSpec(name="shop_data", labels={"a": "b"})
+    await apply(ctx, StackSpec(name="shop", volumes=[edited]), mode=APPLY_MODE_REPLACE)
+    spec = ctx.store.view.volumes.resolve("shop_data").spec
+    assert (spec.backup, spec.standby) == (protected.backup, protected.standby)
+    assert spec.labels["a"] == "b"

@@ -94,6 +94,20 @@ def test_a_pool_of_format_1_opens_and_a_later_format_is_refused(tmp_path):
             pools.open("volume1")
 
 
+@pytest.mark.usefixtures("engine_pools")
+def test_the_limit_file_of_format_1_is_read_and_written(tmp_path):
+    subprocess.run(["tar", "-C", tmp_path, "-xf", GOLDEN / "pool-1.tar.xz"], check=True)
+    golden = (GOLDEN / "pool-1-limit").read_bytes()
+    with pools_in(tmp_path) as pools:
+        pool = pools.open("volume1")
+        pool.write_marker(Marker("volume1", "node1", 0))
+        (pool.path / "limit").write_bytes(golden)
+        assert pool.usage().room_bytes == 65 * MIB - pool.file_bytes()
+        (pool.path / "limit").unlink()
+        pool.set_limit(65 * MIB)
+        assert (pool.path / "limit").read_bytes() == golden
+
+
 async def test_a_pool_is_mounted_again_and_is_never_an_empty_directory(bench, engine_pools):
     runtime, volume = bench.nodes.runtime, await bench.filled({"a": b"1"})
     name, pool = engine_name(volume), engine_pools.pool(volume)
