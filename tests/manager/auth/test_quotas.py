@@ -321,4 +321,4 @@ async def test_a_claim_counts_its_request_or_its_pools_and_they_share_what_is_le
     await swarm.ed.deploy(with_standby("{every: 30s}"))
     view = swarm.store.view
     limits = {view.volumes.get(key).spec.name: one for key, one in pool_limits(view, "a").items()}
-    assert limits == {"a_claim": (3584 * MIB, "q"), "a_data": (1536 * MIB, "q")}
+    assert limits == {"a_claim": (3584 * MIB, "q", False), "a_data": (1536 * MIB, "q", False)}
