@@ -449,10 +449,13 @@ class Hello(_message.Message):
     ADDRESS_FIELD_NUMBER: _builtins.int
     MANAGER_FIELD_NUMBER: _builtins.int
     GOSSIP_ADDRESS_FIELD_NUMBER: _builtins.int
+    IS_DUPLICATE_FIELD_NUMBER: _builtins.int
     address: _builtins.str
     """advertised host address"""
     gossip_address: _builtins.str
     """host:port"""
+    is_duplicate: _builtins.bool
+    """a leader has found that another host runs this node"""
     @_builtins.property
     def description(self) -> _objects_pb2.NodeDescription: ...
     @_builtins.property
@@ -466,10 +469,11 @@ class Hello(_message.Message):
         address: _builtins.str = ...,
         manager: _objects_pb2.ManagerStatus | None = ...,
         gossip_address: _builtins.str = ...,
+        is_duplicate: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "description", b"description", "gossip_address", b"gossip_address", "manager", b"manager"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "description", b"description", "gossip_address", b"gossip_address", "is_duplicate", b"is_duplicate", "manager", b"manager"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -57,6 +57,7 @@ class JoinRequest(_message.Message):
     CSR_SIGNATURE_FIELD_NUMBER: _builtins.int
     PROTOCOLS_FIELD_NUMBER: _builtins.int
     CAPABILITIES_FIELD_NUMBER: _builtins.int
+    GOSSIP_ADDRESS_FIELD_NUMBER: _builtins.int
     token_id: _builtins.str
     secret: _builtins.bytes
     csr_pem: _builtins.bytes
@@ -66,6 +67,8 @@ class JoinRequest(_message.Message):
     """Instead of a token: an existing node renews its expired certificate."""
     csr_signature: _builtins.bytes
     """of csr_pem, made with the key of the expired certificate"""
+    gossip_address: _builtins.str
+    """ip:port on which the joiner listens; the manager tries to connect"""
     @_builtins.property
     def protocols(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.ProtocolVersions]:
         """the joiner's; empty: version 1 of every protocol"""
@@ -85,10 +88,11 @@ class JoinRequest(_message.Message):
         csr_signature: _builtins.bytes = ...,
         protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
         capabilities: _abc.Iterable[_builtins.str] | None = ...,
+        gossip_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "now_ms", b"now_ms", "protocols", b"protocols", "secret", b"secret", "token_id", b"token_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "gossip_address", b"gossip_address", "now_ms", b"now_ms", "protocols", b"protocols", "secret", b"secret", "token_id", b"token_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -131,6 +135,7 @@ class JoinResponse(_message.Message):
     CA_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     ERROR_CLASS_FIELD_NUMBER: _builtins.int
     TRUSTED_PEM_FIELD_NUMBER: _builtins.int
+    CONNECT_ERROR_FIELD_NUMBER: _builtins.int
     error: _builtins.str
     """empty on success"""
     remedy: _builtins.str
@@ -144,6 +149,8 @@ class JoinResponse(_message.Message):
     """in swarmpy/errors.py; empty means TokenRefused"""
     trusted_pem: _builtins.bytes
     """all roots that the node must trust; empty from an older leader"""
+    connect_error: _builtins.str
+    """why the manager cannot connect to the joiner's gossip_address"""
     @_builtins.property
     def api_addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """manager addresses, the leader's first"""
@@ -166,10 +173,11 @@ class JoinResponse(_message.Message):
         ca_certificate_pem: _builtins.bytes = ...,
         error_class: _builtins.str = ...,
         trusted_pem: _builtins.bytes = ...,
+        connect_error: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addresses", b"api_addresses", "ca_certificate_pem", b"ca_certificate_pem", "certificate_pem", b"certificate_pem", "cluster_id", b"cluster_id", "error", b"error", "error_class", b"error_class", "members", b"members", "node_id", b"node_id", "remedy", b"remedy", "role", b"role", "trusted_pem", b"trusted_pem"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["api_addresses", b"api_addresses", "ca_certificate_pem", b"ca_certificate_pem", "certificate_pem", b"certificate_pem", "cluster_id", b"cluster_id", "connect_error", b"connect_error", "error", b"error", "error_class", b"error_class", "members", b"members", "node_id", b"node_id", "remedy", b"remedy", "role", b"role", "trusted_pem", b"trusted_pem"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

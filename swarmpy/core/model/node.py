@@ -13,6 +13,9 @@ from swarmpy.pb.types_pb2 import (
     Resources,
 )
 
+DUPLICATE_NODE = "DuplicateNode"
+"""The reason of the problem, and of the refusal, when two hosts have one node's identity."""
+
 
 def is_ready(node: Node) -> bool:
     """Return whether the node's agent has a session."""
