@@ -32,6 +32,7 @@ from swarmpy.core.cluster.protocol_versions import (
     protocols_with_leader,
     require_compatible,
 )
+from swarmpy.core.model.node import DUPLICATE_NODE
 from swarmpy.errors import (
     InvalidInput,
     NotLeader,
@@ -77,6 +78,12 @@ class SessionState:
         """The last error with which a manager refused a session, since one was accepted."""
         self.failures: dict[str, SwarmPyError] = {}
         """The last other error for each manager address, since a session was accepted."""
+        self.found_duplicate = asyncio.Event()
+        """Set for good once a leader has found that another host runs this node."""
+
+    @property
+    def is_duplicate(self) -> bool:
+        return self.found_duplicate.is_set()
 
     @property
     def is_connected(self) -> bool:
@@ -99,6 +106,8 @@ class SessionState:
                 self.refusal, self.failures = None, {}
             elif isinstance(error, REFUSALS):
                 self.refusal = error
+                if error.fields.get("reason") == DUPLICATE_NODE:
+                    self.found_duplicate.set()
             else:
                 self.failures[address] = error
             raise

@@ -10,6 +10,7 @@ import structlog
 
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.model.events import node_display_name, port_name
+from swarmpy.core.model.node import DUPLICATE_NODE
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY, subnet_conflicts
 from swarmpy.errors import Conflict, InvalidInput, StorageFull, TimedOut
 from swarmpy.manager.auth.credential_check import require_valid
@@ -17,6 +18,7 @@ from swarmpy.manager.auth.permission import require_node
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.assignments import file_bytes
+from swarmpy.manager.dispatcher.duplicates import Host
 from swarmpy.manager.dispatcher.liveness import set_node_state
 from swarmpy.manager.dispatcher.session import Session, effective_role
 from swarmpy.manager.dispatcher.version_check import VersionCheck
@@ -56,8 +58,13 @@ class SessionHandler:
         require_node(self._ctx.store.view, peer)
         require_valid(self._ctx.store.view, peer.certificate)
         hello = await self._read_hello(messages)
+        host = leader_state.sessions.duplicates.admit(peer, hello)
         async with self._versions.admitted(peer, hello):
-            await self._serve(leader_state, peer, hello, messages, send)
+            host.is_connected = True
+            try:
+                await self._serve(leader_state, peer, hello, host, messages, send)
+            finally:
+                host.is_connected = False
         log.info("session_ended", node=peer.node_id)
 
     async def list_removed_slots(
@@ -75,6 +82,7 @@ class SessionHandler:
         leader_state: LeaderState,
         peer: Peer,
         hello: Hello,
+        host: Host,
         messages: AsyncIterator[AgentMessage],
         send: Send,
     ) -> None:
@@ -92,7 +100,7 @@ class SessionHandler:
                 await send(self._welcome(peer))
                 await run_until_first_done(
                     session.write(view, balancers, self._ctx.api_addresses, send_update),
-                    self._receive(leader_state, session, messages, peer.source),
+                    self._receive(leader_state, session, messages, host),
                 )
 
     async def _read_hello(self, messages: AsyncIterator[AgentMessage]) -> Hello:
@@ -144,11 +152,12 @@ class SessionHandler:
         leader_state: LeaderState,
         session: Session,
         messages: AsyncIterator[AgentMessage],
-        source: str,
+        host: Host,
     ) -> None:
         async for message in messages:
+            host.last_seen_s = self._ctx.clock.monotonic()
             with leader_state.liveness.handling_message(session.node_id):
-                await self._handle(leader_state, session, message, source)
+                await self._handle(leader_state, session, message, host.source)
 
     async def _handle(
         self, leader_state: LeaderState, session: Session, message: AgentMessage, source: str
@@ -159,6 +168,8 @@ class SessionHandler:
             case "heartbeat":
                 leader_state.liveness.table_hashes[session.node_id] = message.heartbeat.table_hash
                 await leader_state.clock_skew.check(session.node_id, message.heartbeat.sent_at_ms)
+                with suppress(Conflict, StorageFull):  # the next heartbeat tries again
+                    await self._update_faults(leader_state, session.node_id)
                 await self._record_inventory(leader_state, session)
             case "volume_inventory":
                 session.inventory = message.volume_inventory
@@ -177,7 +188,7 @@ class SessionHandler:
             case "disk":
                 await self._update_disk_pressure(session.node_id, message.disk.pressure)
                 await self._update_memory_pressure(session.node_id, message.disk.memory_pressure)
-                await self._update_faults(session.node_id, message.disk.faults)
+                await self._update_faults(leader_state, session.node_id, message.disk.faults)
             case "engine":
                 await self._update_engine_state(session.node_id, message.engine.silence)
             case _:
@@ -249,9 +260,15 @@ class SessionHandler:
 
         await self._ctx.write(decide)
 
-    async def _update_faults(self, node_id: str, faults: Sequence[NodeFault]) -> None:
+    async def _update_faults(
+        self, leader_state: LeaderState, node_id: str, reported: Sequence[NodeFault] | None = None
+    ) -> None:
         """Store a node's faults, and record an event when one begins or ends."""
-        if list(self._ctx.store.view.nodes.get(node_id).status.faults) == list(faults):
+        stored = self._ctx.store.view.nodes.get(node_id)
+        if reported is None:
+            reported = [one for one in stored.status.faults if one.reason != DUPLICATE_NODE]
+        faults = [*reported, *leader_state.sessions.duplicates.faults(stored)]
+        if list(stored.status.faults) == faults:
             return
 
         def decide(tx: Transaction) -> None:

@@ -8,7 +8,7 @@ import structlog
 
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.core.cluster.restart import RESTART_GRACE_S
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, Unavailable
 from swarmpy.manager.auth.credential_check import require_valid
 from swarmpy.manager.auth.join import Enrollment, sign_node_certificate
 from swarmpy.manager.auth.oidc.sign_in import sign_in
@@ -31,6 +31,7 @@ from swarmpy.pb.join_pb2 import JoinRequest, JoinResponse
 from swarmpy.pb.objects_pb2 import NodeCa
 from swarmpy.pb.sign_in_pb2 import SignInRequest, SignInResponse
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
+from swarmpy.rpc.address import split_address
 from swarmpy.rpc.peer import Peer
 from swarmpy.store.transaction import Transaction
 
@@ -100,7 +101,7 @@ class Membership:
 
     async def join_quorum(self, peer: Peer, request: JoinQuorumRequest) -> JoinQuorumResponse:
         """Add a manager to Raft as a voter. Idempotent."""
-        self._leader_state()
+        duplicates = self._leader_state().sessions.duplicates
         manager = request.manager
         node = require_manager(await self._ctx.read(), peer)
         require_valid(self._ctx.store.view, peer.certificate)
@@ -108,6 +109,9 @@ class Membership:
             raise InvalidInput("joining the quorum requires a Raft address and an API address")
         consensus = self._ctx.consensus
         if consensus.members().get(node.id) != manager.raft_address:
+            host = duplicates.connected_host(node.id)
+            if host is not None and host.address != split_address(manager.raft_address)[0]:
+                raise Unavailable(f"this node is still running at {host.address}")
             await consensus.add_member(node.id, manager.raft_address)
 
         def decide(tx: Transaction) -> None:

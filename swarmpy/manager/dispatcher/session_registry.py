@@ -10,6 +10,7 @@ from swarmpy.errors import PermissionDenied, Unavailable, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.assignments import config_assignment_keys
 from swarmpy.manager.dispatcher.balancers import Balancers
+from swarmpy.manager.dispatcher.duplicates import Duplicates
 from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker, newly_stopping
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
@@ -47,6 +48,7 @@ class SessionRegistry:
         self._ctx = ctx
         self._sessions: dict[str, Session] = {}
         self.balancers = Balancers()
+        self.duplicates = Duplicates(ctx)
         self._tokens = TaskTokens(ctx.clock, ctx.rng)
         self._drains = EndpointDrainTracker()
         # The first assignment set must include the routes. Without them, a node would close every
