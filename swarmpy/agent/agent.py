@@ -69,7 +69,7 @@ from swarmpy.interfaces.dataplane import ConnectionReader
 from swarmpy.interfaces.fence import Fence, LeasePort
 from swarmpy.interfaces.images import ImageStore
 from swarmpy.interfaces.ingress import DashboardRelay
-from swarmpy.pb.dispatcher_pb2 import CaUpdate, GossipAccess, Hello
+from swarmpy.pb.dispatcher_pb2 import AssignmentSet, CaUpdate, GossipAccess, Hello
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.local_pb2 import LocalLogsRequest, LocalLogsResponse
@@ -383,7 +383,7 @@ class Agent:
         """
         own = self.manager_status()
         managers = [item for item in self.managers() if own is None or item != own.api_address]
-        if not self._has_tried_to_connect or not managers:
+        if not self._has_tried_to_connect or not managers or self.session_state.is_duplicate:
             return
         if await announce_restart(self.transport, managers, self.clock):
             log.info("restart_announced")
@@ -475,6 +475,7 @@ class Agent:
                 address=self.address,
                 manager=self.manager_status(),
                 gossip_address=self.gossip_address,
+                is_duplicate=self.session_state.is_duplicate,
             )
             last, address, leader = address, leader, ""
             if not address and (addresses := self.managers()):
@@ -508,7 +509,11 @@ class Agent:
             with self.session_state.tracking(session, address), self.transfers.using_leader(target):
                 await session.run(hello)
         except SwarmPyError as error:
-            components.worker.end_session(is_denied=isinstance(error, PermissionDenied))
+            is_duplicate = self.session_state.is_duplicate
+            if is_duplicate and not hello.is_duplicate:
+                components.worker.apply_set(AssignmentSet())  # the other host runs the tasks
+            is_denied = is_duplicate or isinstance(error, PermissionDenied)
+            components.worker.end_session(is_denied=is_denied)
             if isinstance(error, NotLeader):
                 return error.leader, session.was_accepted
             log.info("session_ended", manager=address, reason=error.message)
