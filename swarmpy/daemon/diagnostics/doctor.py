@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import shutil
 import socket
 import sys
@@ -11,7 +12,17 @@ from dataclasses import dataclass
 
 from swarmpy.client.local import LocalClient
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
+from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.ports import describe_wrong_sysctl, sysctl_remedy
+from swarmpy.core.network.reserved_ports import (
+    CONTROL_API,
+    DASHBOARD,
+    GOSSIP,
+    OVERLAYS,
+    RAFT,
+    TRANSFERS,
+)
+from swarmpy.core.network.routing import Listener
 from swarmpy.daemon.addresses import address_conditions, is_on_host
 from swarmpy.daemon.bootstrap import running_pid
 from swarmpy.daemon.diagnostics.cluster_checks import (
@@ -32,6 +43,7 @@ from swarmpy.daemon.roles.backends import (
     overlay_unsupported_reason,
 )
 from swarmpy.daemon.roles.data_plane import installed_data_plane, select_data_plane
+from swarmpy.daemon.roles.listeners import INGRESS, all_ports
 from swarmpy.daemon.settings import Settings, is_member, load
 from swarmpy.dataplane.host.sysctls import wrong_sysctls
 from swarmpy.dataplane.overlay.isolation import isolation_error
@@ -195,11 +207,9 @@ def _overlays(settings: Settings) -> Iterator[Finding]:
 
 
 def _host_network(settings: Settings, dashboard: Port | None) -> Iterator[Finding]:
-    """Check the sysctls and the firewall. A host that is not in a swarm may become a manager."""
-    is_manager = True
+    """Check the sysctls and the firewall."""
     if is_member(settings.state_dir):
         settings = load(settings.state_dir, LocalDisk())
-        is_manager = bool(LocalDisk().list_dir(settings.raft_dir))
     for wrong in wrong_sysctls(installed_data_plane(settings.state_dir)):
         yield Finding(
             "sysctl", ok=False, what=describe_wrong_sysctl(wrong), remedy=sysctl_remedy(wrong)
@@ -207,7 +217,7 @@ def _host_network(settings: Settings, dashboard: Port | None) -> Iterator[Findin
     if not has_net_admin():
         yield Finding("firewall", ok=True, what="not checked: run swarmpy doctor as root")
         return
-    firewalls = check_firewall(settings, is_manager=is_manager, dashboard=dashboard)
+    firewalls = check_firewall(settings, is_manager=_is_manager(settings), dashboard=dashboard)
     if not firewalls:
         yield Finding("firewall", ok=True, what="this host does not filter incoming connections")
     for tool, advice in firewalls.items():
@@ -223,16 +233,14 @@ def _host_network(settings: Settings, dashboard: Port | None) -> Iterator[Findin
 
 def _node(settings: Settings, dashboard: Port | None) -> Iterator[Finding]:
     if not is_member(settings.state_dir):
-        yield from _ports(settings)
-        yield from _transfer_port(settings)
+        yield from _ports(settings, dashboard)
         yield Finding("node", ok=True, what="not in a swarm yet; run swarmpy init or swarmpy join")
         return
     settings = load(settings.state_dir, LocalDisk())
     daemon = _daemon(settings)
     yield daemon
     yield from _addresses(settings)
-    yield from _transfer_port(settings)
-    yield from _dashboard_port(settings, dashboard)
+    yield from _ports(settings, dashboard)
     readiness = list(_readiness(settings)) if daemon.ok else []  # it may renew meanwhile
     yield _certificate(settings)
     yield from readiness
@@ -271,51 +279,56 @@ def _readiness(settings: Settings) -> Iterator[Finding]:
                 yield Finding("ready", ok=False, what=what, remedy=condition.remedy)
 
 
-def _ports(settings: Settings) -> Iterator[Finding]:
-    for port in settings.tcp_ports:
-        if problem := _bind_error(settings, port):
-            yield Finding(f"port {port}", ok=False, what=problem, remedy=PORT_REMEDY)
-        else:
-            yield Finding(f"port {port}", ok=True, what="free")
+def _ports(settings: Settings, dashboard: Port | None) -> Iterator[Finding]:
+    """Check that no other program has a port of the node. For a member, yield only conflicts."""
+    is_new = not is_member(settings.state_dir)
+    ports = all_ports(
+        settings, is_manager=_is_manager(settings), has_tunnels=needs_overlays(settings)
+    )
+    if dashboard:
+        ports[Listener(TCP, dashboard.number, "")] = DASHBOARD
+    is_running = not is_new and is_listening(settings.socket_path)
+    sockets = daemon_sockets(settings, recursive=True) if is_running else set()
+    own = {entry[1:] for entry in sockets or ()}
+    for one, purpose in ports.items():
+        name = f"port {one.port}" + "/udp" * (one.protocol != TCP)
+        # A member's tunnels belong to the kernel, and a service may have its ingress ports.
+        may_be_own = sockets is None or (not is_new and purpose in {OVERLAYS, INGRESS})
+        if may_be_own or (one.port, one.protocol) in own:
+            continue
+        if problem := _bind_error(one, one.address or settings.listen_address):
+            yield _port_conflict(name, purpose, problem)
+        elif is_new:
+            yield Finding(name, ok=True, what="free")
 
 
-def _transfer_port(settings: Settings) -> Iterator[Finding]:
-    """Warn if the daemon, which opens the port only for a transfer, could not do so."""
-    port = settings.transfer_port
-    if port and (problem := _conflict(settings, port)):
-        what = f"{WARNING}{problem}, so {RELAYED}"
-        remedy = "stop the program using it, or set another transfer_port"
-        yield Finding(f"port {port}", ok=True, what=what, remedy=remedy)
-    elif port and not is_member(settings.state_dir):
-        yield Finding(f"port {port}", ok=True, what="free")
-
-
-def _dashboard_port(settings: Settings, dashboard: Port | None) -> Iterator[Finding]:
-    if dashboard and (problem := _conflict(settings, dashboard.number)):
+def _port_conflict(name: str, purpose: str, problem: str) -> Finding:
+    if purpose == DASHBOARD:
         what = f"{problem}, so this manager does not serve the dashboard"
         remedy = "stop the program using it, or run swarmpy dashboard enable with another --port"
-        yield Finding(f"port {dashboard.number}", ok=False, what=what, remedy=remedy)
+        return Finding(name, ok=False, what=what, remedy=remedy)
+    if purpose == TRANSFERS:
+        remedy = "stop the program using it, or set another transfer_port"
+        return Finding(name, ok=True, what=f"{WARNING}{problem}, so {RELAYED}", remedy=remedy)
+    is_optional = purpose not in {RAFT, CONTROL_API, GOSSIP}
+    what = f"{WARNING * is_optional}{problem}; it is needed for {purpose}"
+    return Finding(name, is_optional, what, remedy=PORT_REMEDY)
 
 
-def _conflict(settings: Settings, port: int) -> str:
-    """Return why a TCP port cannot be bound, or "" if it can or if the daemon may have bound it."""
-    problem = _bind_error(settings, port)
-    if problem and is_member(settings.state_dir) and is_listening(settings.socket_path):
-        sockets = daemon_sockets(settings)
-        if sockets is None or (port, "tcp") in {entry[1:] for entry in sockets}:
-            return ""
-    return problem
-
-
-def _bind_error(settings: Settings, port: int) -> str:
-    family = socket.AF_INET6 if ":" in settings.listen_address else socket.AF_INET
+def _bind_error(listener: Listener, address: str) -> str:
+    kind = socket.SOCK_STREAM if listener.protocol == TCP else socket.SOCK_DGRAM
     try:
-        with socket.socket(family) as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            probe.bind((settings.listen_address, port))
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+            probe.bind((address, listener.port))
     except OSError as error:
-        return str(error.strerror)
+        return "" if error.errno == errno.EADDRNOTAVAIL else str(error.strerror)  # see _addresses
     return ""
+
+
+def _is_manager(settings: Settings) -> bool:
+    """A host that is not in a swarm may become a manager."""
+    return not is_member(settings.state_dir) or bool(LocalDisk().list_dir(settings.raft_dir))
 
 
 def _daemon(settings: Settings) -> Finding:

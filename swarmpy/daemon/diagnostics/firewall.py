@@ -109,7 +109,9 @@ def _proxied_ports(settings: Settings) -> set[tuple[int, str]]:
     return {(port, protocol) for address, port, protocol in sockets if address in addresses}
 
 
-def daemon_sockets(settings: Settings) -> set[tuple[str, int, str]] | None:
+def daemon_sockets(
+    settings: Settings, *, recursive: bool = False
+) -> set[tuple[str, int, str]] | None:
     """Return the address, port and protocol of the daemon's listeners, or None if unknown."""
     pid = running_pid(settings.state_dir) or listening_pid(settings.socket_path)
     if not pid:
@@ -117,7 +119,7 @@ def daemon_sockets(settings: Settings) -> set[tuple[str, int, str]] | None:
     sockets = set[tuple[str, int, str]]()
     with contextlib.suppress(psutil.Error):
         process = psutil.Process(pid)  # the supervisor, if there is one
-        for owner in (process, *process.children()):
+        for owner in (process, *process.children(recursive)):
             for sock in owner.net_connections("inet"):
                 if any(sock.laddr) and not any(sock.raddr):
                     protocol = "tcp" if sock.type == socket.SOCK_STREAM else "udp"

@@ -7,11 +7,12 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from swarmpy.core.network.reserved_ports import CONTROL_API, GOSSIP, METRICS, OVERLAYS, TRANSFERS
 from swarmpy.daemon.diagnostics.packet_filter import Packet, Table
+from swarmpy.daemon.roles.listeners import all_ports
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.nftables.skeleton import INTERNAL_MARK
 from swarmpy.dataplane.overlay.diff import VXLAN_PORT
-from swarmpy.dataplane.overlay.wireguard import TUNNEL_PORT
 
 UFW, FIREWALLD, IPTABLES, NFTABLES = "ufw", "firewalld", "iptables", "nftables"
 INPUT, FORWARD = "input", "forward"
@@ -72,19 +73,13 @@ class Advice:
 def required_ports(
     settings: Settings, nodes: Collection[str], *, is_manager: bool, has_tunnels: bool
 ) -> Iterator[Port]:
-    """Yield the ports of docs/operations/ports.md that follow from a node's settings."""
-    if is_manager:
-        yield Port(settings.cluster_port)
-        yield Port(settings.api_port, is_for_nodes=True)
-    yield Port(settings.gossip_port, is_for_nodes=True)
-    yield Port(settings.gossip_port, "udp", is_for_nodes=True)
-    if has_tunnels:
-        yield from (Port(VXLAN_PORT, "udp", only_from=node) for node in sorted(nodes))
-        yield Port(TUNNEL_PORT, "udp", is_for_nodes=True)
-    if settings.transfer_port:
-        yield Port(settings.transfer_port, is_for_nodes=True, is_optional=True)
-    for_clients = (settings.kubernetes_port * is_manager, settings.http_port, settings.https_port)
-    yield from (Port(number) for number in for_clients if number)
+    """Yield the ports of a node that other hosts must reach."""
+    for one, purpose in all_ports(settings, is_manager=is_manager, has_tunnels=has_tunnels).items():
+        if (one.port, purpose) == (VXLAN_PORT, OVERLAYS):
+            yield from (Port(one.port, one.protocol, only_from=node) for node in sorted(nodes))
+        elif (one.port, purpose) != (settings.metrics_port, METRICS):  # it is on loopback
+            is_for_nodes = purpose in {CONTROL_API, GOSSIP, OVERLAYS, TRANSFERS}
+            yield Port(one.port, one.protocol, is_for_nodes, is_optional=purpose == TRANSFERS)
 
 
 def is_filtering(found: Filter, host: HostFacts) -> bool:

@@ -13,12 +13,19 @@ from swarmpy.core.network.routing import Listener
 from swarmpy.daemon.settings import Settings
 
 LOOPBACK = "127.0.0.1"
+INGRESS = "the HTTP ingress"
 
 
-def node_listeners(settings: Settings, *, is_manager: bool) -> NodeListeners:
-    """Return the reservations of a node that starts."""
-    listeners, host = NodeListeners(settings.published_on), settings.listen_address
-    ports = _reservations(
+def node_ports(settings: Settings, *, is_manager: bool) -> dict[Listener, str]:
+    """Return the purpose of each port that a node listens on, but for the dashboard and ingress."""
+    host = settings.listen_address
+    manager_ports = (
+        (TCP, host, settings.docker_port, reserved.DOCKER_API),
+        (TCP, host, settings.kubernetes_port, reserved.KUBERNETES_API),
+        (TCP, host, settings.api_port, reserved.CONTROL_API),
+        (TCP, host, settings.cluster_port, reserved.RAFT),
+    )
+    return _reservations(
         (TCP, host, settings.transfer_port, reserved.TRANSFERS),
         (TCP, LOOPBACK, settings.metrics_port, reserved.METRICS),
         (TCP, host, settings.metrics_tls_port, reserved.METRICS),
@@ -26,22 +33,30 @@ def node_listeners(settings: Settings, *, is_manager: bool) -> NodeListeners:
         (UDP, host, settings.gossip_port, reserved.GOSSIP),
         (UDP, "::", reserved.VXLAN_PORT, reserved.OVERLAYS),
         (UDP, "::", reserved.WIREGUARD_PORT, reserved.OVERLAYS),
+        *(manager_ports if is_manager else ()),
     )
-    listeners.reserve(EVERY_ROLE, ports)
+
+
+def all_ports(settings: Settings, *, is_manager: bool, has_tunnels: bool) -> dict[Listener, str]:
+    """Return `node_ports` and the ingress ports, which a service may take over."""
+    host = settings.published_address or settings.listen_address
+    ingress = ((TCP, host, port, INGRESS) for port in (settings.http_port, settings.https_port))
+    ports = sorted(node_ports(settings, is_manager=is_manager).items(), key=lambda row: row[0].port)
+    used = {one: purpose for one, purpose in ports if has_tunnels or purpose != reserved.OVERLAYS}
+    return used | _reservations(*ingress)
+
+
+def node_listeners(settings: Settings, *, is_manager: bool) -> NodeListeners:
+    """Return the reservations of a node that starts."""
+    listeners = NodeListeners(settings.published_on)
+    listeners.reserve(EVERY_ROLE, node_ports(settings, is_manager=False))
     reserve_for_role(listeners, settings, is_manager=is_manager)
     return listeners
 
 
 def reserve_for_role(listeners: NodeListeners, settings: Settings, *, is_manager: bool) -> None:
     """Reserve a manager's ports, or release them on a worker."""
-    host = settings.listen_address
-    ports = _reservations(
-        (TCP, host, settings.docker_port, reserved.DOCKER_API),
-        (TCP, host, settings.kubernetes_port, reserved.KUBERNETES_API),
-        (TCP, host, settings.api_port, reserved.CONTROL_API),
-        (TCP, host, settings.cluster_port, reserved.RAFT),
-    )
-    listeners.reserve("manager", ports if is_manager else {})
+    listeners.reserve("manager", node_ports(settings, is_manager=True) if is_manager else {})
     if not is_manager:
         reserve_for_dashboard(listeners, settings, 0)
 

@@ -140,7 +140,7 @@ def test_firewalld_commands_name_the_zone_of_the_interface():
 def test_a_worker_needs_no_manager_ports_and_none_that_are_disabled():
     settings = Settings(Path("/state"), HOST.address, https_port=0, gossip_port=9000)
     ports = required_ports(settings, HOST.nodes, is_manager=False, has_tunnels=False)
-    assert list(map(str, ports)) == ["9000/tcp", "9000/udp", "7950/tcp", "80/tcp"]
+    assert list(map(str, ports)) == ["7950/tcp", "9000/tcp", "9000/udp", "80/tcp"]
 
 
 @pytest.mark.parametrize(
