@@ -425,12 +425,20 @@ starts() { quietly "$target/bin/swarmpy" --version; }
 create_environment() {
     step "Installing SwarmPy $version into $target"
     apply_constraints
+    mkdir "$work/kept" && cp "$wheel" "$work/kept" && wheel=$work/kept/${wheel##*/}
+    rm -rf "$prefix/.broken"
+    if [ -e "$target/digest" ]; then # a repair that fails must leave repair.sh in place
+        mv "$target" "$prefix/.broken" && broken=$prefix/.broken
+    fi
     rm -rf "$target"
     incomplete=$target
-    quietly "$python" -m venv --without-pip "$target" &&
+    # `python3` may later become another version, which would not find the packages.
+    versioned=$("$python" -I -c 'import os, sys; print(os.path.realpath(sys.executable))')
+    quietly "${versioned:-$python}" -m venv --without-pip "$target" &&
         run_pip --python "$target/bin/python" install "$wheel" ||
         fail "cannot install SwarmPy $version and its dependencies" \
             "see the output above; pip needs 200 MB of free space, and a package index or wheelhouse with the versions in swarmpy/constraints.txt, which your own constraints must allow"
+    prepare_repair
     starts && quietly "$target/bin/swarmpy" --help ||
         fail "SwarmPy $version does not start; it was not installed" "see the output above"
     [ -z "$compile" ] || compile_ingress
@@ -439,6 +447,34 @@ create_environment() {
     sync -f "$target"
     printf '%s\n' "$digest" >"$target/digest"
     incomplete=''
+    rm -rf "$prefix/.broken"
+}
+
+# Writes repair.sh, and a command that names it once the environment's Python has been removed.
+prepare_repair() {
+    quoted="'$(printf %s "$target" | sed "s/'/'\\\\''/g")'"
+    cp "$wheel" "$target"
+    mkdir "$target/libexec" && mv "$target/bin/swarmpy" "$target/libexec"
+    cat >"$target/bin/swarmpy" <<EOF
+#!/bin/sh
+# Runs swarmpy.cli.main.
+target=$quoted
+[ ! -x "\$target/bin/python" ] || exec "\$target/libexec/swarmpy" "\$@"
+echo "error: the Python that SwarmPy was installed with has been removed" >&2
+echo "hint: as the owner of the installation, run: sh \$target/repair.sh" >&2
+exit 1
+EOF
+    chmod +x "$target/bin/swarmpy"
+    cat >"$target/repair.sh" <<EOF
+# Installs this version again, with a Python that the host has. Takes the options of install.sh.
+target=$quoted
+exec sh "\$target/lib/$package/site-packages/swarmpy/daemon/install/install.sh" --no-activate \\
+    --prefix "\${target%/versions/*}" $([ -n "$compile" ] || echo --no-compile) "\$@" "\$target"/*.whl
+EOF
+    # A node's unit names a file in the directory of the previous Python.
+    for old in "$prefix"/.broken/lib/python3*; do
+        [ ! -e "$old" ] || [ -e "$target/lib/${old##*/}" ] || ln -s "$package" "$target/lib/${old##*/}"
+    done
 }
 
 compile_ingress() {
@@ -477,8 +513,8 @@ main() {
     unset PYTHONPATH PYTHONHOME PIP_USER PIP_TARGET PIP_PREFIX HATCH_BUILD_HOOKS_ENABLE
     export PYTHONSAFEPATH=1
     umask 022
-    incomplete='' work=$(mktemp -d)
-    trap 'rm -rf "$work" ${incomplete:+"$incomplete"}' EXIT
+    incomplete='' broken='' work=$(mktemp -d)
+    trap 'rm -rf "$work" ${incomplete:+"$incomplete"}; [ ! -e "$broken" ] || mv "$broken" "$target"' EXIT
     trap 'exit 130' HUP INT TERM
 
     install_system_packages

@@ -1,6 +1,7 @@
 """The directory layout of an installation made by install.sh.
 
-PREFIX/versions/NAME/    one virtual environment per build; `digest` marks it as complete
+PREFIX/versions/NAME/    one virtual environment per build; `digest` marks it as complete,
+                         and `repair.sh` creates it again from its wheel
 PREFIX/current           a symlink to one of them
 PREFIX/links             the paths of the symlinks into `current`: the command and completions
 PREFIX/uv-python/        the Python that uv has downloaded, if the host has no suitable one
