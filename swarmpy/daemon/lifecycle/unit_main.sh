@@ -21,5 +21,12 @@ while [ -n "$interrupted" ]; do
     wait "$daemon"
     code=$?
 done
+environment=${1%/bin/*}
+if [ "$code" != 0 ] && [ -e "$environment/digest" ] && ! "$1" -I -c 'import swarmpy' 2>/dev/null; then
+    repair="sh $environment/repair.sh"
+    [ -e "$environment/repair.sh" ] || repair="install.sh SOURCE && swarmpy restart"
+    echo "error: the Python that SwarmPy was installed with has been removed or replaced" >&2
+    echo "hint: as root, run: $repair" >&2
+fi
 [ "$code" = 0 ] || echo "the daemon exited with code $code" >&2
 exit "$code"
