@@ -12,6 +12,7 @@ from pathlib import Path
 
 import swarmpy.daemon.lean_imports  # noqa: F401
 from swarmpy.daemon import config
+from swarmpy.daemon.addresses import AddressMovedError
 from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.daemon.lifecycle.overlap import Overlap
 from swarmpy.daemon.lifecycle.processes import stop_previous
@@ -33,8 +34,11 @@ EXIT_INVALID_SETTINGS = 2
 """The exit code for invalid settings. A supervisor must not restart the daemon after it."""
 
 
-async def run(state_dir: Path) -> None:
-    """Run the node until SIGTERM or SIGINT, or until it has handed over to the next daemon."""
+async def run(state_dir: Path) -> bool:
+    """Run the node until SIGTERM or SIGINT, or until it has handed over to the next daemon.
+
+    Returns: whether it has stopped because its address has changed, and has to start again.
+    """
     supervisor = SupervisorLink(os.environ)
     settings = load(state_dir, LocalDisk())
     with contextlib.ExitStack() as lock:
@@ -50,12 +54,13 @@ async def run(state_dir: Path) -> None:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(RESTART_SIGNAL, overlap.restart_requested.set)
         with overlap.running():
-            await _run(Node(settings, overlap, supervisor.notify_ready))
+            has_moved = await _run(Node(settings, overlap, supervisor.notify_ready))
         if not overlap.restart_requested.is_set():
             await asyncio.to_thread(stop_previous, settings.state_dir)
+    return has_moved
 
 
-async def _run(node: Node) -> None:
+async def _run(node: Node) -> bool:
     loop = asyncio.get_running_loop()
     stop_requested = asyncio.Event()
     for signum in (signal.SIGTERM, signal.SIGINT):
@@ -63,10 +68,13 @@ async def _run(node: Node) -> None:
     try:
         await node.run(stop_requested)
     except BaseExceptionGroup as failures:
+        if failures.subgroup(AddressMovedError):
+            return not stop_requested.is_set()
         expected, others = failures.split(SwarmPyError)
         if others is not None or expected is None:
             raise
         raise _first_error(expected) from failures
+    return False
 
 
 def _first_error(failures: BaseExceptionGroup[SwarmPyError]) -> SwarmPyError:
@@ -85,8 +93,10 @@ def main() -> int:
     tune_gc()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     _raise_open_file_limit()
+    environment = dict(os.environ)  # with the supervisor's variables
     try:
-        asyncio.run(run(Path(sys.argv[1])))
+        if asyncio.run(run(Path(sys.argv[1]))):
+            os.execve(sys.executable, sys.orig_argv, environment)
     except SwarmPyError as error:
         sys.stderr.write(f"error: {error.message}\nhint: {error.remedy}\n")
         return EXIT_INVALID_SETTINGS if isinstance(error, InvalidInput) else 1

@@ -3,6 +3,9 @@
 Behind 1:1 NAT the advertised address is never on the host. So an address counts as lost only if
 it was seen here before, which `Settings.local_addresses` records. Such a node binds to the
 host's private address instead.
+
+An address that was detected is detected again when it is lost, but only on the same interface, so
+that a node does not move to another network while its own is down.
 """
 
 from __future__ import annotations
@@ -10,17 +13,28 @@ from __future__ import annotations
 import errno
 import ipaddress
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 import structlog
 
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.roles.backends import needs_overlays
-from swarmpy.daemon.settings import Settings, default_address, listen_address_for, save
+from swarmpy.daemon.settings import (
+    DEFAULT_ROUTE_HOSTS,
+    Settings,
+    default_address,
+    listen_address_for,
+    save,
+    source_address,
+)
 from swarmpy.errors import InvalidInput
 from swarmpy.interfaces import Clock, Disk
 from swarmpy.pb.local_pb2 import NodeCondition
+from swarmpy.rpc.address import split_address
+from swarmpy.rpc.dial import connect_error
 
 log = structlog.get_logger()
 
@@ -46,6 +60,43 @@ def is_on_host(address: str) -> bool:
     except OSError as error:
         return error.errno not in {errno.EADDRNOTAVAIL, errno.ENETUNREACH, errno.EAFNOSUPPORT}
     return True
+
+
+def address_towards(manager: str) -> str:
+    """Return the local address towards a manager's "host:port", or "". IPv4 is preferred."""
+    with suppress(OSError, UnicodeError):  # the join reports a name that does not resolve
+        found = sorted(socket.getaddrinfo(*split_address(manager), type=socket.SOCK_STREAM))
+        return source_address(*(str(entry[4][0]) for entry in found))
+    return ""
+
+
+def as_detected(settings: Settings) -> Settings:
+    """Return the settings with a record that the user has not chosen the advertised address."""
+    return replace(settings, detected_interface=_interface_of(settings.advertise_address))
+
+
+def _interface_of(address: str) -> str:
+    import psutil  # noqa: PLC0415  a daemon needs it only when its address is lost
+
+    interfaces = psutil.net_if_addrs().items()
+    return next((name for name, own in interfaces if address in {one.address for one in own}), "")
+
+
+def redetected(settings: Settings, managers: Sequence[str]) -> Settings | None:
+    """Return the settings for the successor of a detected address, if it is lost and has one."""
+    old, interface = settings.advertise_address, settings.detected_interface
+    if not interface or is_on_host(old):
+        return None
+    hosts = [host for host in (*managers, *DEFAULT_ROUTE_HOSTS) if (":" in host) == (":" in old)]
+    new = source_address(*hosts)
+    if new and _interface_of(new) == interface:
+        with suppress(InvalidInput):  # another address of the node is lost too
+            return replace(AddressChange(new).applied_to(settings), detected_interface=interface)
+    return None
+
+
+class AddressMovedError(Exception):
+    """The node's new address is saved, and the daemon has to start again to use it."""
 
 
 def with_local_addresses(settings: Settings) -> Settings:
@@ -132,10 +183,22 @@ def _seen_before(settings: Settings) -> list[str]:
 
 
 class AddressWatch:
-    """Keeps the record of local addresses up to date while the daemon runs."""
+    """Keeps the record of local addresses up to date, and follows a detected address."""
 
-    def __init__(self, settings: Settings, disk: Disk, clock: Clock) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        disk: Disk,
+        clock: Clock,
+        known: KnownManagers,
+        is_manager: Callable[[], bool],
+    ) -> None:
         """Blocks, and must not be called on a thread that runs an event loop."""
+        self.is_duplicate: Callable[[], bool] = bool
+        self._known = known
+        self._is_manager = is_manager
+        self._next: Settings | None = None
+        """The settings that the node moves to if the next check finds the same address."""
         self._saved = settings
         self._settings = with_private_address(
             replace(settings, local_addresses=_seen_before(settings))
@@ -152,27 +215,50 @@ class AddressWatch:
         return missing_addresses(self._settings)
 
     def conditions(self) -> Iterator[NodeCondition]:
-        return address_conditions(self._settings)
+        if self._next is not None:
+            yield condition(Reason.ADDRESS_CHANGED, f"moving to {self._next.advertise_address}")
+        elif not self.is_duplicate():  # the refusal has the right remedy
+            yield from address_conditions(self._settings)
 
     def change_applied(self) -> None:
-        """Record that the agent has dealt with a new advertised address. Raises OSError."""
+        """Record that the agent has a session from the advertised address."""
         self._settings = replace(self._settings, address_change_pending=False)
-        self._save()
+        self._try_to_save()
 
     async def run(self) -> None:
-        """Record addresses as they appear on the host, until cancelled."""
+        """Record addresses as they appear on the host. Raises AddressMovedError."""
         while True:
             self._settings = with_local_addresses(self._settings)
-            if self._settings != self._saved:
-                try:
-                    self._save()
-                except OSError as error:
-                    log.warning("local_addresses_not_saved", error=str(error))
+            self._try_to_save()
+            before, self._next = self._next, await self._successor()
+            if before is not None and before == self._next and self._try_to_save(before):
+                if self._is_manager():
+                    self._known.update_addresses([before.api_address])
+                log.warning("address_moved", address=before.advertise_address)
+                raise AddressMovedError
             await self._clock.sleep(RECORD_EVERY_S)
 
-    def _save(self) -> None:
-        save(self._settings, self._disk)
-        self._saved = self._settings
+    async def _successor(self) -> Settings | None:
+        settings = self._settings
+        if not settings.detected_interface or self.is_duplicate():
+            return None
+        moved = redetected(settings, self._known.hosts())
+        if moved is None or not self._is_manager():
+            return moved
+        # No leader keeps a manager's clone from voting, or from leading a second swarm.
+        is_alone = set(self._known.hosts()) <= {settings.advertise_address}
+        return moved if is_alone and await connect_error(settings.raft_address) else None
+
+    def _try_to_save(self, settings: Settings | None = None) -> bool:
+        settings = settings or self._settings
+        try:
+            if settings != self._saved:
+                save(settings, self._disk)
+        except OSError as error:
+            log.warning("local_addresses_not_saved", error=str(error))
+            return False
+        self._saved = settings
+        return True
 
 
 @dataclass(frozen=True, slots=True)
@@ -199,6 +285,7 @@ class AddressChange:
         changed = replace(
             settings,
             advertise_address=new,
+            detected_interface="" if self.advertise_address else settings.detected_interface,
             address_change_pending=settings.address_change_pending or new != old,
             listen_address=listen_address_for(
                 new, choose(self.listen_address, settings.listen_address)

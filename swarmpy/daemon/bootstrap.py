@@ -30,6 +30,7 @@ from swarmpy.daemon.leave_marker import LeaveMarker
 from swarmpy.daemon.lifecycle import processes, stop_report
 from swarmpy.daemon.lifecycle.startup_log import StartupLog, log_location
 from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
+from swarmpy.daemon.roles.listeners import listen
 from swarmpy.daemon.settings import Settings, load, save
 from swarmpy.daemon.state_volumes import remove_state
 from swarmpy.daemon.supervise import log_file, pid_file
@@ -55,6 +56,8 @@ class PreparedNode:
     settings: Settings
     key_to_keep: str = field(default="", repr=False)
     """If set, a key that the operator must save, because the node needs it after a reboot."""
+    connect_error: str = ""
+    """Why the manager could not connect to the gossip port of a node that has joined."""
 
 
 def prepare_first(
@@ -113,15 +116,19 @@ def prepare_joining(
     disk = LocalDisk()
     check_preconditions(settings, disk)
     key_pem, csr_pem = new_key_and_csr()
-    with create_state_dir(settings, disk) as undo:
-        response = asyncio.run(join(address, token, csr_pem, int(SystemClock().now() * 1000)))
+    now_ms = int(SystemClock().now() * 1000)
+    with (
+        listen(settings.listen_address, settings.gossip_port),  # the manager connects back
+        create_state_dir(settings, disk) as undo,
+    ):
+        response = asyncio.run(join(address, token, csr_pem, now_ms, settings.gossip_address))
         identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
         source = _key_source(settings, key_options, identity.node_id)
         keys = new_keys(settings, disk, identity, source, undo)
         KnownManagers(disk, settings.state_dir).record_join(address, response)
         identity.save(disk, settings.state_dir, keys.seal)
         save(settings, disk)
-    return PreparedNode(settings, keys.to_keep)
+    return PreparedNode(settings, keys.to_keep, response.connect_error)
 
 
 def start(

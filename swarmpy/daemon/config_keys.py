@@ -8,9 +8,8 @@ from typing import Any
 
 from swarmpy.daemon.settings import Settings
 
-INTERNAL = frozenset(
-    {"state_dir", "local_addresses", "address_change_pending", "private_address", "overridden"}
-)
+_ADDRESSES = {"local_addresses", "address_change_pending", "private_address", "detected_interface"}
+INTERNAL = frozenset({"state_dir", "overridden", *_ADDRESSES})
 """Fields that are the node's own records rather than settings."""
 _JOIN_AGAIN = "to change it, run swarmpy leave and join again"
 FIXED = {

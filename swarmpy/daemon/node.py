@@ -89,6 +89,7 @@ class Node:
         self._disk = LocalDisk()
         self._clock = SystemClock()
         identity = self._stored_identity()
+        self._role = identity.role
         self._transport = GrpcTransport(lambda: self._identity)
         self._known = KnownManagers(self._disk, settings.state_dir)
         self._renewal: Renewal
@@ -131,7 +132,9 @@ class Node:
             running.cancel()
 
     async def _run(self) -> None:
-        addresses = await asyncio.to_thread(AddressWatch, self._settings, self._disk, self._clock)
+        addresses = await asyncio.to_thread(
+            AddressWatch, self._settings, self._disk, self._clock, self._known, self._is_manager
+        )
         self._settings = addresses.settings
         with self._status.including(addresses.conditions):
             async with TaskGroup() as group:
@@ -229,7 +232,7 @@ class Node:
         )
         if settings.address_change_pending:
             agent.apply_address_change()
-            addresses.change_applied()
+        addresses.is_duplicate = lambda: agent.session_state.is_duplicate
         self._status.watch_agent(agent.session_state, runtime)
         self._status.logs = agent.logs
         self._docker_api = docker_api = DockerApi(settings, agent, self._is_manager)
@@ -239,7 +242,7 @@ class Node:
                 if dns_server is not None:
                     group.create_task(dns_server.run(), name="names")
                 group.create_task(agent.run(), name="agent")
-                group.create_task(gossip.run(), name="gossip")
+                group.create_task(self._run_gossip(gossip, agent, addresses), name="gossip")
                 self._control_tasks += [
                     group.create_task(host.run(), name="host network"),
                     group.create_task(self._finish_takeover(agent), name="takeover"),
@@ -251,6 +254,27 @@ class Node:
         finally:
             self._status.forget_agent()
             await runtime.close()
+
+    async def _run_gossip(
+        self, gossip: GossipComponent, agent: Agent, addresses: AddressWatch
+    ) -> None:
+        """Run gossip, unless this host may be a clone, which would replace the original there.
+
+        Managers that have moved need gossip to find each other, so they do not wait for a session.
+        """
+        settings, session = self._settings, agent.session_state
+        has_moved = settings.address_change_pending and not self._is_manager()
+        while not session.is_connected and (has_moved or not is_on_host(settings.bind_address)):
+            await self._clock.sleep(ADDRESS_WAIT_S)
+        async with TaskGroup() as group:
+            running = group.create_task(gossip.run())
+            while settings.address_change_pending and not session.is_duplicate:
+                if session.is_connected:
+                    addresses.change_applied()
+                    break
+                await self._clock.sleep(LISTENING_POLL_S)
+            await session.found_duplicate.wait()
+            running.cancel()
 
     async def _export_metrics(self, agent: Agent) -> None:
         await self._exporter.run(
@@ -278,7 +302,10 @@ class Node:
     # Planned stops and restarts
 
     async def _prepare_stop(self) -> None:
-        notes = [] if self._agent is None else await self._agent.before_stop()
+        agent = self._agent
+        notes = (
+            [] if agent is None or agent.session_state.is_duplicate else await agent.before_stop()
+        )
         for note in notes:
             (log.warning if note.is_warning else log.info)("volume_at_stop", outcome=note.text)
         if notes:
@@ -352,7 +379,8 @@ class Node:
     def _on_new_certificate(self, previous: NodeIdentity) -> None:
         if self._gossip is not None:
             self._gossip.reload_credentials()
-        if previous.role != self._identity.role:
+        self._role = self._identity.role
+        if previous.role != self._role:
             log.info("role_changed", role=self._role_name())
             self._role_changed.set()
 
@@ -395,6 +423,7 @@ class Node:
         """
         stored = self._stored_identity()
         identity = stored.open(seal)
+        self._role = identity.role
         if not stored.is_sealed:
             try:
                 identity.save(self._disk, self._settings.state_dir, seal)
@@ -515,7 +544,7 @@ class Node:
         return WorkerRole(self._settings.socket_path, self._known, self._status)
 
     def _is_manager(self) -> bool:
-        return self._identity.role == NODE_ROLE_MANAGER
+        return self._role == NODE_ROLE_MANAGER
 
     def _role_name(self) -> str:
         return "manager" if self._is_manager() else "worker"

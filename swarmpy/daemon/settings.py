@@ -33,6 +33,10 @@ GOSSIP_PORT = 7947
 TRANSFER_PORT = reserved_ports.TRANSFER_PORT
 DOCKER_PORT = 2374
 """The engine itself may use 2375 and 2376."""
+DEFAULT_ROUTE_HOSTS = ("192.0.2.1", "2001:db8::1")
+"""Documentation addresses (RFC 5737, RFC 3849), which only a default route covers."""
+IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC = 72, 2
+"""Linux's socket option that avoids temporary addresses, which expire (RFC 5014)."""
 DOMAIN_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
                          r"(\.[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?)*")  # fmt: skip
 DOMAIN_MAX = 128
@@ -77,13 +81,25 @@ def socket_path_of(state_dir: Path) -> Path:
 
 
 def default_address() -> str:
-    """Return the address of the interface that the default route uses; nothing is sent."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.connect(("192.0.2.1", 9))  # TEST-NET-1 (RFC 5737)
-        except OSError:
-            return "127.0.0.1"
-        return str(probe.getsockname()[0])
+    """Return the address that the IPv4 default route uses, or else the IPv6 one."""
+    return source_address(*DEFAULT_ROUTE_HOSTS) or "127.0.0.1"
+
+
+def source_address(*hosts: str) -> str:
+    """Return the local address towards the first of these IP addresses that has a route.
+
+    Loopback and link-local results are skipped; "" if none remains. Nothing is sent.
+    """
+    for host in hosts:
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+            with suppress(OSError):  # IPv4, or not Linux
+                probe.setsockopt(socket.IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, IPV6_PREFER_SRC_PUBLIC)
+            probe.connect((host, 9))
+            local = ipaddress.ip_address(probe.getsockname()[0])
+            if not local.is_loopback and not local.is_link_local and not local.is_unspecified:
+                return str(local)
+    return ""
 
 
 def listen_address_for(advertised: str, listen: str) -> str:
@@ -153,6 +169,8 @@ class Settings:
     """The values from `init` or `join` of the settings that the configuration file has replaced."""
     private_address: str = ""
     """The host's own address if the advertised one is behind 1:1 NAT. The daemon records it."""
+    detected_interface: str = ""
+    """Where the advertised address was detected; empty if it was given, or that is unknown."""
 
     @property
     def bind_address(self) -> str:
@@ -218,7 +236,7 @@ class Settings:
 
     @property
     def tcp_ports(self) -> tuple[int, ...]:
-        """Every port that the node listens on."""
+        """The TCP ports without which a manager cannot work."""
         return self.cluster_port, self.api_port, self.gossip_port
 
     def is_shadowed(self, name: str) -> bool:

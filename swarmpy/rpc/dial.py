@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 import os
 import socket
 import ssl
 from typing import Final
 
-from swarmpy.errors import Unavailable
+from swarmpy.errors import InvalidInput, Unavailable
 from swarmpy.rpc.address import split_address
 from swarmpy.rpc.tls_transport import TlsTransport, tls_handshake
 
+CONNECT_TEST_TIMEOUT_S: Final = 3.0
 DIAL_TIMEOUT_S: Final = 5.0
 CLOSE_TIMEOUT_S: Final = 1.0
 SAFE_MSS_BYTES: Final = 1220
@@ -21,6 +23,19 @@ SAFE_MSS_BYTES: Final = 1220
 
 class ProtocolNotSupported(Unavailable):
     """The TLS handshake succeeded, but the server does not offer the ALPN protocol."""
+
+
+async def connect_error(address: str) -> str:
+    """Return why a TCP connection to "ip:port" fails, or "". No data is sent."""
+    try:
+        host, port = split_address(address)
+        async with asyncio.timeout(CONNECT_TEST_TIMEOUT_S):
+            (await _connect(str(ipaddress.ip_address(host)), port, safe_mss=False)).close()
+    except (InvalidInput, ValueError):
+        return "invalid address"
+    except OSError as error:
+        return os.strerror(error.errno) if error.errno else "no response"
+    return ""
 
 
 async def open_tls(

@@ -44,10 +44,13 @@ JOIN_TIMEOUT_S: Final = 30.0
 """A manager needs a second or two to reach the leader and commit."""
 
 
-async def join(address: str, token_text: str, csr_pem: bytes, now_ms: int) -> JoinResponse:
+async def join(
+    address: str, token_text: str, csr_pem: bytes, now_ms: int, gossip_address: str = ""
+) -> JoinResponse:
     """Request a node certificate from the manager whose cluster port is at `address`.
 
-    `now_ms` is this host's time. Managers reject a clock that is far from their own.
+    `now_ms` is this host's time. Managers reject a clock that is far from their own. The
+    manager tries to connect to `gossip_address`, and returns a failure in `connect_error`.
 
     Returns: a successful response with the CA certificate filled in.
 
@@ -61,6 +64,7 @@ async def join(address: str, token_text: str, csr_pem: bytes, now_ms: int) -> Jo
     request = JoinRequest(
         token_id=token.token_id, secret=token.secret, csr_pem=csr_pem, now_ms=now_ms
     )
+    request.gossip_address = gossip_address
     return await _exchange(address, [token.ca_digest], request)
 
 

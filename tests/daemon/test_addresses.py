@@ -111,3 +111,32 @@ def test_behind_nat_a_node_binds_to_its_private_address(monkeypatch, changes, on
 
 def test_a_node_that_moves_to_ipv6_listens_on_ipv6():
     assert AddressChange("2001:db8::7").applied_to(NODE).listen_address == "::"
+
+
+@pytest.mark.parametrize(
+    ("interface", "routed", "expected"),
+    [
+        ("eth0", "10.0.0.5", "10.0.0.5"),
+        ("", "10.0.0.5", None),
+        ("eth0", "", None),
+        ("eth0", "172.17.0.1", None),
+    ],
+    ids=["new lease", "given, or an earlier release", "network not up", "another interface"],
+)
+def test_a_detected_address_moves_only_on_its_interface(monkeypatch, interface, routed, expected):
+    interfaces = {"10.0.0.5": "eth0", "172.17.0.1": "docker0"}
+    monkeypatch.setattr(addresses, "source_address", lambda *_: routed)
+    monkeypatch.setattr(addresses, "_interface_of", interfaces.get)
+    moved = addresses.redetected(replace(NODE, detected_interface=interface), [])
+    assert (moved and moved.advertise_address) == expected
+    assert moved is None or moved.detected_interface == "eth0"
+
+
+def test_an_address_that_is_given_later_is_no_longer_detected():
+    detected = replace(NODE, detected_interface="eth0")
+    assert AddressChange(ABSENT).applied_to(detected).detected_interface == ""
+    assert AddressChange().applied_to(detected) == detected
+
+
+def test_a_loopback_address_is_never_the_one_towards_a_manager():
+    assert addresses.address_towards("127.0.0.1:2377") == ""

@@ -55,7 +55,8 @@ class NodeFlags:
     advertise_addr: Annotated[
         str,
         typer.Option(
-            help="Address or interface advertised to other nodes, with an optional :PORT.",
+            help="Address or interface advertised to other nodes, with an optional :PORT. "
+            "Default: the address towards the manager, or of the default route.",
             show_default=False,
         ),
     ] = ""
@@ -179,10 +180,11 @@ class NodeFlags:
         typer.Option("--foreground", help="Run the node in the foreground instead of as a daemon."),
     ] = False
 
-    def settings(self) -> Settings:
+    def settings(self, detected_address: str = "") -> Settings:
         """Return the node's settings. Raises InvalidInput."""
         state_dir = self.state_dir or default_state_dir()
         advertised, advertised_port = split_node_address(self.advertise_addr)
+        advertised = advertised or detected_address or default_address()
         listen, listen_port = split_node_address(self.listen_addr)
         explicit_port = None if self.cluster_port == CLUSTER_PORT else self.cluster_port
         ports = {port for port in (advertised_port, listen_port, explicit_port) if port is not None}
@@ -193,7 +195,7 @@ class NodeFlags:
             )
         return Settings(
             state_dir=state_dir,
-            advertise_address=advertised or default_address(),
+            advertise_address=advertised,
             listen_address=listen_address_for(advertised, listen or ALL_ADDRESSES),
             data_address=_interface_address(self.data_path_addr),
             cluster_port=min(ports, default=CLUSTER_PORT),

@@ -131,9 +131,11 @@ def _warn_about_kept_settings(flags: InitFlags) -> None:
 def init(flags: InitFlags) -> None:
     """Initialize a swarm with this host as its first manager."""
     from swarmpy.cli.local.start import run_in_foreground, start_node  # noqa: PLC0415  keeps --help fast
-    from swarmpy.daemon import bootstrap  # noqa: PLC0415
+    from swarmpy.daemon import addresses, bootstrap  # noqa: PLC0415
 
     settings = flags.settings()
+    if not flags.advertise_addr:
+        settings = addresses.as_detected(settings)
     availability = parse_choice(AVAILABILITIES, flags.availability.lower(), "--availability")
     if availability != AVAILABILITY_ACTIVE and (flags.foreground or flags.force_new_cluster):
         raise InvalidInput(

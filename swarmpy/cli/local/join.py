@@ -34,15 +34,23 @@ def join(
 ) -> None:
     """Join a swarm as a worker or manager, depending on the token."""
     from swarmpy.cli.local.start import run_in_foreground, start_node  # noqa: PLC0415  keeps --help fast
-    from swarmpy.daemon import bootstrap  # noqa: PLC0415
+    from swarmpy.daemon import addresses, bootstrap, recovery  # noqa: PLC0415
 
-    settings = flags.settings()
-    if ":" not in address:
-        address = f"{address}:{CLUSTER_PORT}"
+    address = recovery.with_port(address, CLUSTER_PORT)
+    if flags.advertise_addr:
+        settings = flags.settings()
+    else:
+        settings = addresses.as_detected(flags.settings(addresses.address_towards(address)))
     if token == "-":  # noqa: S105  not a token
         token = prompt_secret("join token")
     key_options = flags.key_options()
     prepared = bootstrap.prepare_joining(settings, address, token, key_options)
+    if prepared.connect_error:
+        render.warn(
+            f"the manager cannot connect to this node at {settings.gossip_address} "
+            f"({prepared.connect_error}), so traffic from other nodes may not arrive; open the "
+            "ports that swarmpy doctor names, or run swarmpy start --advertise-addr ADDRESS"
+        )
     if flags.foreground:
         run_in_foreground(prepared)
         return

@@ -60,6 +60,7 @@ from swarmpy.pb.types_pb2 import (
     NODE_STATE_UNKNOWN,
     NodeRole,
 )
+from swarmpy.rpc.dial import connect_error
 from swarmpy.rpc.frames import read_frame, write_frame
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.rpc.peer import Peer
@@ -346,7 +347,10 @@ class JoinServer:
             async with asyncio.timeout(self._ctx.settings.join_timeout_s):
                 await write_frame(writer, await self._on_store_loop(self._offer()))
                 request = await read_frame(reader, JoinRequest)
-                await write_frame(writer, await self._on_store_loop(self._respond(host, request)))
+                response = await self._on_store_loop(self._respond(host, request))
+                if request.gossip_address and request.token_id and not response.error:
+                    response.connect_error = await connect_error(request.gossip_address)
+                await write_frame(writer, response)
         except TimeoutError as error:
             raise Unavailable(f"the join from {host} timed out") from error
 
