@@ -111,10 +111,11 @@ class Pair:
 async def pair(request, monkeypatch):
     monkeypatch.setitem(NODE_RULES, "test", lambda _view, *ids: ids == ("w1", "w2", "allowed"))
     async with two_managers() as managers, AsyncExitStack() as stack:
-        nodes = [builders.node("w1"), builders.node("w2")]
-        for node in nodes:
-            node.status.address = "127.0.0.1"  # as in their Hello
-        await put(managers.stores["m1"], nodes=nodes)
+        await put(managers.stores["m1"], nodes=[builders.node("w2")])
+        async with managers.stores["m1"].update() as tx:
+            for node_id in ("w1", "w2"):
+                with tx.nodes.edit(node_id) as node:
+                    node.status.address = "127.0.0.1"  # as in its Hello
         pair = Pair(request.param, managers)
         for worker in (pair.caller, pair.server):
             await stack.enter_async_context(in_background(worker.run(managers.addresses["m1"])))
