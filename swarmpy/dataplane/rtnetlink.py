@@ -33,7 +33,7 @@ RTM_NEWNEIGH, RTM_DELNEIGH, RTM_GETNEIGH = 28, 29, 30
 RTM_NEWRULE, RTM_DELRULE, RTM_GETRULE = 32, 33, 34
 RTM_GETNSID: Final = 90
 SCOPE_UNIVERSE, SCOPE_LINK, _SCOPE_ANY = 0, 253, 255
-TABLE_MAIN: Final = 254
+TABLE_MAIN, RTPROT_KERNEL = 254, 2
 NUD_NOARP, NUD_PERMANENT = 0x40, 0x80
 NTF_SELF, NTF_MASTER = 0x02, 0x04
 NDA_DST, NDA_LLADDR, NDA_MASTER = 1, 2, 9
@@ -56,7 +56,7 @@ _VXLAN_PORT, _VXLAN_LOCAL6, _VETH_PEER = 15, 17, 1
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
 _RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_TABLE = 1, 4, 5, 15
 _FRA_GOTO, _FRA_PRIORITY, _FRA_FWMARK, _FRA_TABLE, _FRA_FWMASK = 4, 6, 10, 15, 16
-_ACTION_ANY, _ACTION_LOOKUP, _ACTION_GOTO, _ACTION_NOP = 0, 1, 2, 3
+_FRA_PROTOCOL, _ACTION_LOOKUP, _ACTION_GOTO, _ACTION_NOP = 21, 1, 2, 3
 _IFF_UP, _IFA_F_NODAD, _RTNH_F_ONLINK, _FIB_RULE_INVERT = 1, 2, 4, 2
 _RTPROT_STATIC, _RTN_UNICAST = 4, 1
 _ADD, _REPLACE = F_CREATE | F_EXCLUSIVE, F_CREATE | F_REPLACE
@@ -114,7 +114,7 @@ class Address(NamedTuple):
 
 
 class Rule(NamedTuple):
-    """An IPv4 routing rule. Without `table` and `goto` it does nothing."""
+    """A routing rule. Without `table` and `goto` it does nothing."""
 
     priority: int
     mark: int = 0
@@ -122,6 +122,7 @@ class Rule(NamedTuple):
     table: int = 0
     goto: int = 0
     is_inverted: bool = False
+    protocol: int = 0
 
 
 class Rtnetlink(Netlink):
@@ -243,22 +244,22 @@ class Rtnetlink(Netlink):
         body = _ROUTE.pack(socket.AF_INET, 0, 0, 0, _SCOPE_ANY, 0, 0) + _u32(_RTA_TABLE, table)
         self.execute([Message(RTM_DELROUTE, 0, body)], missing_ok=True)
 
-    def rules(self) -> list[Rule]:
+    def rules(self, family: int = socket.AF_INET) -> list[Rule]:
         found = []
-        for body in self.snapshot(Message(RTM_GETRULE, 0, _RULE.pack(socket.AF_INET, 0, 0))):
+        for body in self.snapshot(Message(RTM_GETRULE, 0, _RULE.pack(family, 0, 0))):
             attrs, (_, _, flags) = attributes(body[_RULE.size :]), _RULE.unpack_from(body)
             kinds = _FRA_PRIORITY, _FRA_FWMARK, _FRA_FWMASK, _FRA_TABLE, _FRA_GOTO
             priority, mark, mask, table, goto = (_number(attrs, kind) for kind in kinds)
-            found.append(Rule(priority, mark, mask, table, goto, bool(flags & _FIB_RULE_INVERT)))
+            is_inverted, (protocol,) = bool(flags & _FIB_RULE_INVERT), attrs.get(_FRA_PROTOCOL, [0])
+            found.append(Rule(priority, mark, mask, table, goto, is_inverted, protocol))
         return found
 
-    def add_rule(self, rule: Rule) -> None:
-        action = _ACTION_LOOKUP if rule.table else _ACTION_GOTO if rule.goto else _ACTION_NOP
-        self._change(RTM_NEWRULE, _ADD, _rule(rule, action))
+    def add_rule(self, rule: Rule, family: int = socket.AF_INET) -> None:
+        self._change(RTM_NEWRULE, _ADD, _rule(rule, family))
 
-    def delete_rule(self, rule: Rule) -> None:
-        """Delete the first rule that matches the fields that are not 0, if there is one."""
-        self.execute([Message(RTM_DELRULE, 0, _rule(rule, _ACTION_ANY))], missing_ok=True)
+    def delete_rule(self, rule: Rule, family: int = socket.AF_INET) -> None:
+        """Delete a rule if it exists."""
+        self.execute([Message(RTM_DELRULE, 0, _rule(rule, family))], missing_ok=True)
 
     # Neighbours
 
@@ -368,8 +369,10 @@ def _address(index: int, cidr: str, flags: int, scope: int) -> bytes:
     return header + _ip(_IFA_LOCAL, address) + _ip(_IFA_ADDRESS, address)
 
 
-def _rule(rule: Rule, action: int) -> bytes:
-    header = _RULE.pack(socket.AF_INET, action, _FIB_RULE_INVERT if rule.is_inverted else 0)
+def _rule(rule: Rule, family: int) -> bytes:
+    action = _ACTION_LOOKUP if rule.table else _ACTION_GOTO if rule.goto else _ACTION_NOP
+    header = _RULE.pack(family, action, _FIB_RULE_INVERT if rule.is_inverted else 0)
+    header += attribute(_FRA_PROTOCOL, bytes([rule.protocol]))
     numbers = {
         _FRA_PRIORITY: rule.priority,
         _FRA_FWMARK: rule.mark,

@@ -133,7 +133,7 @@ def test_a_rule_selects_a_table_with_a_gateway_outside_the_subnet(host, netlink)
     for _ in range(2):
         netlink.delete_default_route(table)
         for rule in rules:
-            netlink.delete_rule(Rule(rule.priority))
+            netlink.delete_rule(rule)
     assert shown(host, f"route show table {table}") == []
     assert [rule["priority"] for rule in shown(host, "rule")] == [0, 32766, 32767]
 

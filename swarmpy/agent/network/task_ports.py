@@ -9,6 +9,7 @@ from typing import Final
 
 import structlog
 
+from swarmpy.agent.network.source_addresses import SourceAddresses
 from swarmpy.core.model.diff import DerivedMapping
 from swarmpy.core.network.task_ports import (
     UNREADY_PORTS,
@@ -18,6 +19,7 @@ from swarmpy.core.network.task_ports import (
     TaskPorts,
     announcement,
     backend_ports,
+    can_tunnel,
     local_ports,
     merged,
     next_peers,
@@ -29,6 +31,7 @@ from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT, GossipEndpoint
 from swarmpy.pb.objects_pb2 import Network, Task
 from swarmpy.rpc.address import split_address
+from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
 
@@ -69,6 +72,10 @@ class TaskPortRoutes:
         self.on_ready: Callable[[], None] = lambda: None
         """Called when `endpoints` changes although no task has."""
         self._is_enabled = False
+        self._can_tunnel = can_tunnel(address, data_address)
+        self._is_closed = False
+        """Without tunnels: set once the ports can be closed without cutting off a member."""
+        self._sources = SourceAddresses(node_id, clock)
         self._local: frozenset[LocalPort] = frozenset()
         self._backends_of = DerivedMapping[str, ServiceEndpoints, Mapping[NodePort, bool]](
             backend_ports
@@ -103,15 +110,15 @@ class TaskPortRoutes:
 
     def endpoints(self, tasks: Iterable[Task]) -> list[GossipEndpoint]:
         """Return what this node has to announce by gossip."""
-        if not self._is_enabled:
-            return []
+        if not (self._is_enabled and self._can_tunnel):
+            return self._sources.endpoints
         key, is_ready = self._overlay.public_key, self._ready_at_s is not None
         own = announcement(self._node_id, self._data_address, key, is_ready=is_ready)
-        return [own, *unready_endpoints(tasks)]
+        return [own, *unready_endpoints(tasks), *self._sources.endpoints]
 
     def apply_gossip(self, snapshot: GossipSnapshot, preshared: Mapping[str, bytes]) -> None:
         """Apply a gossip snapshot and the preshared keys, which are by node id."""
-        if not self._is_enabled or not snapshot.members:
+        if not snapshot.members:
             return
         self._hosts = {
             node_id: split_address(entry.member.address)[0]
@@ -121,7 +128,9 @@ class TaskPortRoutes:
             and entry.state != GOSSIP_STATE_LEFT
         }
         dead = {key for key, entry in snapshot.members.items() if entry.state == GOSSIP_STATE_DEAD}
-        self._peers = next_peers(self._peers, self._hosts, snapshot.endpoints, dead)
+        self._sources.apply_gossip(snapshot, self._hosts, dead, self._address)
+        if self._is_enabled and self._can_tunnel:
+            self._peers = next_peers(self._peers, self._hosts, snapshot.endpoints, dead)
         self._preshared = preshared
         unready = (entry for key, entry in snapshot.endpoints.items() if key[0] == UNREADY_PORTS)
         self._unready = unready_ports(unready, self._hosts)
@@ -130,7 +139,8 @@ class TaskPortRoutes:
 
     async def set_services(self, services: Mapping[str, ServiceEndpoints]) -> None:
         """Return once connections to the backends of these services go through the tunnels."""
-        if not self._is_enabled:
+        if not (self._is_enabled and self._can_tunnel):
+            self._has_services.set()
             return
         self._backends = merged(self._backends_of.update(services, self._node_id).values())
         self._has_frontends = any(service.frontends for service in services.values())
@@ -145,9 +155,11 @@ class TaskPortRoutes:
     async def run(self) -> None:
         """Install every change until cancelled."""
         if not self._is_enabled:
-            return
+            return await self._sources.run(self.on_ready)
         try:
-            await self._maintain()
+            async with TaskGroup() as group:
+                group.create_task(self._sources.run(self.on_ready))
+                group.create_task(self._maintain())
         finally:
             self._overlay.release_task_ports()
 
@@ -215,6 +227,13 @@ class TaskPortRoutes:
     def _desired_state(self) -> TaskPorts:
         remote = self._older | self._recent
         direct = set(self._hosts.values())
+        for node_id, sources in self._sources.of_members.items():
+            if node_id not in self._peers:
+                direct |= sources
+        if not self._can_tunnel:
+            self._is_closed |= self._sources.are_known
+            local = self._local if self._is_closed else frozenset()
+            return TaskPorts(local=local, direct=frozenset(direct))
         if self._ready_at_s is not None and self._clock.monotonic() >= self._ready_at_s + GRACE_S:
             direct -= {peer.host for peer in self._peers.values() if peer.is_ready}
         return TaskPorts(

@@ -77,6 +77,11 @@ class TaskPorts:
     has_tunnels: bool = False
 
 
+def can_tunnel(address: str, data_address: str) -> bool:
+    """Return whether a node with these addresses can have the tunnels, which need IPv4."""
+    return ":" not in address + data_address
+
+
 def any_encrypted(networks: Iterable[Network | None]) -> bool:
     """Return whether any of these networks is encrypted. An unknown one (None) counts as such."""
     return any(network is None or is_encrypted(network.spec) for network in networks)

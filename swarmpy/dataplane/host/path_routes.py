@@ -13,34 +13,27 @@ import fcntl
 import socket
 import struct
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Final
 
-from swarmpy.dataplane.netlink import (
-    F_CREATE,
-    F_REPLACE,
-    ROUTE,
-    Message,
-    Netlink,
-    attribute,
-    attributes,
-)
+from swarmpy.dataplane.host.routing_rules import replace_rules
+from swarmpy.dataplane.netlink import F_CREATE, F_REPLACE, Message, Netlink, attribute, attributes
+from swarmpy.dataplane.nftables.skeleton import NODE_BITS
+from swarmpy.dataplane.rtnetlink import Rtnetlink, Rule
 
 TABLE: Final = 0x53500
-PRIORITY: Final = 8310
-"""Of the routing rule: after those of the tunnels."""
 PROBE_MARK: Final = 0x10000000
 """The packet mark with which a probe ignores these routes."""
+RULE: Final = Rule(9, mask=PROBE_MARK | NODE_BITS, table=TABLE)
+"""After those of the tunnels. It also ignores a VPN's own packets, which have low mark bits."""
 
 _PROTOCOL: Final = 83
-_NEW_ROUTE, _DELETE_ROUTE, _GET_ROUTE, _NEW_RULE, _DELETE_RULE = 24, 25, 26, 32, 33
+_NEW_ROUTE, _DELETE_ROUTE, _GET_ROUTE = 24, 25, 26
 _DST, _OIF, _GATEWAY, _PREFSRC, _METRICS, _TABLE, _MARK, _VIA = 1, 4, 5, 7, 8, 15, 16, 18
-_RULE_PRIORITY, _RULE_MARK, _RULE_INVERTED = 6, 10, 0x2
 _MTU, _ADVMSS = 2, 8
-_UNICAST = _TO_TABLE = 1
-_ONLINK, _EXCLUSIVE, _SIOCGIFMTU = 0x4, 0x200, 0x8921
+_UNICAST, _ONLINK, _SIOCGIFMTU = 1, 0x4, 0x8921
 _HEADER: Final = struct.Struct("=BBBBBBBBI")
 _U32: Final = struct.Struct("=I")
 _FAMILIES: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
@@ -87,16 +80,14 @@ def set_reduced_paths(limits: Mapping[str, int]) -> None:
                 netlink.execute([_addition(address, normal, mtu_bytes)])
         netlink.execute((Message(_DELETE_ROUTE, 0, _route(a)) for a in removed), missing_ok=True)
         needed = _families(limits)
-        for family in needed:
-            with suppress(FileExistsError):
-                netlink.execute([Message(_NEW_RULE, F_CREATE | _EXCLUSIVE, _rule(family))])
-        for family in _families(installed) - needed:
-            netlink.execute([Message(_DELETE_RULE, 0, _rule(family))], missing_ok=True)
+        for family in needed | _families(installed):
+            rules = [RULE] if family in needed else []
+            replace_rules(netlink, lambda rule: rule.table == TABLE, rules, family)
 
 
 @contextmanager
-def _netlink() -> Iterator[Netlink]:
-    with closing(Netlink(ROUTE)) as netlink:
+def _netlink() -> Iterator[Rtnetlink]:
+    with Rtnetlink() as netlink:
         netlink.filter_dumps()
         yield netlink
 
@@ -153,9 +144,3 @@ def _route(address: str, flags: int = 0) -> bytes:
     family, bits = _FAMILIES[parsed.version], parsed.max_prefixlen
     header = _HEADER.pack(family, bits, 0, 0, 0, _PROTOCOL, 0, _UNICAST, flags)
     return header + attribute(_TABLE, _U32.pack(TABLE)) + attribute(_DST, parsed.packed)
-
-
-def _rule(family: int) -> bytes:
-    values = {_RULE_PRIORITY: PRIORITY, _RULE_MARK: PROBE_MARK, _TABLE: TABLE}
-    header = _HEADER.pack(family, 0, 0, 0, 0, 0, 0, _TO_TABLE, _RULE_INVERTED)
-    return header + b"".join(attribute(kind, _U32.pack(value)) for kind, value in values.items())

@@ -19,6 +19,7 @@ from typing import Final
 
 from swarmpy.core.network.overlay import mac_of
 from swarmpy.dataplane.host import path_routes, sysctls
+from swarmpy.dataplane.host.routing_rules import replace_rules
 from swarmpy.dataplane.netlink import F_CREATE, F_REPLACE, Message
 from swarmpy.dataplane.nftables.node_marks import mark_of
 from swarmpy.dataplane.nftables.routes import translate_netlink_errors
@@ -32,6 +33,7 @@ from swarmpy.dataplane.rtnetlink import (
     NUD_PERMANENT,
     RTM_DELNEIGH,
     RTM_NEWNEIGH,
+    RTPROT_KERNEL,
     SCOPE_LINK,
     Interface,
     Rtnetlink,
@@ -59,11 +61,13 @@ class Device:
     mark: int
     """The bit that is set in the marks of its packets."""
     priority: int
-    """The first of three rule priorities. Packets without `mark` jump from the first to the last;
-    the rules for nodes are in between."""
+    """The first of three priorities within the block of `routing_rules`. Packets without `mark`
+    jump from the first to the last; the rules for nodes are in between."""
 
 
-CLIENTS: Final = Device(TUNNEL, 4096, NODE_MARK, 8300)
+CLIENTS: Final = Device(TUNNEL, 4096, NODE_MARK, 0)
+LEGACY_START: Final = 8300
+"""Where the block was in release 0.3. Its jump targets had no mark."""
 
 
 class TunnelRoutes:
@@ -89,9 +93,6 @@ class TunnelRoutes:
         self._device = device
         self._underlay = underlay
         self._overhead_bytes = OVERHEAD_BYTES + underlay_overhead_bytes
-        self._skip_priority, self._node_priority, self._end_priority = range(
-            device.priority, device.priority + 3
-        )
         self._netlink = Rtnetlink()
 
     def close(self) -> None:
@@ -159,15 +160,12 @@ class TunnelRoutes:
                     # Some of its entries may still exist.
                     self._remove_node(index, node, installed.get(node, mac_of(remote)))
                     self._add_node(index, node, remote)
-            if nodes:
-                self._add_skip_rules()
-            else:
-                self._remove_rules()
+            self._set_rules(nodes)
 
     def remove(self) -> None:
         """Remove the routing rules and the device."""
         with translate_netlink_errors():
-            self._remove_rules()
+            self._set_rules(())
             self._netlink.delete_link(self._device.interface)
 
     def _has_own_addresses(self, link: Interface) -> bool:
@@ -175,43 +173,35 @@ class TunnelRoutes:
         source = link.vxlan.local if link.vxlan else ""
         return (link.mac, source) == (mac_of(self._address), self._source)
 
-    def _add_skip_rules(self) -> None:
-        """Add the rules that let unmarked packets skip the per-node rules."""
-        installed, mark = self._priorities(), self._device.mark
-        if self._end_priority not in installed:
-            self._netlink.add_rule(Rule(self._end_priority))
-        if self._skip_priority not in installed:
-            self._netlink.add_rule(
-                Rule(self._skip_priority, mark, mark, goto=self._end_priority, is_inverted=True)
-            )
+    def _set_rules(self, nodes: Collection[str]) -> None:
+        first, bit = self._device.priority, self._device.mark
+        marks = map(self._mark_of, nodes)
+        rules = [Rule(first + 1, mark, bit | NODE_BITS, table=mark) for mark in marks]
+        skip = [Rule(first, bit, bit, goto=first + 2, is_inverted=True), Rule(first + 2, bit, bit)]
+        replace_rules(self._netlink, self._is_own, rules + skip if nodes else ())
 
-    def _remove_rules(self) -> None:
-        for priority in self._priorities():
-            self._netlink.delete_rule(Rule(priority))
-
-    def _priorities(self) -> list[int]:
-        """Return the priorities of this tunnel's installed routing rules."""
-        own = {self._skip_priority, self._node_priority, self._end_priority}
-        return [rule.priority for rule in self._netlink.rules() if rule.priority in own]
+    def _is_own(self, rule: Rule) -> bool:
+        bit, first = self._device.mark, self._device.priority
+        if rule.table:
+            return (rule.table, rule.mask) == (rule.mark, bit | NODE_BITS)
+        is_ours = rule.protocol == RTPROT_KERNEL or rule.priority == LEGACY_START + first
+        return (is_ours and rule.mask == bit) or rule == Rule(LEGACY_START + first + 2)
 
     def _routed_nodes(self, index: int) -> dict[str, str]:
         """Return the MAC address of each node that has a route."""
-        rules = self._netlink.rules()
-        marks = {rule.mark for rule in rules if rule.priority == self._node_priority}
+        marks = {rule.table for rule in self._netlink.rules()}
         neighbours = self._netlink.permanent_neighbours(index)
         return {node: mac for node, mac in neighbours.items() if self._mark_of(node) in marks}
 
     def _add_node(self, index: int, node: str, remote: str) -> None:
         mac, mark = mac_of(remote), self._mark_of(node)
         entries = _entries(index, node, mac, remote)
-        self._netlink.execute(Message(RTM_NEWNEIGH, F_CREATE | F_REPLACE, e) for e in entries)
         self._netlink.set_route("0.0.0.0/0", index, gateway=node, table=mark)
-        self._netlink.add_rule(self._rule(mark))
+        self._netlink.execute(Message(RTM_NEWNEIGH, F_CREATE | F_REPLACE, e) for e in entries)
 
     def _remove_node(self, index: int, node: str, mac: str) -> None:
         mark = self._mark_of(node)
         remote = socket.inet_ntoa(bytes.fromhex(mac.replace(":", ""))[2:])
-        self._netlink.delete_rule(self._rule(mark))
         with contextlib.suppress(OSError):
             entries = _entries(index, node, mac, remote)
             self._netlink.execute(Message(RTM_DELNEIGH, 0, entry) for entry in entries)
@@ -219,10 +209,6 @@ class TunnelRoutes:
 
     def _mark_of(self, node: str) -> int:
         return mark_of(node, self._device.mark)
-
-    def _rule(self, mark: int) -> Rule:
-        """Return the routing rule for a node. Deleting it requires the same attributes."""
-        return Rule(self._node_priority, mark, self._device.mark | NODE_BITS, table=mark)
 
 
 def _entries(index: int, node: str, mac: str, remote: str) -> tuple[bytes, bytes]:

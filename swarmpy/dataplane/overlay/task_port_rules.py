@@ -28,8 +28,10 @@ from swarmpy.dataplane.nftables.skeleton import (
     TUNNEL,
 )
 
-TABLE: Final = "ip swarmpy-task-ports"
-REMOVAL: Final = f"add table {TABLE}\ndelete table {TABLE}\n"
+NAME: Final = "swarmpy-task-ports"
+TABLE, FIREWALL_TABLE = f"ip {NAME}", f"inet {NAME}"
+"""A node with an IPv6 address has no tunnels, and uses the second table."""
+REMOVAL: Final = "".join(f"add table {t}\ndelete table {t}\n" for t in (TABLE, FIREWALL_TABLE))
 PLAIN_INTERFACE, ENCRYPTED_INTERFACE = "swarmpy-plain", "swarmpy-secure"
 PLAIN_MARK, ENCRYPTED_MARK = 0x02000000, 0x04000000
 """Bits of the conntrack mark and the packet mark that select a tunnel."""
@@ -114,6 +116,26 @@ def full_ruleset(elements: Elements, address: str) -> str:
         lines.append(f"add chain {TABLE} {name}" + (f" {{ type {hook}; }}" if hook else ""))
         lines += [f"add rule {TABLE} {name} {rule}" for rule in rules]
     return REMOVAL + "".join(f"{line}\n" for line in lines) + changes({}, elements)
+
+
+def firewall_ruleset(ports: TaskPorts, address: str) -> str:
+    """Return the commands that close the private ports to all hosts but `ports.direct`."""
+    private = sorted(port for port in ports.local if port.is_private)
+    if not private:
+        return REMOVAL
+    family, port = "ip" if _is_ipv4(address) else "ip6", "meta l4proto . th dport"
+    nodes = ", ".join(sorted(host for host in ports.direct if _is_ipv4(host) == _is_ipv4(address)))
+    numbers = ", ".join(f"{one.protocol} . {one.port}" for one in private)
+    rules = [
+        'iifname "lo" accept',
+        *([f"{family} saddr {{ {nodes} }} accept"] if nodes else []),
+        f"{family} daddr {address} {port} {{ {numbers} }} drop",
+    ]
+    chain = f"{FIREWALL_TABLE} arriving"
+    return (
+        f"{REMOVAL}add table {FIREWALL_TABLE}\n"
+        f"add chain {chain} {{ type filter hook prerouting priority -150; }}\n"
+    ) + "".join(f"add rule {chain} {rule}\n" for rule in rules)
 
 
 def changes(old: Elements, new: Elements) -> str:

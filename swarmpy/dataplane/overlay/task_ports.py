@@ -14,10 +14,11 @@ from typing import Final
 import structlog
 
 from swarmpy import linux
-from swarmpy.core.network.task_ports import TaskPorts
+from swarmpy.core.network.task_ports import TaskPorts, can_tunnel
 from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.fingerprint import fingerprint, generation
 from swarmpy.dataplane.nftables.libnftables import Libnftables
+from swarmpy.dataplane.nftables.managed_table import ManagedTable
 from swarmpy.dataplane.nftables.tunnel_routes import Device, TunnelRoutes
 from swarmpy.dataplane.overlay import task_port_rules as rules
 from swarmpy.dataplane.overlay.namespace import inside
@@ -25,8 +26,8 @@ from swarmpy.dataplane.overlay.tunnel import OVERHEAD_BYTES
 
 log = structlog.get_logger()
 
-PLAIN: Final = Device(rules.PLAIN_INTERFACE, 4095, rules.PLAIN_MARK, 8303)
-ENCRYPTED: Final = Device(rules.ENCRYPTED_INTERFACE, 4094, rules.ENCRYPTED_MARK, 8306)
+PLAIN: Final = Device(rules.PLAIN_INTERFACE, 4095, rules.PLAIN_MARK, 3)
+ENCRYPTED: Final = Device(rules.ENCRYPTED_INTERFACE, 4094, rules.ENCRYPTED_MARK, 6)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +59,10 @@ class TaskPortTunnels:
         self._elements: rules.Elements | None = None
         """The table's contents; None if unknown, and empty if there is no table."""
         self._generation = self._fingerprint = 0
+        self._can_tunnel = can_tunnel(end.address, end.data_address)
+        self._firewall = ManagedTable(
+            rules.FIREWALL_TABLE, lambda: closing(Netlink(NETFILTER)), self._nft.run
+        )
 
     def close(self) -> None:
         """Give up the claim. The kernel's state stays."""
@@ -65,8 +70,8 @@ class TaskPortTunnels:
 
     def check(self) -> None:
         """Raise if the kernel rejects the rules. Nothing is changed."""
-        commands = rules.full_ruleset({}, self._end.bind_address) + f"delete table {rules.TABLE}\n"
-        self._nft.run(commands.replace(rules.TABLE, f"{rules.TABLE}-trial"))
+        commands = rules.full_ruleset({}, self._end.bind_address) if self._can_tunnel else ""
+        self._nft.run((commands + rules.REMOVAL).replace(rules.NAME, f"{rules.NAME}-trial"))
 
     def route(self, ports: TaskPorts) -> None:
         """Create both devices, and routes to all peers. The WireGuard namespace must exist."""
@@ -87,6 +92,12 @@ class TaskPortTunnels:
 
     def write_rules(self, ports: TaskPorts, *, repair: bool) -> None:
         """Update the table. With `repair`, also undo what others have changed in it."""
+        if not self._can_tunnel:
+            with inside(self._netns):
+                self._firewall.write(rules.firewall_ruleset(ports, self._end.bind_address))
+                if repair:
+                    self._firewall.repair()
+            return
         is_needed = ports.has_tunnels or ports.local
         new = rules.elements_of(ports, self._address) if is_needed else {}
         if new == self._elements and not repair:

@@ -15,7 +15,7 @@ from swarmpy.core.model.diff import without
 from swarmpy.core.network.dual_stack import MTU_MIN_BYTES as IPV6_MTU_MIN_BYTES
 from swarmpy.core.network.host_subnets import SUBNET_OVERLAP_REMEDY
 from swarmpy.core.network.overlay import OverlayNetwork
-from swarmpy.core.network.task_ports import TaskPorts
+from swarmpy.core.network.task_ports import TaskPorts, can_tunnel
 from swarmpy.dataplane.overlay.diff import (
     OVERHEAD_BYTES,
     AddPeer,
@@ -158,10 +158,8 @@ class VxlanOverlay:
     # In a thread
 
     def _claim_task_ports(self, address: str) -> str:
-        """Return why this node cannot tunnel task ports, or "" if it can."""
-        if ":" in address or ":" in self._local:
-            return "the tunnels for task ports need IPv4 node addresses"
-        if not self.tunnel.description:
+        """Return why this node cannot protect task ports, or "" if it can."""
+        if can_tunnel(address, self._local) and not self.tunnel.description:
             return "the kernel has neither WireGuard nor /dev/net/tun"
         try:
             with contextlib.ExitStack() as stack:

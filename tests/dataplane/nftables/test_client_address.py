@@ -98,7 +98,7 @@ async def test_an_externally_removed_tunnel_is_restored(
     del other
     await route_to_other_node(stage, "tcp")
     node = stage.hosts["node"]
-    for removal in (("link", "del", TUNNEL), ("rule", "del", "pref", "8301")):
+    for removal in (("link", "del", TUNNEL), ("rule", "del", "pref", "5001")):
         node.ip(*removal)
         for _ in range(2):  # the tunnel must be restored before it can be probed
             await stage.settled()
@@ -106,7 +106,7 @@ async def test_an_externally_removed_tunnel_is_restored(
         assert stage.seen == CLIENT
     await stage.plane.remove()
     assert TUNNEL not in node.ip("link")
-    assert "83" not in node.ip("rule")
+    assert "fwmark" not in node.ip("rule")
 
 
 async def test_a_removed_node_can_return(stage: KernelStage, other: NftablesRouter) -> None:

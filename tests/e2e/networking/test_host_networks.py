@@ -217,7 +217,7 @@ def test_a_changed_path_mtu_is_named_and_adapted_to(cluster):
     check_serving(cluster, [third])
     set_path_mtu(third, 0)
     until(lambda: not any(map(path_routes, cluster.hosts)), WAIT_S, "the limits are removed")
-    assert "8310" not in third.exec("ip", "rule")
+    assert "5009" not in third.exec("ip", "rule")
 
 
 def test_sysctls_are_restored_and_named_if_they_cannot_be(cluster):
@@ -315,4 +315,4 @@ def test_leaving_removes_the_rules_and_routes_of_the_host(cluster):
     cluster.swarmpy(third, "leave", "--state-dir", str(cluster.state_dir(third)))
     assert "swarmpy-host" not in third.exec("nft", "list", "tables")
     assert "connmark" not in third.exec("iptables", "-S", "INPUT")
-    assert (path_routes(third), "8310" in third.exec("ip", "rule")) == ("", False)
+    assert (path_routes(third), "5009" in third.exec("ip", "rule")) == ("", False)
