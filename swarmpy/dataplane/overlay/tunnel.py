@@ -36,6 +36,8 @@ from swarmpy.dataplane.rtnetlink import Rtnetlink, link_settings
 OVERHEAD_BYTES: Final = 60
 """WireGuard over IPv4: IP 20, UDP 8, WireGuard 32."""
 OVERHEAD_IPV6_BYTES: Final = 80
+NAT_KEEPALIVE_S: Final = 25
+"""Below the 30 s after which many NAT routers forget an idle UDP flow."""
 
 
 def overhead_bytes(address: str) -> int:
@@ -58,6 +60,7 @@ class Tunnel:
     ) -> None:
         """`address` is this node's data address, and `bind_address` the host's own behind NAT."""
         self.bind_address = bind_address or address
+        self._keepalive_s = NAT_KEEPALIVE_S if self.bind_address != address else 0
         self.netns = f"swarmpy-{node_id}"
         self.interface = f"swt{sha256(node_id.encode()).hexdigest()[:10]}"
         self._address = address
@@ -112,7 +115,9 @@ class Tunnel:
         underlay_mtu_bytes = min(underlay_mtu_bytes, path_mtu_bytes)
         if self._backend is not None:
             is_inherited = not self._underlay_mtu_bytes
-            if is_inherited and self._backend.is_outdated(self.interface, self.bind_address):
+            if is_inherited and self._backend.is_outdated(
+                self.interface, self.bind_address, self._keepalive_s
+            ):
                 self._replace(self._backend, underlay_mtu_bytes)
             elif underlay_mtu_bytes != self._underlay_mtu_bytes:
                 self._set_mtu(underlay_mtu_bytes)
@@ -144,7 +149,9 @@ class Tunnel:
             previous = self._preshared.get(key, b"")
             secret = preshared.get(key, previous)
             if address != self._address and (address not in self._peers or secret != previous):
-                self._backend.put_peer(self.interface, self.netns, address, key, secret)
+                self._backend.put_peer(
+                    self.interface, self.netns, address, key, secret, self._keepalive_s
+                )
                 self._peers[address], self._preshared[key] = key, secret
 
     def probe_peers(self) -> dict[str, float | None]:

@@ -22,7 +22,7 @@ from swarmpy.core.network.reserved_ports import WIREGUARD_PORT
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.probe import link_error
 from swarmpy.dataplane.rtnetlink import Rtnetlink
-from swarmpy.dataplane.wireguard.control import BIND_ADDRESS, SOCKETS, UNPRIVILEGED
+from swarmpy.dataplane.wireguard.control import BIND_ADDRESS, HAS_KEEPALIVE, SOCKETS, UNPRIVILEGED
 
 TUNNEL_PORT: Final = WIREGUARD_PORT
 """UDP, between all nodes."""
@@ -55,13 +55,14 @@ class WireGuardBackend(Protocol):
         """Return public keys by address."""
 
     def put_peer(
-        self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes
-    ) -> None:
+        self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes,
+        keepalive_s: int = 0,
+    ) -> None:  # fmt: skip
         """Add or update a peer, keeping its sessions. An empty `preshared` keeps its key."""
 
     def remove_peer(self, interface: str, netns: str, public_key: bytes) -> None: ...
 
-    def is_outdated(self, interface: str, address: str) -> bool:
+    def is_outdated(self, interface: str, address: str, keepalive_s: int = 0) -> bool:
         """Return whether an earlier release started it, or it does not listen on this address."""
 
     def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
@@ -103,12 +104,14 @@ class KernelWireGuard:
         }
 
     def put_peer(
-        self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes
-    ) -> None:
+        self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes,
+        keepalive_s: int = 0,
+    ) -> None:  # fmt: skip
         peer = {
             "public_key": base64.b64encode(public_key).decode(),
             "endpoint_addr": address,
             "endpoint_port": TUNNEL_PORT,
+            "persistent_keepalive": keepalive_s,
             "replace_allowed_ips": True,
             "allowed_ips": [f"{address}/{ip_address(address).max_prefixlen}"],
         }
@@ -120,7 +123,7 @@ class KernelWireGuard:
         peer = {"public_key": base64.b64encode(public_key).decode(), "remove": True}
         self._set(interface, netns, peer=peer)
 
-    def is_outdated(self, interface: str, address: str) -> bool:
+    def is_outdated(self, interface: str, address: str, keepalive_s: int = 0) -> bool:
         return False
 
     def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
@@ -195,8 +198,9 @@ class UserspaceWireGuard:
         return found
 
     def put_peer(
-        self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes
-    ) -> None:
+        self, interface: str, netns: str, address: str, public_key: bytes, preshared: bytes,
+        keepalive_s: int = 0,
+    ) -> None:  # fmt: skip
         host = f"[{address}]" if ":" in address else address
         _uapi_set(
             interface,
@@ -204,15 +208,17 @@ class UserspaceWireGuard:
             f"endpoint={host}:{TUNNEL_PORT}",
             f"allowed_ip={address}/{ip_address(address).max_prefixlen}",
             *([f"preshared_key={preshared.hex()}"] if preshared else []),
+            *([f"persistent_keepalive_interval={keepalive_s}"] if keepalive_s else []),
         )
 
     def remove_peer(self, interface: str, netns: str, public_key: bytes) -> None:
         _uapi_set(interface, f"public_key={public_key.hex()}", "remove=true")
 
-    def is_outdated(self, interface: str, address: str) -> bool:
+    def is_outdated(self, interface: str, address: str, keepalive_s: int = 0) -> bool:
         """The first release's program runs as root, and outlives an upgrade of the daemon."""
         state = dict(_uapi_get(interface))
-        return UNPRIVILEGED not in state or state.get(BIND_ADDRESS, address) != address
+        needed = HAS_KEEPALIVE if keepalive_s else UNPRIVILEGED
+        return needed not in state or state.get(BIND_ADDRESS, address) != address
 
     def preshared_keys(self, interface: str, netns: str) -> dict[bytes, bytes]:
         found, key = {}, b""

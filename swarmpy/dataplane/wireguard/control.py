@@ -29,9 +29,9 @@ REQUEST_MAX_BYTES: Final = 1 << 20
 """About 6,000 peers."""
 TIMEOUT_S: Final = 1.0
 DONE: Final = "errno=0\n\n"
-UNPRIVILEGED: Final = "unprivileged"
-"""A SwarmPy extension in the response to `get`. The program of the first release, which runs as
-root, does not report it.
+UNPRIVILEGED, HAS_KEEPALIVE = "unprivileged", "has_keepalive"
+"""SwarmPy extensions in the response to `get`. The program of the first release runs as root, and
+that of 0.3 has no persistent keepalive.
 """
 BIND_ADDRESS: Final = "bind_address"
 """Another one: the address that the process listens on."""
@@ -76,7 +76,7 @@ def handle_request(request: str, tunnel: Tunnel) -> str:
 
 
 def _state(tunnel: Tunnel) -> Iterator[str]:
-    yield f"{UNPRIVILEGED}=true"
+    yield from (f"{UNPRIVILEGED}=true", f"{HAS_KEEPALIVE}=true")
     if tunnel.private_key:
         yield f"private_key={tunnel.private_key.hex()}"
     for public, peer in tunnel.peers.items():
@@ -109,6 +109,8 @@ def _change(tunnel: Tunnel, lines: Iterable[str]) -> None:
                 tunnel.put_peer(public, endpoint, ip_address(value.partition("/")[0]).packed)
             case "preshared_key" if public in tunnel.peers:
                 tunnel.peers[public].preshared = bytes.fromhex(value)
+            case "persistent_keepalive_interval" if public in tunnel.peers:
+                tunnel.peers[public].persistent_keepalive_s = int(value)
             case "remove" if value == "true":
                 tunnel.remove_peer(public)
             case _:

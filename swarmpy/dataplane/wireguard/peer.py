@@ -60,6 +60,9 @@ class Peer:
         """The peer's single allowed IP address, packed."""
         self.preshared = NO_SHARED_KEY
         """A handshake completes only if both sides have the same key."""
+        self.persistent_keepalive_s = 0
+        """The interval of keepalives that hold a NAT mapping open; 0 for none."""
+        self._persistent_keepalive_at = float("-inf")
         self.outbox: list[bytes] = []
         self.received_bytes = 0
         self.sent_bytes = 0
@@ -89,7 +92,7 @@ class Peer:
             self.initiate(now)
             return
         self._transmit(session, packet)
-        if self._unanswered_since is None:
+        if packet and self._unanswered_since is None:
             self._unanswered_since = now
         if session.is_initiator and now - session.created_at >= REKEY_AFTER_S:
             self.initiate(now)
@@ -181,6 +184,9 @@ class Peer:
             and self._current
         ):
             self._transmit(self._current, b"")
+        if 0 < self.persistent_keepalive_s <= now - self._persistent_keepalive_at:
+            self._persistent_keepalive_at = now
+            self.send(b"", now)
         for session in (self._current, self._previous, self._next):
             if session is not None and now - session.created_at >= REJECT_AFTER_S:
                 self._discard(session)

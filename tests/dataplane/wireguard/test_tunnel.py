@@ -203,3 +203,21 @@ def test_nothing_is_lost_while_the_preshared_key_is_rotated() -> None:
             pair.exchange()
             assert pair.received[1].pop() == b"hello"
     assert session_indexes(pair).isdisjoint(before)
+
+
+def test_a_persistent_keepalive_is_sent_while_idle_and_causes_no_extra_handshakes() -> None:
+    pair = Pair()
+    [peer] = pair.ends[0].peers.values()
+    peer.persistent_keepalive_s = 25
+    sent_at, handshakes = [], 0
+    for second in range(300):
+        pair.now += 1
+        for end in pair.ends:
+            end.tick(pair.now)
+        if datagrams := pair.datagrams(0):
+            sent_at.append(second)
+            handshakes += sum(datagram[0] == INITIATION for datagram in datagrams)
+            pair.deliver(1, *datagrams)
+    assert sent_at == list(range(0, 300, 25))
+    assert handshakes == 3
+    assert pair.received == ([], [])
