@@ -15,15 +15,17 @@ from typing import Final
 import structlog
 
 from swarmpy.core.network.task_ports import TUNNEL_ENDS
-from swarmpy.daemon.roles.backends import has_net_admin
+from swarmpy.daemon.roles.backends import check_engine, has_net_admin
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.host import path_routes, sysctls
+from swarmpy.dataplane.host.engine_nat import engine_writes_rules, has_engine_rules
 from swarmpy.dataplane.host.kernel import HostKernel, address_events, claim_host, engine_bridges
 from swarmpy.dataplane.host.rules import HostRules
-from swarmpy.errors import Unavailable
+from swarmpy.errors import SwarmPyError, Unavailable
 from swarmpy.interfaces import Clock, GossipSnapshot
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeTarget
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_LEFT
+from swarmpy.pb.objects_pb2 import NodeFault
 from swarmpy.rpc.address import split_address
 from swarmpy.rpc.path_mtu import PathMtu, search, send_probe
 from swarmpy.rpc.path_probe import SocketPathProber
@@ -39,6 +41,26 @@ KEEP_UNKNOWN_S: Final = 60.0
 CONCURRENT_PATHS: Final = 8
 DIAGNOSIS_TIMEOUT_S: Final = 3.0
 MTU_PROBING: Final = "ipv4/tcp_mtu_probing"
+NAT_CHECK_S: Final = 12.0
+OUTBOUND_NAT_LOST: Final = NodeFault(
+    reason="OutboundNatLost",
+    cause="the Docker Engine's rules for outbound NAT are gone, probably after a firewall reload, "
+    "so containers cannot connect to other hosts",
+    remedy="restart the engine on that host: systemctl restart docker",
+    blocks_tasks=True,
+)
+
+
+def is_outbound_nat_lost(settings: Settings) -> bool | None:
+    """Return whether a running local engine lacks its NAT rules; None if unknown. Blocks."""
+    is_local = settings.runtime != "process" and settings.engine_host.startswith("unix://")
+    try:
+        if not (is_local and has_net_admin()) or has_engine_rules() or not engine_writes_rules():
+            return False
+        check_engine(settings)  # it answers only after it has written its rules
+        return not has_engine_rules()
+    except (OSError, SwarmPyError):
+        return None
 
 
 def peers_of(snapshot: GossipSnapshot, node_id: str) -> dict[str, int]:
@@ -154,6 +176,11 @@ class HostNetwork:
         """None after the host's addresses have changed."""
         self._changed = asyncio.Event()
         self._error = ""
+        self._nat_failures = 0
+
+    def faults(self) -> list[NodeFault]:
+        """Implements `FaultSource`. One failed check may have met a firewall reload in progress."""
+        return [OUTBOUND_NAT_LOST] if self._nat_failures > 1 else []
 
     def allow_api_relay(self, address: str, port: int) -> None:
         """Let containers reach this port through the host's firewall."""
@@ -164,6 +191,18 @@ class HostNetwork:
         """Maintain the host's rules and routes until cancelled. One node per host does so."""
         if not has_net_admin() or (self._is_loopback and self._settings.runtime == "process"):
             return
+        async with TaskGroup() as group:
+            group.create_task(self._watch_outbound_nat())
+            group.create_task(self._maintain_host())
+
+    async def _watch_outbound_nat(self) -> None:
+        while True:
+            is_lost = await asyncio.to_thread(is_outbound_nat_lost, self._settings)
+            if is_lost is not None:
+                self._nat_failures = self._nat_failures + 1 if is_lost else 0
+            await self._clock.sleep(NAT_CHECK_S)
+
+    async def _maintain_host(self) -> None:
         while (claim := claim_host()) is None:
             await self._clock.sleep(REPAIR_INTERVAL_S)
         with claim:

@@ -21,7 +21,7 @@ from swarmpy.dataplane.netlink import (
 _NFTABLES: Final = 10 << 8
 _GET_TABLE, _GET_CHAIN, _GET_RULE, _GET_SET, _GET_ELEMENTS, _GET_GENERATION = 1, 4, 7, 10, 13, 16
 _GENERATION = _TABLE = 1
-_SET, _ELEMENTS = 2, 3
+_CHAIN, _SET, _ELEMENTS = 2, 2, 3
 _FAMILIES: Final = {"inet": 1, "ip": 2, "ip6": 10}
 
 
@@ -37,6 +37,14 @@ def fingerprint(netfilter: Netlink, table: str) -> int:
     The value is only meaningful within this process. Raises OSError.
     """
     return sum(map(hash, _parts(netfilter, *table.split())))
+
+
+def chain_rules(netfilter: Netlink, table: str, chain: str) -> list[bytes]:
+    """Return the raw rules of a chain; none if it does not exist. Raises OSError."""
+    family, name = table.split()
+    names = attribute(_TABLE, f"{name}\0".encode()) + attribute(_CHAIN, f"{chain}\0".encode())
+    header = bytes([_FAMILIES[family], 0, 0, 0])
+    return netfilter.snapshot(Message(_NFTABLES | _GET_RULE, 0, header + names))
 
 
 def _parts(netfilter: Netlink, family: str, table: str) -> Iterator[object]:

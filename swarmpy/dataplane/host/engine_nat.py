@@ -1,0 +1,76 @@
+"""Detects that a firewall reload has removed the Docker Engine's NAT rules. Everything blocks.
+
+The engine creates its base rules only when it starts. Without them, containers cannot connect to
+other hosts, and the engine cannot bind the ports of new ones. No process is started here.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import json
+import re
+import socket
+import struct
+from contextlib import closing, suppress
+from pathlib import Path
+from typing import Final
+
+from swarmpy.dataplane.netlink import NETFILTER, Netlink
+from swarmpy.dataplane.nftables.fingerprint import chain_rules
+
+_CHAIN: Final = b"DOCKER\0"
+_GET_INFO, _GET_ENTRIES = 64, 65
+_INFO, _ENTRIES = struct.Struct("32s48xI"), struct.Struct("32sI0P")
+"""ipt_getinfo and ipt_get_entries (linux/netfilter_ipv4/ip_tables.h): the name and the size."""
+
+
+def has_engine_rules() -> bool:
+    """Return whether any of the engine's firewall backends has its NAT rules. Raises OSError."""
+    with closing(Netlink(NETFILTER)) as netfilter:
+        return (
+            any(_CHAIN in rule for rule in chain_rules(netfilter, "ip nat", "PREROUTING"))
+            or bool(chain_rules(netfilter, "ip docker-bridges", "nat-POSTROUTING"))
+            or (_CHAIN in (legacy := _legacy_nat_table()) and b"addrtype\0" in legacy)
+        )
+
+
+def _legacy_nat_table() -> bytes:
+    """Return the raw table of iptables-legacy. Asking for a missing one would create it."""
+    names = Path("/proc/thread-self/net/ip_tables_names")
+    if not names.exists() or "nat" not in names.read_text().split():
+        return b""
+    with socket.socket(type=socket.SOCK_DGRAM) as sock:
+
+        def get(option: int, request: bytes) -> bytes:
+            buffer = ctypes.create_string_buffer(request, len(request))
+            size = ctypes.byref(ctypes.c_uint32(len(request)))
+            if ctypes.CDLL(None, use_errno=True).getsockopt(sock.fileno(), 0, option, buffer, size):
+                raise OSError(ctypes.get_errno(), "cannot read the nat table")
+            return buffer.raw
+
+        _, size_bytes = _INFO.unpack(get(_GET_INFO, _INFO.pack(b"nat", 0)))
+        return get(_GET_ENTRIES, _ENTRIES.pack(b"nat", size_bytes) + bytes(size_bytes))
+
+
+def engine_writes_rules(proc: Path = Path("/proc")) -> bool:
+    """Return whether a dockerd runs in our namespaces, and none has `iptables` turned off."""
+    found = []
+    for process in proc.glob("[0-9]*"):
+        with suppress(OSError):  # it has exited
+            if (process / "comm").read_bytes() == b"dockerd\n" and all(
+                (process / name).samefile(proc / "self" / name) for name in ("ns/net", "ns/user")
+            ):
+                found.append(_has_iptables_option(process))
+    return bool(found) and all(found)
+
+
+def _has_iptables_option(process: Path) -> bool:
+    argv = (process / "cmdline").read_text(errors="replace")
+    if flag := re.search(r"\0--iptables=([^\0]+)", argv):
+        return flag[1].lower() in {"1", "t", "true"}
+    flag = re.search(r"\0--config-file[=\0]([^\0]+)", argv)
+    path = flag[1] if flag else "/etc/docker/daemon.json"
+    file = process / ("root" if path.startswith("/") else "cwd") / path.lstrip("/")
+    with suppress(FileNotFoundError, ValueError, AttributeError):
+        return json.loads(file.read_bytes()).get("iptables") is not False
+    return True
