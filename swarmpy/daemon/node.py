@@ -227,6 +227,7 @@ class Node:
             fence_error=partial(fence_error, settings),
             listeners=listeners,
         )
+        agent.fault_sources.append(host.faults)
         if settings.address_change_pending:
             agent.apply_address_change()
             addresses.change_applied()

@@ -76,6 +76,12 @@ def _print(response: ExplainNetworkResponse, nodes: Mapping[str, Node], causes: 
         if node.status.state == NODE_STATE_READY
         for problem in closed_port_problems(node)
     ]
+    local += [
+        NetworkProblem(f"{hostname_of(node.id, nodes)}: {fault.cause}", fault.remedy)
+        for node in nodes.values()
+        for fault in node.status.faults
+        if node.status.state == NODE_STATE_READY and fault.reason == "OutboundNatLost"
+    ]
     for remedy, descriptions in group_by_remedy(chain(*problems, local)).items():
         for description in descriptions:
             render.echo(f"✘ {description}")
