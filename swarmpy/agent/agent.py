@@ -230,6 +230,7 @@ class Agent:
             images=self._create_images(),
             read_connections=self.read_connections,
             is_held=lambda service_id: routes.is_held(service_id),  # noqa: PLW0108  # defined below
+            policy_wait_reason=lambda task: routes.policy_wait_reason(task),  # noqa: PLW0108
             leases=(leases := self._create_leases(dependencies)),
         )
         dns = self._create_dns_sync(dependencies)

@@ -34,6 +34,10 @@ class DataPlane(Protocol):
         Replies then return through the forwarding node. Valid after `start`.
         """
 
+    @property
+    def policy_error(self) -> str:
+        """Why the network policies of the last table could not be written, or "". It retries."""
+
     async def try_nodes(self) -> Mapping[str, float | None]:
         """Ping every node that client traffic is forwarded to, over the forwarding path.
 

@@ -24,6 +24,7 @@ class FakeDataPlane:
         self.running = False
         self.carries_virtual_addresses = self.carries_virtual_ports = True
         self.keeps_clients = False
+        self.policy_error = ""
 
     async def start(self) -> None:
         self.running = True

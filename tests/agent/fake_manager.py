@@ -17,6 +17,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     AssignmentSet,
     ExecInput,
     ExecOutput,
+    Guard,
     Hello,
     IngressAnswer,
     LogChunk,
@@ -35,7 +36,7 @@ from swarmpy.pb.dispatcher_pb2_grpc import DispatcherServicer
 from swarmpy.pb.objects_pb2 import Config, Network, Route, Secret, Task, TaskStatus, Volume
 from swarmpy.pb.types_pb2 import TaskState
 
-Item = Task | Config | Secret | Network | ServiceEndpoints | Volume | NewestFile | Route
+Item = Task | Config | Secret | Network | ServiceEndpoints | Volume | NewestFile | Route | Guard
 FIELDS = {
     Task: "task",
     Config: "config",
@@ -44,6 +45,7 @@ FIELDS = {
     Volume: "volume",
     NewestFile: "newest",
     Route: "route",
+    Guard: "guard",
 }
 
 

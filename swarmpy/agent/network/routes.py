@@ -58,7 +58,7 @@ class RouteReport:
 class RouteSync:
     """The desired state of the data plane. It stays in effect without managers."""
 
-    def __init__(  # noqa: PLR0913
+    def __init__(  # noqa: PLR0913, PLR0915
         self,
         data_plane: DataPlane,
         node_id: str = "",
@@ -77,6 +77,7 @@ class RouteSync:
         """Changed by the worker, which then calls `refresh`."""
         self.guards: dict[str, Guard] = {}
         """Network policies. Also changed by the worker."""
+        self._installed_guards: Mapping[str, Guard] = {}
         self.merger = EndpointMerger()
         """Updated from gossip; `refresh` is called afterwards."""
         self.nodes: frozenset[str] = frozenset()
@@ -185,6 +186,19 @@ class RouteSync:
         """Return whether traffic to a service waits for its next ready task."""
         return service_id in self._holds
 
+    def policy_wait_reason(self, task: Task) -> str:
+        """Return why the rules of a task's network policies may not exist yet, or ""."""
+        addresses = {assigned.address.partition("/")[0] for assigned in task.addresses}
+        if addresses and not self.is_synced:
+            return "waiting for a manager to send the network policies"
+        for key, guard in self.guards.items():
+            selected = addresses.intersection(guard.addresses)
+            if selected and (error := self._data_plane.policy_error):
+                return f"waiting for its network policy rules, which cannot be written: {error}"
+            if not selected.issubset(self._installed_guards.get(key, Guard()).addresses):
+                return "waiting for its network policy rules"
+        return ""
+
     async def run(self) -> None:
         """Install every change and retry failed ports, until cancelled."""
         now_s = asyncio.get_running_loop().time
@@ -214,6 +228,7 @@ class RouteSync:
             guards = tuple(dual_stack.extend_guard(self.guards[key]) for key in sorted(self.guards))
             table = replace(self._tables.next(balancers, local), guards=guards, nodes=self.nodes)
             table, closed = await self._install(table, balancers.values())
+            self._installed_guards = {guard.id: guard for guard in guards}
             closed = {**self.http.closed, **closed, **self._dns_errors()}
             self._log(closed, self._closed_ports or {})
             self._closed_ports, self._index = closed, index

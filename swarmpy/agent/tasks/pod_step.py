@@ -48,6 +48,7 @@ from swarmpy.core.container.step import (
     should_stop,
     stop_grace_period_s,
     wait_for_mounts,
+    wait_for_policies,
 )
 from swarmpy.core.model.pod import (
     DEADLINE_EXCEEDED,
@@ -143,7 +144,8 @@ def _before_start(task: Task, observed: ObservedState, now_ms: int) -> Step | No
     has_begun = any(
         entry.run_id for name, entry in observed.pod.containers.items() if name != SANDBOX
     )
-    return None if has_begun else wait_for_mounts(task, observed, now_ms)
+    step = wait_for_policies(observed, now_ms) or wait_for_mounts(task, observed, now_ms)
+    return None if has_begun else step
 
 
 def _lost_container_error(task: Task, observed: ObservedState) -> str:

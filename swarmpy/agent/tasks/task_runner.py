@@ -100,6 +100,7 @@ class RunnerContext:
     """If None, a stopping task waits only for the requests that routers report."""
     is_held: Callable[[str], bool] = lambda _service_id: False
     """Returns whether traffic to a service waits for its next ready task."""
+    policy_wait_reason: Callable[[Task], str] = lambda _task: ""
     leases: Leases | None = None
     """None if the node cannot fence containers."""
 
@@ -243,7 +244,10 @@ class TaskRunner:
         await self._observer.refresh(self._task, has_dependencies=has_dependencies)
         if self._task.volumes and self._context.leases is not None:
             await self._context.leases.observed(self._task, self._containers())
-        self._observer.update(offline_since_ms=self._context.contact.lost_at_ms)
+        self._observer.update(
+            offline_since_ms=self._context.contact.lost_at_ms,
+            policy_wait_reason=self._context.policy_wait_reason(self._task),
+        )
         if needs_drain(self._task, observed := self._observer.observed):
             check = self._requests.traffic(self._task, observed, self._context.time.now_ms())
             self._observer.update(**(await check)._asdict())

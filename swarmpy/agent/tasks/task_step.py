@@ -44,6 +44,7 @@ from swarmpy.core.container.step import (
     should_stop,
     stop_grace_period_s,
     wait_for_mounts,
+    wait_for_policies,
 )
 from swarmpy.core.model.pod import is_pod
 from swarmpy.core.model.requests import has_gpus
@@ -140,7 +141,7 @@ def _before_start(task: Task, observed: ObservedState, now_ms: int) -> Step:
         return Idle()
     if now_ms < task.start_after_ms:
         return Wait(task.start_after_ms)
-    return wait_for_mounts(task, observed, now_ms) or Start()
+    return wait_for_policies(observed, now_ms) or wait_for_mounts(task, observed, now_ms) or Start()
 
 
 def _while_running(task: Task, observed: ObservedState, container: Container, now_ms: int) -> Step:
@@ -186,7 +187,9 @@ def _once_exited(
     if since_ms is not None and may_restart:
         if record.exited_run_id:
             due_ms = restart_due_ms(task, record, since_ms)
-            return Wait(due_ms) if now_ms < due_ms else Restart()
+            if now_ms < due_ms:
+                return Wait(due_ms)
+            return wait_for_policies(observed, now_ms) or Restart()
         if new := record_exit(task, status, container.run_id, reason, failed=failed, now_ms=now_ms):
             report = _report(observed, max(status.state, TASK_STATE_STARTING), now_ms)
             report.status.offline_restarts.CopyFrom(new)

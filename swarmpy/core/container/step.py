@@ -29,6 +29,7 @@ RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
 MOUNT_CHECK_S = 0.5
 """How often a task checks whether an earlier container still uses its data."""
+POLICY_CHECK_S = 0.5
 POST_START = "post-start"
 """`PodObservation.busy` contains "NAME/post-start" while that hook runs."""
 
@@ -70,6 +71,8 @@ class ObservedState:
     """The task's own connections show requests in flight."""
     has_no_clients: bool = False
     """After the task was removed from the routes, its published ports had no connections."""
+    policy_wait_reason: str = ""
+    """Why the rules of its network policies may not exist yet; empty if they do."""
     mount_check: MountCheck | None = None
     """The latest one; None before the first."""
     port_check: PortCheck = field(default_factory=PortCheck)
@@ -199,6 +202,20 @@ def keeps_anonymous_volumes(task: Task, observed: ObservedState) -> bool:
     return has_any and not task.spec.HasField("pod")
 
 
+def wait_for_policies(observed: ObservedState, now_ms: int) -> Step | None:
+    """Return the step of a task that is due to start without its policy rules, or None."""
+    if not (reason := observed.policy_wait_reason):
+        return None
+    return _report_waiting(observed, reason) or Wait(now_ms + int(POLICY_CHECK_S * 1000))
+
+
+def _report_waiting(observed: ObservedState, reason: str) -> Report | None:
+    status = TaskStatus()
+    status.CopyFrom(observed.status)
+    status.message = reason
+    return None if status == observed.status else Report(status)
+
+
 def wait_for_mounts(task: Task, observed: ObservedState, now_ms: int) -> Step | None:
     """Return the step of a task that is due to start and may share its data with an earlier
     container; None when it may start.
@@ -209,11 +226,8 @@ def wait_for_mounts(task: Task, observed: ObservedState, now_ms: int) -> Step | 
         return CheckMounts() if has_data else None
     if not check.wait_reason:
         return None
-    if observed.status.message != check.wait_reason:
-        status = TaskStatus()
-        status.CopyFrom(observed.status)
-        status.message = check.wait_reason
-        return Report(status)
+    if report := _report_waiting(observed, check.wait_reason):
+        return report
     next_ms = check.at_ms + int(MOUNT_CHECK_S * 1000)
     return Wait(next_ms) if check.at_ms <= now_ms < next_ms else CheckMounts()
 

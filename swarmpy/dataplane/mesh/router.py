@@ -35,6 +35,7 @@ class MeshRouter:
     carries_virtual_addresses = False
     carries_virtual_ports = False
     keeps_clients = False
+    policy_error = ""
 
     def __init__(
         self,

@@ -97,6 +97,7 @@ class NftablesRouter:
         self._resolver = EndpointResolver({node: private} if private else {})
         self._build_rules = RulesBuilder()
         self._reachability = Reachability(clock)
+        self.policy_error = ""
 
     @property
     def keeps_clients(self) -> bool:
@@ -217,7 +218,9 @@ class NftablesRouter:
 
         try:
             await self._in_thread(write)
+            self.policy_error = ""
         except (Unavailable, OSError) as error:
+            self.policy_error = str(error) if self.enforces_policies else ""
             # The mesh router serves published ports in the meantime.
             log.warning("rules_not_written", error=str(error), retry_s=REPAIR_INTERVAL_S)
 
@@ -226,7 +229,7 @@ class NftablesRouter:
             return
         assert self._kernel is not None, "a table was installed before start()"
         try:
-            if not self._kernel.is_known:
+            if not self._kernel.is_known or self.policy_error:
                 await self._write()
             await self._in_thread(self._kernel.repair if full_repair else self._kernel.settle)
         except (Unavailable, OSError) as error:
