@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.references import networks_of
+from swarmpy.core.network.address_checks import has_ipv6, hides_ipv6_clients
 from swarmpy.core.routes.host_claims import ANY_HOST, common_hosts, patterns_of
 from swarmpy.core.stack.files import check_empty_secret
 from swarmpy.core.stack.plan import StackPlan
@@ -108,6 +109,23 @@ def missing_fallbacks(view: View, spec: StackSpec, planned: StackPlan) -> Iterat
             f"{', '.join(names[start : start + NAMES_PER_WARNING])}: if a new version starts and "
             "then fails, the service stays down, because its data may have changed; where the "
             "previous version can safely return, set deploy.update_config.failure_action: rollback"
+        )
+
+
+def hidden_ipv6_clients(view: View, planned: StackPlan) -> Iterator[str]:
+    """Name the services that will not see IPv6 clients' addresses, the first time this is so."""
+    specs = [row.spec for row in planned.create_services]
+    specs += (
+        new
+        for key, new in planned.update_services
+        if not hides_ipv6_clients(view.services.get(key).spec)
+    )
+    names = [one.name for one in specs if hides_ipv6_clients(one)]
+    for start in range(0, len(names) if any(map(has_ipv6, view.nodes)) else 0, NAMES_PER_WARNING):
+        yield (
+            f"{', '.join(names[start : start + NAMES_PER_WARNING])}: IPv6 clients of published "
+            "ports appear with a private address of the node, so rules that trust private ranges "
+            "admit them; use an ingress route, or set x-swarmpy.proxy_protocol on the port"
         )
 
 

@@ -30,6 +30,7 @@ from swarmpy.manager.api.stack_warnings import (
     check_migrations,
     check_secrets,
     encrypted_values,
+    hidden_ipv6_clients,
     missing_fallbacks,
     shared_hosts,
     warn_of_removed_workloads,
@@ -266,6 +267,7 @@ def _apply(
         *warnings,
         *broken_calls(view, planned),
         *missing_fallbacks(view, spec, planned),
+        *hidden_ipv6_clients(view, planned),
     ]
 
 

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.e2e.cluster import Cluster, until
+from tests.e2e.hosts import FABRIC, run
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 
@@ -30,6 +31,7 @@ def test_published_ports_and_vips_answer(make_hosts, tmp_path):
     first, second = cluster.hosts
     for host, address in zip(cluster.hosts, ADDRESSES, strict=True):
         host.exec("ip", "addr", "add", f"{address}/64", "dev", "eth0", "nodad")
+        host.exec("ip", "addr", "add", f"{address}0/64", "dev", "eth0", "nodad")  # another source
         host.stop_engine()
         host.start_engine(userland_proxy=True)  # Docker's default
     cluster.init(first, "--hostname", "h1", "--advertise-addr", ADDRESSES[0])
@@ -40,7 +42,14 @@ def test_published_ports_and_vips_answer(make_hosts, tmp_path):
         "--advertise-addr", ADDRESSES[1], "--listen-addr", ADDRESSES[1],
     )  # fmt: skip
     (tmp_path / "stack.yaml").write_text(STACK)
-    cluster.swarmpy(first, "stack", "deploy", "-c", str(tmp_path / "stack.yaml"), "t")
+    deployed = cluster.swarmpy(first, "stack", "deploy", "-c", str(tmp_path / "stack.yaml"), "t")
+
+    run("ip", "-n", FABRIC, "addr", "add", "fd99::99/64", "dev", "br0", "nodad")
+    outside = ("nsenter", f"--net=/run/netns/{FABRIC}", "curl", "-gsf", "-m", "1")
+    until(lambda: run(*outside, f"[{ADDRESSES[1]}]:8082", check=False), WAIT_S, "another host")
+    task_port = second.docker("port", second.docker("ps", "-q").strip(), "80").strip()
+    until(lambda: not run(*outside, task_port, check=False), 15, "the task port is closed")
+    assert "IPv6 clients" in deployed.stderr
 
     entries = [(second, f"[{ADDRESSES[0]}]"), (second, first.address), (first, f"[{ADDRESSES[1]}]")]
     for client, address in entries:
