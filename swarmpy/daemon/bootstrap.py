@@ -19,7 +19,7 @@ from pathlib import Path
 
 from swarmpy.core.validation.stack import validate_cluster_settings
 from swarmpy.daemon import config, systemd
-from swarmpy.daemon.addresses import with_local_addresses
+from swarmpy.daemon.addresses import with_local_addresses, with_private_address
 from swarmpy.daemon.bootstrap_state import BootstrapState
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.keys.data_key_file import KeyFiles
@@ -30,6 +30,7 @@ from swarmpy.daemon.leave_marker import LeaveMarker
 from swarmpy.daemon.lifecycle import processes, stop_report
 from swarmpy.daemon.lifecycle.startup_log import StartupLog, log_location
 from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
+from swarmpy.daemon.roles.backends import needs_overlays
 from swarmpy.daemon.settings import Settings, load, save
 from swarmpy.daemon.state_volumes import remove_state
 from swarmpy.daemon.supervise import log_file, pid_file
@@ -112,9 +113,12 @@ def prepare_joining(
     )  # validate the key source before using up the token
     disk = LocalDisk()
     check_preconditions(settings, disk)
+    private = with_private_address(settings).private_address if needs_overlays(settings) else ""
+    nat = (settings.advertise_address if private and not settings.data_address else "", private)
     key_pem, csr_pem = new_key_and_csr()
+    now_ms = int(SystemClock().now() * 1000)
     with create_state_dir(settings, disk) as undo:
-        response = asyncio.run(join(address, token, csr_pem, int(SystemClock().now() * 1000)))
+        response = asyncio.run(join(address, token, csr_pem, now_ms, nat=nat))
         identity = NodeIdentity.read(response.certificate_pem, key_pem, response.ca_certificate_pem)
         source = _key_source(settings, key_options, identity.node_id)
         keys = new_keys(settings, disk, identity, source, undo)

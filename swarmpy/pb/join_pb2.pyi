@@ -53,6 +53,8 @@ class JoinRequest(_message.Message):
     SECRET_FIELD_NUMBER: _builtins.int
     CSR_PEM_FIELD_NUMBER: _builtins.int
     NOW_MS_FIELD_NUMBER: _builtins.int
+    NAT_ADDRESS_FIELD_NUMBER: _builtins.int
+    PRIVATE_ADDRESS_FIELD_NUMBER: _builtins.int
     EXPIRED_CERTIFICATE_PEM_FIELD_NUMBER: _builtins.int
     CSR_SIGNATURE_FIELD_NUMBER: _builtins.int
     PROTOCOLS_FIELD_NUMBER: _builtins.int
@@ -62,6 +64,10 @@ class JoinRequest(_message.Message):
     csr_pem: _builtins.bytes
     now_ms: _builtins.int
     """the joiner's clock"""
+    nat_address: _builtins.str
+    """the advertised address, if the joiner needs tunnels through NAT"""
+    private_address: _builtins.str
+    """its host's own address"""
     expired_certificate_pem: _builtins.bytes
     """Instead of a token: an existing node renews its expired certificate."""
     csr_signature: _builtins.bytes
@@ -81,6 +87,8 @@ class JoinRequest(_message.Message):
         secret: _builtins.bytes = ...,
         csr_pem: _builtins.bytes = ...,
         now_ms: _builtins.int = ...,
+        nat_address: _builtins.str = ...,
+        private_address: _builtins.str = ...,
         expired_certificate_pem: _builtins.bytes = ...,
         csr_signature: _builtins.bytes = ...,
         protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
@@ -88,7 +96,7 @@ class JoinRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "now_ms", b"now_ms", "protocols", b"protocols", "secret", b"secret", "token_id", b"token_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "csr_pem", b"csr_pem", "csr_signature", b"csr_signature", "expired_certificate_pem", b"expired_certificate_pem", "nat_address", b"nat_address", "now_ms", b"now_ms", "private_address", b"private_address", "protocols", b"protocols", "secret", b"secret", "token_id", b"token_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

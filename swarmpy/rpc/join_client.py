@@ -44,10 +44,14 @@ JOIN_TIMEOUT_S: Final = 30.0
 """A manager needs a second or two to reach the leader and commit."""
 
 
-async def join(address: str, token_text: str, csr_pem: bytes, now_ms: int) -> JoinResponse:
+async def join(
+    address: str, token_text: str, csr_pem: bytes, now_ms: int, *, nat: tuple[str, str] = ("", "")
+) -> JoinResponse:
     """Request a node certificate from the manager whose cluster port is at `address`.
 
     `now_ms` is this host's time. Managers reject a clock that is far from their own.
+
+    `nat` is the advertised and the private address of a node that needs tunnels through NAT.
 
     Returns: a successful response with the CA certificate filled in.
 
@@ -61,6 +65,7 @@ async def join(address: str, token_text: str, csr_pem: bytes, now_ms: int) -> Jo
     request = JoinRequest(
         token_id=token.token_id, secret=token.secret, csr_pem=csr_pem, now_ms=now_ms
     )
+    request.nat_address, request.private_address = nat
     return await _exchange(address, [token.ca_digest], request)
 
 

@@ -33,6 +33,7 @@ from swarmpy.core.cluster.protocol_versions import (
 from swarmpy.core.cluster.settings import DAY_S, certificate_grace_s
 from swarmpy.core.model.actions import NO_ACTION, Decision, DeleteRow
 from swarmpy.core.model.events import node_display_name
+from swarmpy.core.network.address_checks import require_own_nat_address
 from swarmpy.errors import (
     NoLeader,
     PermissionDenied,
@@ -134,6 +135,7 @@ class Enrollment:
 
         def decide(tx: Transaction) -> JoinResponse:
             token = usable_token(tx.view, request, ctx.now_ms)
+            require_own_nat_address(tx.view.nodes, request.nat_address, request.private_address)
             if role == NODE_ROLE_MANAGER:
                 require_can_manage(tx.view, "the joining node", capabilities_of(request))
             certificate_pem = sign_node_certificate(ctx, request.csr_pem, node_id, role)
