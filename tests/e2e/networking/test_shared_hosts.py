@@ -81,12 +81,12 @@ def test_the_rules_of_tailscale_and_wg_quick_take_no_swarm_traffic(cluster):
 
 def test_systemd_networkd_leaves_the_rules(tmp_path):
     with systemd_box(tmp_path) as box:
-        network = f"[Match]\nName=eth0\n[Network]\nAddress={ADDRESS}/24\n"
-        box.write("/etc/systemd/network/eth0.network", network)
-        box.run("systemctl", "restart", "systemd-networkd")
+        box.write("/etc/systemd/network/spare.network", "[Match]\nName=spare\n")
         box.run(sys.executable, "-c", ADD_RULES)
         box.run("ip", "rule", "add", "pref", "9000", "lookup", "9000")
         box.run("systemctl", "restart", "systemd-networkd")
+        # Without udev, it deletes rules only for a link that appears after its start.
+        box.run("ip", "link", "add", "spare", "type", "veth")
         until(lambda: "9000" not in box.run("ip", "rule").stdout, 15, "it deletes other rules")
         assert box.run("ip", "rule").stdout.count("fwmark") == 3
 
