@@ -45,12 +45,20 @@ JOIN_TIMEOUT_S: Final = 30.0
 
 
 async def join(
-    address: str, token_text: str, csr_pem: bytes, now_ms: int, gossip_address: str = ""
+    address: str,
+    token_text: str,
+    csr_pem: bytes,
+    now_ms: int,
+    gossip_address: str = "",
+    *,
+    nat: tuple[str, str] = ("", ""),
 ) -> JoinResponse:
     """Request a node certificate from the manager whose cluster port is at `address`.
 
     `now_ms` is this host's time. Managers reject a clock that is far from their own. The
     manager tries to connect to `gossip_address`, and returns a failure in `connect_error`.
+
+    `nat` is the advertised and the private address of a node that needs tunnels through NAT.
 
     Returns: a successful response with the CA certificate filled in.
 
@@ -65,6 +73,7 @@ async def join(
         token_id=token.token_id, secret=token.secret, csr_pem=csr_pem, now_ms=now_ms
     )
     request.gossip_address = gossip_address
+    request.nat_address, request.private_address = nat
     return await _exchange(address, [token.ca_digest], request)
 
 

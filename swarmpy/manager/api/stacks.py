@@ -30,6 +30,7 @@ from swarmpy.manager.api.stack_warnings import (
     check_migrations,
     check_secrets,
     encrypted_values,
+    hidden_ipv6_clients,
     immediate_removals,
     missing_fallbacks,
     shared_hosts,
@@ -268,6 +269,7 @@ def _apply(
         *broken_calls(view, planned),
         *(() if request.remove_now else immediate_removals(planned)),
         *missing_fallbacks(view, spec, planned),
+        *hidden_ipv6_clients(view, planned),
     ]
 
 
