@@ -84,6 +84,8 @@ log = structlog.get_logger()
 
 RECONNECT_MIN_S = 0.1
 RECONNECT_MAX_S = 3.0
+POLICIES_FILE = "has-policies"
+"""An empty file. While it exists, a new daemon starts no task before it has the policies."""
 
 
 @dataclass(kw_only=True, slots=True)
@@ -253,6 +255,8 @@ class Agent:
             listeners=self.listeners,
         )
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
+        routes.had_policies = POLICIES_FILE in self.disk.list_dir(self.directory)
+        routes.record_policies = self._record_policies
         routes.loopback = self._create_loopback_ports(dependencies, time)
         due = context.inventory_due
         VolumeMoveHandlers(
@@ -312,6 +316,15 @@ class Agent:
                 await asyncio.Event().wait()
         finally:
             await self._close(routes)
+
+    def _record_policies(self, has_policies: bool) -> None:
+        try:
+            if has_policies:
+                self.disk.replace(self.directory / POLICIES_FILE, b"")
+            else:
+                self.disk.remove(self.directory / POLICIES_FILE)
+        except OSError as error:
+            log.warning("policies_not_recorded", error=str(error))
 
     async def _close(self, routes: RouteSync) -> None:
         if self.api_relay is not None:

@@ -78,6 +78,10 @@ class RouteSync:
         self.guards: dict[str, Guard] = {}
         """Network policies. Also changed by the worker."""
         self._installed_guards: Mapping[str, Guard] = {}
+        self.had_policies = False
+        """The node had a policy when it last had a manager. Set by the agent."""
+        self.record_policies: Callable[[bool], None] = lambda _has_policies: None
+        """Stores `had_policies` for the next daemon. Also set by the agent."""
         self.merger = EndpointMerger()
         """Updated from gossip; `refresh` is called afterwards."""
         self.nodes: frozenset[str] = frozenset()
@@ -189,7 +193,7 @@ class RouteSync:
     def policy_wait_reason(self, task: Task) -> str:
         """Return why the rules of a task's network policies may not exist yet, or ""."""
         addresses = {assigned.address.partition("/")[0] for assigned in task.addresses}
-        if addresses and not self.is_synced:
+        if addresses and self.had_policies and not self.is_synced:
             return "waiting for a manager to send the network policies"
         for key, guard in self.guards.items():
             selected = addresses.intersection(guard.addresses)
@@ -213,6 +217,9 @@ class RouteSync:
             self._changed.clear()
             if not self.is_synced:
                 continue
+            if self.had_policies != bool(self.guards):
+                self.had_policies = bool(self.guards)
+                self.record_policies(self.had_policies)
             balancers, index = self.merger.merge(self.balancers), self.assigned_index
             balancers = self._holds.apply(balancers, now_s())
             if (api := await self._kubernetes_service()) is not None:

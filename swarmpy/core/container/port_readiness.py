@@ -35,6 +35,8 @@ FIRST_EPHEMERAL_PORT: Final = 32768
 MAX_OTHER_PORTS: Final = 16
 NOT_LISTENING: Final = "the task does not listen on "
 """The start of the warning and of the error."""
+NOT_PUBLISHED: Final = "the engine has not opened "
+"""The start of the warning about a port that other nodes cannot reach."""
 
 
 # --- the manager's part

@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from swarmpy.core.container.messages import describe_exit_code
-from swarmpy.core.container.port_readiness import NOT_LISTENING
+from swarmpy.core.container.port_readiness import NOT_LISTENING, NOT_PUBLISHED
 from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
@@ -218,13 +218,14 @@ def _port_problems(replicas: Replicas, now_ms: int) -> Iterator[Problem]:
         (task, warning)
         for task in replicas.tasks
         for warning in task.status.warnings
-        if warning.startswith(NOT_LISTENING)
+        if warning.startswith((NOT_LISTENING, NOT_PUBLISHED))
         and replicas.state_of(task) is ReplicaState.READY
         and now_ms - task.created_at_ms >= OUTAGE_GRACE_MS
     ]
     for task, warning in found[:1]:
         severity = SEVERITY_CRITICAL if len(found) >= replicas.ready else SEVERITY_WARNING
         remedy = "correct the port in the file, or remove it if nothing is meant to listen there"
+        remedy = remedy if warning.startswith(NOT_LISTENING) else "then restart the engine"
         yield Problem(severity, "PortNotListening", f"{task_name(task)}: {warning}", remedy)
 
 

@@ -42,6 +42,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.manager.storage.choices import choose_copy, return_to_anonymous
+from swarmpy.manager.storage.recovery.migrations import undated_data_warnings
 from swarmpy.manager.storage.users import volume_users, workloads_mounting
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_PRESENT
 from swarmpy.pb.control_pb2 import (
@@ -64,6 +65,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_PENDING,
     TASK_STATE_SHUTDOWN,
 )
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -203,7 +205,10 @@ class Volumes:
             return row.id
 
         volume_id = await self._ctx.write(decide)
-        return self._ctx.store.view.volumes.get(volume_id)
+        view = self._ctx.store.view
+        for text in undated_data_warnings(view, view.volumes.get(volume_id), "chosen copy"):
+            warn(text)
+        return view.volumes.get(volume_id)
 
     async def _ask_for_copy(self, request: ReattachVolumeRequest) -> Node | None:
         """Return the node if it has data that no inventory tells of.

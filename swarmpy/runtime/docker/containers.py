@@ -52,7 +52,7 @@ from swarmpy.runtime.docker.networks import Networks, connect, creates_with_all_
 from swarmpy.runtime.docker.pod_volumes import PodVolumes
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL, ORDER_LABEL, Pods, files_root
 from swarmpy.runtime.docker.socket_mounts import use_node_socket
-from swarmpy.runtime.docker.state import unbound_ipv6_ports, was_started
+from swarmpy.runtime.docker.state import was_started
 from swarmpy.runtime.docker.volumes import with_volumes
 from swarmpy.runtime.storage.anonymous_volumes import AnonymousVolumes
 from swarmpy.runtime.storage.host_paths import check_source
@@ -340,13 +340,6 @@ class Containers:
         def start(client: APIClient) -> Json:
             client.start(container_id)
             found: Json = client.inspect_container(container_id)
-            if ports := unbound_ipv6_ports(found):
-                log.warning(
-                    "ipv6_ports_not_published",
-                    container=found["Name"].lstrip("/"),
-                    ports=ports,
-                    remedy='set "userland-proxy": true in the daemon.json of the Docker Engine',
-                )
             return found
 
         try:

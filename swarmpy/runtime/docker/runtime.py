@@ -19,6 +19,7 @@ from docker.errors import APIError, NotFound
 from swarmpy import __version__
 from swarmpy.core.container.cleanup import pressure_threshold_bytes
 from swarmpy.core.container.devices import plugin_name
+from swarmpy.core.container.port_readiness import NOT_PUBLISHED
 from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.standby import is_subvolume
@@ -50,7 +51,7 @@ from swarmpy.runtime.docker.logs import read_logs
 from swarmpy.runtime.docker.mounts import find_mount_conflicts, outside_writers
 from swarmpy.runtime.docker.namespaces import connect_inside
 from swarmpy.runtime.docker.pods import CONTAINER_LABEL
-from swarmpy.runtime.docker.state import container_of, read_usage, was_started
+from swarmpy.runtime.docker.state import container_of, read_usage, unbound_ipv6_ports, was_started
 from swarmpy.runtime.docker.storage import EngineStorage
 from swarmpy.runtime.docker.usage import UsageSampler
 from swarmpy.runtime.docker.volume_directories import EngineVolumeDirectories
@@ -200,7 +201,11 @@ class DockerRuntime:
 
     async def _container_of(self, inspected: dict[str, Any]) -> Container:
         container = container_of(inspected)
-        if warnings := self._containers.warnings(container.task_id, container.name):
+        warnings = self._containers.warnings(container.task_id, container.name)
+        if ports := ", ".join(unbound_ipv6_ports(inspected)):
+            remedy = 'set "userland-proxy": true in its daemon.json'
+            warnings += (f"{NOT_PUBLISHED}{ports} on the node's IPv6 address; {remedy}",)
+        if warnings:
             container = replace(container, warnings=warnings)
         kill_ms = self._events.memory_kills_ms.get(container.task_id, {}).get(inspected["Id"])
         if kill_ms and container.running and kill_ms > parse_time_s(container.run_id) * 1000:

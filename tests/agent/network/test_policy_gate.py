@@ -50,3 +50,22 @@ async def test_a_restarted_daemon_starts_no_task_before_it_has_the_policies(harn
     await harness.start_manager()
     await harness.until_state("t1", TASK_STATE_RUNNING)
     assert harness.data_plane.tables[0].guards == (GUARD,)
+
+
+@pytest.mark.parametrize("step_s", [0, -7200], ids=["after its delay", "the clock was set back"])
+def test_a_node_without_policies_starts_tasks_without_a_manager(step_s):
+    async def body(harness):
+        task = on_net()
+        task.created_at_ms = int((harness.clock.now() - step_s) * 1000)
+        task.start_after_ms = task.created_at_ms + 10_000
+        await harness.start_manager()
+        harness.manager.assign(net(), task)
+        harness.start_agent()
+        await harness.clock.sleep(2)
+        await harness.stop_agent()
+        await harness.stop_manager()
+        harness.start_agent()
+        await harness.clock.sleep(30)
+        assert harness.agent.tasks()[0].status.state == TASK_STATE_RUNNING
+
+    agent_test(body)()

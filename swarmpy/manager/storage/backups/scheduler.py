@@ -108,7 +108,8 @@ class LeaderBackups:
             if not status.ListFields():
                 volume.ClearField("backup")
         if has_future_time(row.backup, self._ctx.now_ms):
-            event = volume_event(row, CLOCK_STEPPED, f"backup: {SCHEDULE_CONTINUES}", warning=True)
+            message = f"backup: {SCHEDULE_CONTINUES}; until then, name the snapshot in a restore"
+            event = volume_event(row, CLOCK_STEPPED, message, warning=True)
             apply_actions(tx, [event], self._ctx.ids, self._ctx.now_ms)
         if status.is_blocked and status.error != row.backup.error:
             event = volume_event(row, "VolumeBackupFailed", status.error, warning=True)

@@ -33,13 +33,13 @@ def undone_migration(view: View, service: Service) -> list[Problem]:
     return []
 
 
-def archive_warnings(view: View, volume: Volume) -> Iterator[str]:
-    """Name the migrations of a volume that is restored from an archive, which states no time."""
+def undated_data_warnings(view: View, volume: Volume, source: str) -> Iterator[str]:
+    """Name the migrations of a volume that gets data of an unknown age."""
     for service in view.services.by("stack_id", volume.stack_id) if volume.stack_id else ():
         done_ms = migrated_at_ms(service, view.tasks.by("service_id", service.id))
         if done_ms and any(row.id == volume.id for row in _migrated_volumes(view, service)):
             yield (
-                f"if the archive is older than the migration {service.spec.name}, which completed "
+                f"if the {source} is older than the migration {service.spec.name}, which completed "
                 f"at {format_utc_time(done_ms)}, run that again: {_rerun_command(service)}"
             )
 

@@ -31,7 +31,7 @@ from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
-from swarmpy.manager.storage.recovery.migrations import archive_warnings
+from swarmpy.manager.storage.recovery.migrations import undated_data_warnings
 from swarmpy.manager.storage.volumes.holds import Hold, hold_volume
 from swarmpy.manager.storage.volumes.restored import record_restored
 from swarmpy.pb.objects_pb2 import Node, Volume
@@ -198,7 +198,9 @@ class _Session:
         try:
             identity = (await self._ask(b"")).decode() or ANY_IDENTITY
             await self._ctx.write(partial(self._record_restore, identity))
-            self.summary.warnings.extend(archive_warnings(self._ctx.store.view, self._row))
+            self.summary.warnings.extend(
+                undated_data_warnings(self._ctx.store.view, self._row, "archive")
+            )
         except Unavailable as error:
             raise OutcomeUnknown(
                 f"the restore of volume {self._row.spec.name!r} was interrupted at its last step, "

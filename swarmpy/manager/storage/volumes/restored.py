@@ -25,7 +25,7 @@ def record_restored(
         volume.ClearField("restore")
         if row.restore.snapshot_at_ms:
             record_rewind(volume, row.restore.snapshot_at_ms, ctx.now_ms)
-        else:  # an archive states no time; see `archive_warnings`
+        else:  # an archive states no time; see `undated_data_warnings`
             volume.ClearField("rewinds")
         if is_per_node(row):
             if node.id not in row.node_ids:
