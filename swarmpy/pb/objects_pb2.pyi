@@ -486,6 +486,7 @@ class NodeDescription(_message.Message):
     SYSTEM_RESERVED_FIELD_NUMBER: _builtins.int
     SNAPSHOTS_ERROR_FIELD_NUMBER: _builtins.int
     FENCE_ERROR_FIELD_NUMBER: _builtins.int
+    ANSWERS_PROBES_FIELD_NUMBER: _builtins.int
     ROOTLESS_ENGINE_FIELD_NUMBER: _builtins.int
     hostname: _builtins.str
     engine: _builtins.str
@@ -503,6 +504,8 @@ class NodeDescription(_message.Message):
     """why it cannot store volumes in btrfs; empty if it can"""
     fence_error: _builtins.str
     """why it cannot fence containers when a lease ends; empty if it can"""
+    answers_probes: _builtins.bool
+    """it takes part in path probes, and answers ICMP echo requests"""
     rootless_engine: _builtins.bool
     """the host cannot reach the addresses of its containers"""
     @_builtins.property
@@ -566,11 +569,12 @@ class NodeDescription(_message.Message):
         system_reserved: _types_pb2.Resources | None = ...,
         snapshots_error: _builtins.str = ...,
         fence_error: _builtins.str = ...,
+        answers_probes: _builtins.bool = ...,
         rootless_engine: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources", "system_reserved", b"system_reserved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["capabilities", b"capabilities", "encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "fence_error", b"fence_error", "has_ingress", b"has_ingress", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "listeners", b"listeners", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "rootless_engine", b"rootless_engine", "snapshots_error", b"snapshots_error", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version", "system_reserved", b"system_reserved"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers_probes", b"answers_probes", "capabilities", b"capabilities", "encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "fence_error", b"fence_error", "has_ingress", b"has_ingress", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "listeners", b"listeners", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "rootless_engine", b"rootless_engine", "snapshots_error", b"snapshots_error", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version", "system_reserved", b"system_reserved"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -676,12 +680,18 @@ class NodeFault(_message.Message):
     CAUSE_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     BLOCKS_TASKS_FIELD_NUMBER: _builtins.int
+    PEER_FIELD_NUMBER: _builtins.int
+    PURPOSE_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """the reason of the problem in `status`"""
     cause: _builtins.str
     remedy: _builtins.str
     blocks_tasks: _builtins.bool
     """the node cannot start tasks"""
+    peer: _builtins.str
+    """Set for a failed path probe, whose error is `cause`: a node id; for gossip, an API address."""
+    purpose: _builtins.str
+    """of that path: "tunnel", "clients" or "gossip" """
     def __init__(
         self,
         *,
@@ -689,10 +699,12 @@ class NodeFault(_message.Message):
         cause: _builtins.str = ...,
         remedy: _builtins.str = ...,
         blocks_tasks: _builtins.bool = ...,
+        peer: _builtins.str = ...,
+        purpose: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks_tasks", b"blocks_tasks", "cause", b"cause", "reason", b"reason", "remedy", b"remedy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks_tasks", b"blocks_tasks", "cause", b"cause", "peer", b"peer", "purpose", b"purpose", "reason", b"reason", "remedy", b"remedy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -716,6 +728,7 @@ class NodeStatus(_message.Message):
     RESTART_ANNOUNCED_MS_FIELD_NUMBER: _builtins.int
     MEMORY_PRESSURE_FIELD_NUMBER: _builtins.int
     FAULTS_FIELD_NUMBER: _builtins.int
+    PATH_FAULT_MS_FIELD_NUMBER: _builtins.int
     state: _types_pb2.NodeState.ValueType
     message: _builtins.str
     address: _builtins.str
@@ -734,6 +747,8 @@ class NodeStatus(_message.Message):
     """when it announced a restart of its daemon; 0: none is under way"""
     memory_pressure: _builtins.str
     """how little memory is available; empty: no memory pressure"""
+    path_fault_ms: _builtins.int
+    """when a report of a failed path probe was last replaced"""
     @_builtins.property
     def closed_ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClosedPort]: ...
     @_builtins.property
@@ -761,10 +776,11 @@ class NodeStatus(_message.Message):
         restart_announced_ms: _builtins.int = ...,
         memory_pressure: _builtins.str = ...,
         faults: _abc.Iterable[Global___NodeFault] | None = ...,
+        path_fault_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "faults", b"faults", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "memory_pressure", b"memory_pressure", "message", b"message", "restart_announced_ms", b"restart_announced_ms", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "ca", b"ca", "closed_ports", b"closed_ports", "disk_pressure", b"disk_pressure", "engine_silence", b"engine_silence", "engine_silent_since_ms", b"engine_silent_since_ms", "faults", b"faults", "gossip_address", b"gossip_address", "incompatibility", b"incompatibility", "memory_pressure", b"memory_pressure", "message", b"message", "path_fault_ms", b"path_fault_ms", "restart_announced_ms", b"restart_announced_ms", "since_ms", b"since_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -16,6 +16,8 @@ from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, RELEASES, environment_for, release_tree
 
 SAFE_TO_IGNORE = {
+    "NodeDescription.answers_probes": "the node's paths count as unknown",
+    "NodeStatus.path_fault_ms": "it counts crashes during a broken path, as it always did",
     "NodeStatus.faults": "it neither reports them nor avoids the node",
     "DeployStackRequest.remove_now": "it always removes at once",
     "VolumeRestore.history_start_ms": "it may use another owner's snapshot, as it always did",
