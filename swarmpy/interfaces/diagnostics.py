@@ -1,10 +1,12 @@
-"""The interfaces through which `swarmpy net doctor` probes the network."""
+"""The interfaces through which a node probes the network."""
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
+from swarmpy.core.network.paths.in_use import Traffic
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeTarget
 
 
@@ -16,6 +18,15 @@ class PathProber(Protocol):
 
     async def mtu_to(self, host: str, port: int) -> tuple[int, int]:
         """Return the path MTU to a node's TCP port, and the MTU in use; 0 if they are unknown."""
+
+    async def try_path(self, traffic: Traffic, addresses: Collection[str]) -> Mapping[str, str]:
+        """Send a full-size packet to each node the way this traffic goes; return the error or "".
+
+        Addresses that cannot be probed are left out. Takes at most two seconds.
+        """
+
+    def answers_probes(self) -> bool:
+        """Return whether this host answers the packets of other nodes' `try_path`."""
 
     def host_state(self) -> NodeProbe:
         """Return the fields of the local probe that describe the host: NAT and sysctls."""

@@ -79,6 +79,14 @@ async def probe_all(
     return ProbeReport(request_id=request.id, probes=[job.result() for job in probes])
 
 
+def add_failures(report: ProbeReport, failures: Mapping[tuple[str, str], PortProbe]) -> None:
+    """Replace the results of the same peers and purposes with those of `PathMonitor`."""
+    for probe in report.probes:
+        kept = [port for port in probe.ports if (probe.to_id, port.purpose) not in failures]
+        del probe.ports[:]
+        probe.ports.extend([*kept, *(x for (to, _), x in failures.items() if to == probe.to_id)])
+
+
 async def _ping(membership: GossipMembership, node_id: str, probed: NodeProbe) -> None:
     try:
         found = await membership.probe(node_id)

@@ -8,7 +8,11 @@ from itertools import chain
 import typer
 
 from swarmpy import SyncClient
-from swarmpy.cli.diagnose.problems import (
+from swarmpy.cli.flags.base import Format, FormatOption
+from swarmpy.cli.output import render
+from swarmpy.cli.output.serialize import plain
+from swarmpy.core.network.node_problems import NetworkProblem, closed_port_problems
+from swarmpy.core.network.paths.problems import (
     Causes,
     group_by_remedy,
     host_problems,
@@ -20,10 +24,6 @@ from swarmpy.cli.diagnose.problems import (
     path_problems,
     skipped_notes,
 )
-from swarmpy.cli.flags.base import Format, FormatOption
-from swarmpy.cli.output import render
-from swarmpy.cli.output.serialize import plain
-from swarmpy.core.network.node_problems import NetworkProblem, closed_port_problems
 from swarmpy.pb.control_pb2 import ExplainNetworkResponse
 from swarmpy.pb.dispatcher_pb2 import NodeProbe
 from swarmpy.pb.objects_pb2 import Node

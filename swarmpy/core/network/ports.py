@@ -1,7 +1,4 @@
-"""Port diagnostics: the ports that a node must reach, and how published ports are described.
-
-The gossip port is not covered here.
-"""
+"""Port diagnostics: the ports that a node must reach, and how published ports are described."""
 
 from __future__ import annotations
 
@@ -96,7 +93,11 @@ CLIENTS = "clients"
 through its tunnel.
 """
 
+GOSSIP = "gossip"
+
 NO_ANSWER = "no answer"
+TOO_LARGE = "only small packets are answered"
+MISROUTED = "routed to "  # followed by an interface
 REFUSED = "nobody listens there"
 """Probe errors. They are sent between nodes and compared as text, so they must not change."""
 

@@ -4,6 +4,7 @@ A false rollback is worse than a late one. A crash therefore does not count if
 
 - the task was killed from outside, or exited with code 0;
 - any node went down or came up while it ran, or its own is short of memory or disk space;
+- its node has a broken path to another node, or any path was broken while it ran;
 - a service that it may need was unavailable at any time while the task ran; or
 - the previous version crashed too, and did not stay up at least twice as long.
 
@@ -34,6 +35,7 @@ from swarmpy.core.model.task import (
     readiness_since_ms,
     since_ms,
 )
+from swarmpy.core.network.paths.broken import has_broken_path
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
@@ -111,6 +113,7 @@ class Probation:
                 and is_current_version(service, task)
                 and since_ms(task) >= from_ms
                 and _is_healthy(replicas.nodes.get(task.node_id))
+                and not has_broken_path(task.node_id, replicas.nodes)
             ),
             key=since_ms,
         )
@@ -119,7 +122,7 @@ class Probation:
             return []
         limit_ms, first_ms = self._previous_uptime_ms() / 2, since_ms(found[0])
         calm_ms = max(
-            [node.status.since_ms for node in replicas.nodes.values()]
+            [max(x.status.since_ms, x.status.path_fault_ms) for x in replicas.nodes.values()]
             + [self._calm_since_ms(one, first_ms) for one in self._neighbors()]
         )
         found = [one for one in found if calm_ms <= one.created_at_ms and ran_ms(one) < limit_ms]

@@ -122,12 +122,21 @@ def _installed(netlink: Netlink) -> dict[str, _Route]:
     return found
 
 
-def _normal_route(netlink: Netlink, address: str) -> _Route:
-    """Return the route that applies without ours, with the MTU of its interface."""
+def marked_route_interface(netlink: Netlink, address: str, mark: int) -> int:
+    """Return the index of the interface that a packet with this mark leaves by. Raises OSError."""
+    return int(*_U32.unpack(_look_up(netlink, address, mark)[_OIF]))
+
+
+def _look_up(netlink: Netlink, address: str, mark: int) -> Mapping[int, bytes]:
     parsed = ip_address(address)
     request = _HEADER.pack(_FAMILIES[parsed.version], parsed.max_prefixlen, *bytes(7))
-    request += attribute(_DST, parsed.packed) + attribute(_MARK, _U32.pack(PROBE_MARK))
-    route = attributes(netlink.request(Message(_GET_ROUTE, 0, request))[_HEADER.size :])
+    request += attribute(_DST, parsed.packed) + attribute(_MARK, _U32.pack(mark))
+    return attributes(netlink.request(Message(_GET_ROUTE, 0, request))[_HEADER.size :])
+
+
+def _normal_route(netlink: Netlink, address: str) -> _Route:
+    """Return the route that applies without ours, with the MTU of its interface."""
+    route = _look_up(netlink, address, PROBE_MARK)
     name = socket.if_indextoname(*_U32.unpack(route[_OIF]))
     with socket.socket(type=socket.SOCK_DGRAM) as sock:
         reply = fcntl.ioctl(sock, _SIOCGIFMTU, struct.pack("40s", name.encode()))

@@ -43,6 +43,11 @@ def overhead_bytes(address: str) -> int:
     return OVERHEAD_IPV6_BYTES if ":" in address else OVERHEAD_BYTES
 
 
+def names_of(node_id: str) -> tuple[str, str]:
+    """Return the names of a node's tunnel namespace and of the interface in it."""
+    return f"swarmpy-{node_id}", f"swt{sha256(node_id.encode()).hexdigest()[:10]}"
+
+
 class Tunnel:
     """The private key exists only in the memory of this process and the backend. All
     calls block.
@@ -58,8 +63,7 @@ class Tunnel:
     ) -> None:
         """`address` is this node's data address, and `bind_address` the host's own behind NAT."""
         self.bind_address = bind_address or address
-        self.netns = f"swarmpy-{node_id}"
-        self.interface = f"swt{sha256(node_id.encode()).hexdigest()[:10]}"
+        self.netns, self.interface = names_of(node_id)
         self._address = address
         self._outside = netns
         self._backends = backends

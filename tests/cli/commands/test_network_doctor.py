@@ -63,11 +63,13 @@ def test_broken_paths_and_unresponsive_nodes_fail_the_command(
         ),
         (
             "tunnel",
-            "✘ m1 → w1: encrypted network traffic does not arrive\n  → open UDP port 7949",
+            "✘ m1 → w1: encrypted traffic (7949/udp) does not arrive, probably because a "
+            "firewall drops it\n  → open UDP port 7949",
         ),
         (
             "clients",
-            "✘ m1 → w1: published-port traffic does not arrive\n  → open UDP port 7948",
+            "✘ m1 → w1: unencrypted traffic (7948/udp) does not arrive, probably because a "
+            "firewall drops it\n  → open UDP port 7948",
         ),
     ],
 )

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from typer.testing import CliRunner
 
-from swarmpy.cli.diagnose.problems import GOSSIP_REMEDY, Causes, path_problems
 from swarmpy.cli.local import readiness
 from swarmpy.cli.main import app
 from swarmpy.client.local import LocalClient
+from swarmpy.core.network.paths.problems import GOSSIP_REMEDY, Causes, path_problems
 from swarmpy.daemon import bootstrap
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.settings import Settings, save

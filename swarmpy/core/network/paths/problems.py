@@ -9,15 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from swarmpy.client.targets import API_PORT
 from swarmpy.core.network.connectivity import NAMES, PUBLISHED, VIRTUAL
 from swarmpy.core.network.node_problems import NetworkProblem, address_problems
 from swarmpy.core.network.ports import (
     API,
     CLIENTS,
     CLUSTER,
+    GOSSIP,
+    MISROUTED,
     NO_ANSWER,
     REFUSED,
+    TOO_LARGE,
     TUNNEL,
     describe_wrong_sysctl,
     sysctl_remedy,
@@ -27,15 +29,20 @@ from swarmpy.pb.objects_pb2 import Node
 
 GOSSIP_REMEDY = "open the gossip port (--gossip-port, default 7947) for UDP and TCP"
 _PORT_REMEDIES = {
-    "api": (f"open this TCP port on managers to every node (--api-port, default {API_PORT})"),
+    "api": "open this TCP port on managers to every node (--api-port, default 2378)",
     "cluster": ("open this TCP port on managers to every node (--cluster-port, default 2377)"),
     TUNNEL: "open UDP port 7949 between all nodes: it carries encrypted networks",
     CLIENTS: (
-        "open UDP port 7948 between all nodes: it carries published-port traffic "
-        "to tasks on other nodes"
+        "open UDP port 7948 between all nodes: it carries unencrypted networks and "
+        "published-port traffic to tasks on other nodes"
     ),
+    GOSSIP: GOSSIP_REMEDY,
 }
-_TUNNEL_TRAFFIC = {TUNNEL: "encrypted network traffic", CLIENTS: "published-port traffic"}
+_TUNNEL_TRAFFIC = {
+    TUNNEL: "encrypted traffic (7949/udp)",
+    CLIENTS: "unencrypted traffic (7948/udp)",
+    GOSSIP: "gossip (by default 7947/udp and 7947/tcp)",
+}
 _MTU_REMEDY = (
     "a node that runs as root adapts within seconds; otherwise lower the MTU of its interface to "
     "that of the path"
@@ -136,9 +143,8 @@ def path_problems(
     yield from explained
     for port in probe.ports:
         if not port.HasField("stream_s") and not (explained and port.purpose in _TUNNEL_TRAFFIC):
-            yield NetworkProblem(
-                f"{path}: {_describe_port_failure(port)}", _PORT_REMEDIES.get(port.purpose, "")
-            )
+            problem = _port_problem(port, hostname_of(probe.from_id, nodes))
+            yield NetworkProblem(f"{path}: {problem.description}", problem.remedy)
     if 0 < probe.mtu_bytes < MIN_MTU_BYTES:
         yield NetworkProblem(
             f"{path}: path MTU is only {probe.mtu_bytes} bytes",
@@ -193,11 +199,30 @@ def _gossip_failure(probe: NodeProbe) -> str:
     return "gossip is unreachable over TCP" if datagrams else "gossip is unreachable over UDP"
 
 
-def _describe_port_failure(port: PortProbe) -> str:
+def tunnel_problem(purpose: str, error: str, sender: str) -> NetworkProblem:
+    """Return the likely cause of a probe's error. `sender` is the name of the probing node."""
+    traffic = _TUNNEL_TRAFFIC.get(purpose, "traffic")
+    if error == NO_ANSWER:
+        description = f"{traffic} does not arrive, probably because a firewall drops it"
+        return NetworkProblem(description, _PORT_REMEDIES.get(purpose, ""))
+    if error == TOO_LARGE:
+        description = f"full-size packets of {traffic} are lost, because the path MTU is too low"
+        return NetworkProblem(description, _MTU_REMEDY)
+    if error.startswith(MISROUTED):
+        return NetworkProblem(
+            f"{traffic} is {error} on {sender} instead of its tunnel, probably by a routing rule",
+            f"on {sender}, find the rule with `ip rule`, and move it after SwarmPy's rules",
+        )
+    remedy = "run swarmpy net doctor for the command that corrects it"
+    return NetworkProblem(f"{traffic} fails on {sender}: {error}", remedy)
+
+
+def _port_problem(port: PortProbe, sender: str) -> NetworkProblem:
     if port.purpose in _TUNNEL_TRAFFIC:
-        return f"{_TUNNEL_TRAFFIC[port.purpose]} does not arrive"
+        return tunnel_problem(port.purpose, port.error, sender)
     name = {"api": "API port", "cluster": "cluster port"}.get(port.purpose, "port")
-    return f"{name} {port.address}: {port.error}"
+    remedy = _PORT_REMEDIES.get(port.purpose, "")
+    return NetworkProblem(f"{name} {port.address}: {port.error}", remedy)
 
 
 _FIREWALL_HINT = "check that node's firewall with swarmpy doctor"

@@ -1,0 +1,1 @@
+"""Diagnoses the paths between nodes, for `swarmpy status` and `swarmpy net doctor`."""
