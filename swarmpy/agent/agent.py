@@ -25,6 +25,7 @@ from swarmpy.agent.network.http_routes import HttpRoutes
 from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.agent.network.loopback import LoopbackPorts
 from swarmpy.agent.network.overlays import OverlaySync
+from swarmpy.agent.network.path_monitor import PathMonitor
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.agent.pressure_watch import FaultSource, MemoryReader, PressureWatch
@@ -144,7 +145,7 @@ class Agent:
     """If None, this node responds with 503 for the dashboard's ingress host."""
     cluster_domain: str = DOMAIN
     path_prober: PathProber | None = None
-    """If None, network diagnostics test only gossip connectivity to other nodes."""
+    """If None, paths are not monitored, and network diagnostics test only gossip."""
     connectivity_prober: ConnectivityProber | None = None
     """If None, network diagnostics skip the checks from containers and to published ports."""
     read_connections: ConnectionReader | None = None
@@ -173,6 +174,7 @@ class Agent:
     serving: asyncio.Event = field(default_factory=asyncio.Event)
     """Set once the data plane, the ingress and DNS serve the first full assignment set."""
     _has_tried_to_connect: bool = field(default=False, init=False)
+    _manager_address: str = field(default="", init=False)
     _detach_requested: asyncio.Event = field(default_factory=asyncio.Event, init=False)
     _detached: asyncio.Event = field(default_factory=asyncio.Event, init=False)
     task_added: asyncio.Event = field(init=False, default_factory=asyncio.Event)
@@ -281,6 +283,7 @@ class Agent:
                 reserved_memory_bytes=self.reserved_memory_bytes,
                 missing_addresses=self.missing_addresses,
                 fence_error=self.fence_error,
+                answers_probes=self.path_prober.answers_probes if self.path_prober else bool,
             ),
             runtime=self.runtime,
             membership=self.membership,
@@ -292,6 +295,7 @@ class Agent:
             on_ca=self.on_ca,
             on_sync_leases=(lambda: None) if leases is None else leases.sync_due.set,
             path_prober=self.path_prober,
+            paths=self._create_path_monitor(routes, dependencies),
             connectivity_checker=self._create_connectivity_checker(routes, dns, dependencies),
         )
         await task_ports.start()
@@ -356,6 +360,8 @@ class Agent:
             group.create_task(gossip_sync.run(), name="gossip sync")
             if dns is not None:
                 group.create_task(dns.run(), name="dns")
+            if components.paths is not None:
+                group.create_task(components.paths.run(), name="path monitor")
             if self.transfer_port is not None:
                 group.create_task(self.transfer_port.run(), name="transfer port")
             session = self._maintain_session(components, context.dependencies)
@@ -452,6 +458,16 @@ class Agent:
             domain=self.cluster_domain,
         )
 
+    def _create_path_monitor(self, routes: RouteSync, cache: DependencyCache) -> PathMonitor | None:
+        if self.path_prober is None:
+            return None
+        monitor = PathMonitor(
+            self.node_id, self.path_prober, self.membership, routes, cache.networks, self.clock,
+            leader=lambda: self._manager_address if self.session_state.is_connected else "",
+        )  # fmt: skip
+        self.fault_sources.append(monitor.faults)
+        return monitor
+
     def _create_connectivity_checker(
         self, routes: RouteSync, dns: DnsSync | None, dependencies: DependencyCache
     ) -> ConnectivityChecker | None:
@@ -501,7 +517,7 @@ class Agent:
         """Run one session. Return the leader's address if redirected, and whether it was
         accepted.
         """
-        target = self._reachable(address)
+        target, self._manager_address = self._reachable(address), address
         channel = self.transport.channel(target)
         session = Session(DispatcherStub(channel), components)
         try:

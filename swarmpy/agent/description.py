@@ -41,6 +41,7 @@ class NodeDescriber:
         reserved_memory_bytes: int | None = 0,
         missing_addresses: Callable[[], Sequence[str]] = tuple,
         fence_error: Callable[[], str] = str,
+        answers_probes: Callable[[], bool] = bool,
     ) -> None:
         """A non-empty `hostname` overrides the engine's. `generic` holds the counts of resources
         that the engine does not report. `reserved_memory_bytes` is None for the default.
@@ -56,6 +57,7 @@ class NodeDescriber:
         self._reserved_memory_bytes = reserved_memory_bytes
         self._missing_addresses = missing_addresses
         self._fence_error = fence_error
+        self._answers_probes = answers_probes
         self._current: NodeDescription | None = None
 
     async def first(self) -> NodeDescription:
@@ -99,6 +101,7 @@ class NodeDescriber:
         description.capabilities.extend(sorted(CAPABILITIES))
         description.no_overlay = self._overlay.unable
         description.fence_error = self._fence_error()
+        description.answers_probes = self._answers_probes()
         description.encryption = self._overlay.encryption
         description.has_ingress = bool(self._ingress_ports)
         description.ingress_ports.extend(self._ingress_ports)

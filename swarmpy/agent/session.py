@@ -14,8 +14,9 @@ from swarmpy.agent.description import NodeDescriber
 from swarmpy.agent.engine_watch import EngineWatch
 from swarmpy.agent.exec import attach_exec
 from swarmpy.agent.logs import LogSource, publish_logs
-from swarmpy.agent.network.diagnostics import ConnectivityChecker, probe_all
+from swarmpy.agent.network.diagnostics import ConnectivityChecker, add_failures, probe_all
 from swarmpy.agent.network.overlays import OverlaySync
+from swarmpy.agent.network.path_monitor import PathMonitor
 from swarmpy.agent.network.routes import RouteReport, RouteSync
 from swarmpy.agent.pressure_watch import PressureWatch
 from swarmpy.agent.reporter import Reporter
@@ -139,6 +140,7 @@ class SessionComponents:
     on_ca: Callable[[CaUpdate], None] = lambda _update: None
     on_sync_leases: Callable[[], None] = lambda: None
     path_prober: PathProber | None = None
+    paths: PathMonitor | None = None
     connectivity_checker: ConnectivityChecker | None = None
 
 
@@ -319,6 +321,7 @@ class Session:
         async with TaskGroup() as group:
             checkers = [components.connectivity_checker] if components.connectivity_checker else []
             own = [group.create_task(checker.run(request, self._node_id)) for checker in checkers]
+            paths = components.paths and group.create_task(components.paths.failing_ports())
             found = await probe_all(
                 components.membership, components.path_prober, request, self._node_id
             )
@@ -329,6 +332,7 @@ class Session:
                 for probed in found.probes:
                     if probed.to_id in tunnel:
                         probed.ports.append(tunnel[probed.to_id])
+        add_failures(found, paths.result() if paths else {})
         for check in own:
             check.result().MergeFrom(host)
             found.probes.append(check.result())

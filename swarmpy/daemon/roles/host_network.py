@@ -14,12 +14,15 @@ from typing import Final
 
 import structlog
 
+from swarmpy.core.network.paths.in_use import Traffic
+from swarmpy.core.network.ports import NO_ANSWER, TOO_LARGE, describe_wrong_sysctl
 from swarmpy.core.network.task_ports import TUNNEL_ENDS
 from swarmpy.daemon.roles.backends import has_net_admin
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.host import path_routes, sysctls
 from swarmpy.dataplane.host.kernel import HostKernel, address_events, claim_host, engine_bridges
 from swarmpy.dataplane.host.rules import HostRules
+from swarmpy.dataplane.overlay.path_probe import probe_paths
 from swarmpy.errors import Unavailable
 from swarmpy.interfaces import Clock, GossipSnapshot
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeTarget
@@ -77,6 +80,9 @@ class PathMtuMonitor:
 
     def measure_all_soon(self) -> None:
         self._is_stale = True
+
+    def measure_soon(self, host: str) -> None:
+        self._probed_at_s.pop(host, None)
 
     async def run(self) -> None:
         """Measure paths and install their limits, until cancelled."""
@@ -244,6 +250,23 @@ class HostNetwork:
         if self._monitor is not None and found.size_bytes != used:
             self._monitor.measure_all_soon()
         return found.size_bytes, used
+
+    async def try_path(self, traffic: Traffic, addresses: Collection[str]) -> Mapping[str, str]:
+        try:
+            errors = await asyncio.to_thread(probe_paths, self._node_id, traffic, addresses)
+        except OSError:  # it has no such tunnel
+            return {}
+        for address, error in errors.items():
+            if error == TOO_LARGE and self._monitor is not None:
+                self._monitor.measure_soon(address)
+            elif error == NO_ANSWER:
+                causes = map(describe_wrong_sysctl, sysctls.wrong_sysctls(self._data_plane))
+                errors[address] = next(causes, error)
+        return errors
+
+    def answers_probes(self) -> bool:
+        family = "ipv6/icmp/" if ":" in self._settings.advertise_address else "ipv4/icmp_"
+        return sysctls.read(f"{family}echo_ignore_all") != "1"
 
     def host_state(self) -> NodeProbe:
         return NodeProbe(
