@@ -256,10 +256,12 @@ class SessionHandler:
 
         def decide(tx: Transaction) -> None:
             with tx.nodes.edit(node_id) as node:
-                before = {one.reason: one.cause for one in node.status.faults}
+                before = {one.reason: one.cause for one in node.status.faults if not one.peer}
+                if any(one.peer for one in node.status.faults):
+                    node.status.path_fault_ms = self._ctx.now_ms
                 del node.status.faults[:]
                 node.status.faults.extend(faults)
-                now = {one.reason: one.cause for one in faults}
+                now = {one.reason: one.cause for one in faults if not one.peer}
                 for reason in sorted(now.keys() - before.keys()):
                     record_node_event(self._ctx, tx, node, reason, now[reason], warning=True)
                 for reason in sorted(before.keys() - now.keys()):

@@ -12,6 +12,7 @@ from swarmpy.core.model.events import format_utc_time, node_name, removal_comman
 from swarmpy.core.model.node import is_down, is_drained, is_incompatible, is_ready
 from swarmpy.core.model.service import desired_slots, is_job
 from swarmpy.core.network.node_problems import address_problems, closed_port_problems
+from swarmpy.core.network.paths.broken import broken_paths
 from swarmpy.core.status.backup import repository_problems, state_backup_problems
 from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.core.status.problem import Problem
@@ -110,6 +111,9 @@ class _Summary:
             self.totals.nodes += 1
             self.totals.nodes_ready += is_ready(node)
             self._add(_node_problems(node), "node", node.id, node_name(node, node.id))
+        nodes = self._view.nodes.by_id()
+        for node_id, _, problem in broken_paths(nodes, snapshot.now_ms):
+            self._add([problem], "node", node_id, node_name(nodes[node_id], node_id))
 
     def add_services(self, statuses: Iterable[ServiceStatus]) -> None:
         totals = self.totals
@@ -301,7 +305,7 @@ def _node_problems(node: Node) -> Iterator[Problem]:
     if status.engine_silence:
         remedy = "restart the container engine on that host"
         yield Problem(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, remedy)
-    for fault in status.faults:
+    for fault in (one for one in status.faults if not one.peer):
         severity = SEVERITY_CRITICAL if fault.blocks_tasks else SEVERITY_WARNING
         yield Problem(severity, fault.reason, fault.cause, fault.remedy)
     if status.disk_pressure:
