@@ -123,6 +123,7 @@ class Daemon:
             create_loopback_proxy=lambda: host.loopback_proxy,
             overlay=host.overlay,
             ingress=host.ingress,
+            path_prober=host.path_prober,
             membership=self._neighbours,
             transport=transport,
             disk=host.disk,

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
+from swarmpy.interfaces import PathProber
 from swarmpy.pb.objects_pb2 import ManagerStatus, Task
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.raft.storage.encryption import Encryption
@@ -56,6 +57,8 @@ class SimulatedHost:
         self.overlay = FakeOverlay()
         self.ingress: FakeIngress | None = None
         """Tests set it before the daemon starts, to give the node a router."""
+        self.path_prober: PathProber | None = None
+        """Likewise, to have the node probe its paths."""
         self.daemon: Daemon | None = None
         """Set while the daemon is running."""
         self._world = world

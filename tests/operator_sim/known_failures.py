@@ -14,7 +14,6 @@ EXAMPLES = Path(__file__).with_name("examples")
 
 KNOWN_FAILURES: dict[str, str] = {
     # 4. Status
-    "blocked-path-is-silent": "silent-failure firewall",
     "wrong-port-is-silent": "silent-failure wrong-port",
     "rare-crash-is-silent": "silent-crashes rare-crash",
     "unready-task-is-silent": "silent-failure slow-start",

@@ -10,7 +10,9 @@ import traceback
 from pathlib import Path
 
 from swarmpy.client.connection import Connection
+from swarmpy.core.network.ports import NO_ANSWER
 from swarmpy.core.network.routing import Listener
+from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import Peer
 from swarmpy.testing import simulation, virtual_loop
@@ -84,6 +86,7 @@ class SimulatedSwarm:
         self._rng = self.cluster.world.rng("requests")
         for host in self._hosts.values():
             host.ingress = FakeIngress()
+            host.path_prober = FakePathProber(functools.partial(self._reaches, host.name))
             runtime = host.runtime
             runtime.has_other_paths = False
             runtime.directories.update({path: {} for path in (*HOST_PATHS, READY_PATH)})
@@ -279,6 +282,28 @@ class SimulatedSwarm:
                 for name, count in _records(files).items():
                     longest[name] = max(count, longest.get(name, 0))
         return longest
+
+
+class FakePathProber:
+    """Implements `interfaces.PathProber`. Probes arrive exactly when requests do."""
+
+    def __init__(self, reaches) -> None:
+        self._reaches = reaches
+
+    async def try_path(self, _traffic, addresses) -> dict[str, str]:
+        return {address: "" if self._reaches(address) else NO_ANSWER for address in addresses}
+
+    def answers_probes(self) -> bool:
+        return True
+
+    async def try_port(self, target) -> PortProbe:
+        return PortProbe(address=target.address, purpose=target.purpose, stream_s=0.001)
+
+    async def mtu_to(self, _host: str, _port: int) -> tuple[int, int]:
+        return 0, 0
+
+    def host_state(self) -> NodeProbe:
+        return NodeProbe()
 
 
 class _App:

@@ -25,6 +25,7 @@ from swarmpy.rpc import call_warnings
 from swarmpy.testing.clock import EPOCH_S
 from tests.client.specs import web
 from tests.client.test_wait import simulated
+from tests.operator_sim.simulated import FakePathProber
 
 pytestmark = pytest.mark.slow
 
@@ -248,6 +249,27 @@ async def test_a_failed_dependency_is_not_blamed_on_the_revision(client, swarm, 
         swarm.kill_task("w1")
     else:
         await client.scale("shop_db", 0)
+    await assert_not_blamed(client, swarm)
+
+
+@simulated
+async def test_a_broken_path_is_not_blamed_on_the_revision(client, swarm):
+    def services(version):
+        spec = on("m1", app(version, action=FAILURE_ACTION_ROLLBACK))
+        database = on("w1", app(1, name="db", ports=5432))
+        database.endpoint.ports.add(target=5432, published=5432)
+        return spec, database
+
+    blocked = set()
+    for name in ("m1", "w1"):
+        swarm.hosts[name].path_prober = FakePathProber(lambda address: address not in blocked)
+        await swarm.stop(name)
+        swarm.restart(name)
+        await swarm.run_for(20)
+    await deploy(client, *services(1))
+    script(swarm, lambda image: CRASHES if image == "web:2" else {})
+    await deploy(client, *services(2))
+    blocked.add("w1")
     await assert_not_blamed(client, swarm)
 
 
