@@ -101,10 +101,10 @@ class Cluster:
         for pid in self.node_pids(host):
             os.kill(pid, 9)
 
-    def start_node(self, host: Host) -> None:
+    def start_node(self, host: Host, **environment: str) -> None:
         """Start the daemon again, as the host would at boot."""
         supervise = (sys.executable, "-m", "swarmpy.daemon.supervise", str(self.state_dir(host)))
-        run_detached(host.inside(*supervise), self.state_dir(host) / "daemon.log")
+        run_detached(host.inside(*supervise), self.state_dir(host) / "daemon.log", **environment)
 
     # Inspection
 
