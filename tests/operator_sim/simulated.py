@@ -86,7 +86,7 @@ class SimulatedSwarm:
         self._rng = self.cluster.world.rng("requests")
         for host in self._hosts.values():
             host.ingress = FakeIngress()
-            host.path_prober = FakePathProber(functools.partial(self._reaches, host.name))
+            host.path_prober = FakePathProber(functools.partial(self._probe, host.name))
             runtime = host.runtime
             runtime.has_other_paths = False
             runtime.directories.update({path: {} for path in (*HOST_PATHS, READY_PATH)})
@@ -229,6 +229,11 @@ class SimulatedSwarm:
             and network.passes(other, node)
         )
 
+    def _probe(self, node: str, other: str) -> bool | None:
+        """A real node does not probe a member that gossip holds dead, and gossip is not run."""
+        is_live = self._hosts[other].is_up and self._unplugged.isdisjoint((node, other))
+        return self._reaches(node, other) if is_live else None
+
     # --- faults
 
     async def break_node(self, fault: str, node: str) -> None:
@@ -285,13 +290,14 @@ class SimulatedSwarm:
 
 
 class FakePathProber:
-    """Implements `interfaces.PathProber`. Probes arrive exactly when requests do."""
+    """Implements `interfaces.PathProber`. `reaches(address)` is None if that is unknown."""
 
     def __init__(self, reaches) -> None:
         self._reaches = reaches
 
     async def try_path(self, _traffic, addresses) -> dict[str, str]:
-        return {address: "" if self._reaches(address) else NO_ANSWER for address in addresses}
+        results = {address: self._reaches(address) for address in addresses}
+        return {key: "" if ok else NO_ANSWER for key, ok in results.items() if ok is not None}
 
     def answers_probes(self) -> bool:
         return True
