@@ -4,8 +4,9 @@ import pytest
 
 from swarmpy.core.network.paths.broken import SETTLE_MS, broken_paths, has_broken_path
 from swarmpy.core.network.paths.in_use import Path, Traffic, paths_in_use
+from swarmpy.core.network.paths.problems import host_problems, path_problems
 from swarmpy.core.network.ports import CLIENTS, GOSSIP, MISROUTED, NO_ANSWER, TOO_LARGE, TUNNEL
-from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
+from swarmpy.pb.dispatcher_pb2 import NodeProbe, ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL
 from swarmpy.pb.objects_pb2 import Network, Node
@@ -83,6 +84,19 @@ def test_a_node_that_is_out_of_service_or_unknown_causes_no_problem(end, change)
     else:
         nodes[end].MergeFrom(change)
     assert list(broken_paths(nodes, NOW_MS)) == []
+
+
+def test_net_doctor_does_not_blame_a_firewall_for_the_effects_of_a_routing_rule():
+    probes = [
+        NodeProbe(from_id=own, to_id=peer, datagram_s=1, stream_s=1, ports=[port])
+        for own, peer, port in (
+            ("a", "b", {"purpose": TUNNEL, "error": NO_ANSWER}),
+            ("b", "a", {"purpose": TUNNEL, "error": f"{MISROUTED}vpn0"}),
+        )
+    ]
+    causes = host_problems(probes, swarm())
+    [problem] = {one for probe in probes for one in path_problems(probe, swarm(), causes)}
+    assert "routed to vpn0 on b" in problem.description
 
 
 def test_only_paths_that_carry_traffic_are_in_use():

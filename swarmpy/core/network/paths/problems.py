@@ -73,7 +73,7 @@ def hostname_of(node_id: str, nodes: Mapping[str, Node]) -> str:
 
 
 def host_problems(probes: Sequence[NodeProbe], nodes: Mapping[str, Node]) -> Causes:
-    """Find the causes that look like closed ports: sysctls, NAT and an unknown path MTU."""
+    """Find the causes that look like closed ports: sysctls, routing rules, NAT and the path MTU."""
     causes = Causes()
     for probe in probes:
         name = hostname_of(probe.from_id, nodes)
@@ -83,6 +83,9 @@ def host_problems(probes: Sequence[NodeProbe], nodes: Mapping[str, Node]) -> Cau
                     f"{name}: {describe_wrong_sysctl(wrong)}", f"on {name}: {sysctl_remedy(wrong)}"
                 )
             )
+        for port in (port for port in probe.ports if port.error.startswith(MISROUTED)):
+            ends = frozenset({probe.from_id, probe.to_id})
+            causes.tunnels.setdefault(ends, []).append(_port_problem(port, name))
         if is_local(probe) and (problem := _nat_problem(probe, probes, nodes)):
             causes.unreachable[probe.from_id] = problem
         if 0 < probe.mtu_bytes < probe.used_mtu_bytes:
