@@ -12,10 +12,7 @@ from tests.operator_sim.oracle import Violation
 
 EXAMPLES = Path(__file__).with_name("examples")
 
-KNOWN_FAILURES: dict[str, str] = {
-    # 4. Status
-    "blocked-path-is-silent": "silent-failure firewall",
-}
+KNOWN_FAILURES: dict[str, str] = {}
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.
 """

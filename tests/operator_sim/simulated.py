@@ -10,7 +10,9 @@ import traceback
 from pathlib import Path
 
 from swarmpy.client.connection import Connection
+from swarmpy.core.network.ports import NO_ANSWER
 from swarmpy.core.network.routing import Listener
+from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import Peer
 from swarmpy.testing import simulation, virtual_loop
@@ -84,6 +86,7 @@ class SimulatedSwarm:
         self._rng = self.cluster.world.rng("requests")
         for host in self._hosts.values():
             host.ingress = FakeIngress()
+            host.path_prober = FakePathProber(functools.partial(self._probe, host.name))
             runtime = host.runtime
             runtime.has_other_paths = False
             runtime.directories.update({path: {} for path in (*HOST_PATHS, READY_PATH)})
@@ -226,6 +229,11 @@ class SimulatedSwarm:
             and network.passes(other, node)
         )
 
+    def _probe(self, node: str, other: str) -> bool | None:
+        """A real node does not probe a member that gossip holds dead, and gossip is not run."""
+        is_live = self._hosts[other].is_up and self._unplugged.isdisjoint((node, other))
+        return self._reaches(node, other) if is_live else None
+
     # --- faults
 
     async def break_node(self, fault: str, node: str) -> None:
@@ -279,6 +287,29 @@ class SimulatedSwarm:
                 for name, count in _records(files).items():
                     longest[name] = max(count, longest.get(name, 0))
         return longest
+
+
+class FakePathProber:
+    """Implements `interfaces.PathProber`. `reaches(address)` is None if that is unknown."""
+
+    def __init__(self, reaches) -> None:
+        self._reaches = reaches
+
+    async def try_path(self, _traffic, addresses) -> dict[str, str]:
+        results = {address: self._reaches(address) for address in addresses}
+        return {key: "" if ok else NO_ANSWER for key, ok in results.items() if ok is not None}
+
+    def answers_probes(self) -> bool:
+        return True
+
+    async def try_port(self, target) -> PortProbe:
+        return PortProbe(address=target.address, purpose=target.purpose, stream_s=0.001)
+
+    async def mtu_to(self, _host: str, _port: int) -> tuple[int, int]:
+        return 0, 0
+
+    def host_state(self) -> NodeProbe:
+        return NodeProbe()
 
 
 class _App:

@@ -14,6 +14,7 @@ from swarmpy.core.model.node import is_down, is_drained, is_incompatible, is_rea
 from swarmpy.core.model.service import desired_slots, is_job
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.network.node_problems import address_problems, closed_port_problems
+from swarmpy.core.network.paths.broken import broken_paths, unobserved_paths
 from swarmpy.core.network.reserved_ports import DNS_PORT
 from swarmpy.core.status.backup import repository_problems, state_backup_problems
 from swarmpy.core.status.cron_job import cron_job_status
@@ -115,6 +116,7 @@ class _Summary:
 
     def add_lasting(self, services: Sequence[ServiceStatus]) -> None:
         self.add_nodes()
+        self.add_paths()
         self.add_services(services)
         self.add_volumes(services)
         self.add_repositories()
@@ -185,6 +187,15 @@ class _Summary:
             self.totals.nodes_ready += is_ready(node)
             self._add(_node_problems(node), "node", node.id, node_name(node, node.id))
 
+    def add_paths(self) -> None:
+        nodes = self._view.nodes.by_id()
+        for node_id, affected_ids, problem in broken_paths(nodes, self._snapshot.now_ms):
+            name = node_name(nodes[node_id], node_id)
+            if self._may_list_nodes:
+                self._add([problem], "node", node_id, name)
+            elif any(map(self._uses_node, affected_ids)):
+                self._add([problem._replace(remedy=ASK_ADMINISTRATOR)], "node", node_id, name)
+
     def add_services(self, statuses: Iterable[ServiceStatus]) -> None:
         totals = self.totals
         for status in statuses:
@@ -251,6 +262,11 @@ class _Summary:
                     reason="StandbyNeedsQuorum", kind="volume", id=row.id, name=name,
                     namespace=namespace, cause=f"volume {name}: {obstacle[0]}", remedy=obstacle[1],
                 )  # fmt: skip
+        if self._may_list_nodes and (cause := unobserved_paths(nodes)):
+            remedy = "check them with swarmpy net doctor"
+            yield HealthProblem(
+                reason="PathsUnobserved", kind="cluster", name="swarm", cause=cause, remedy=remedy
+            )
         if names:
             cause = no_backup_text(names)
             yield HealthProblem(
@@ -387,7 +403,7 @@ def _node_problems(node: Node) -> Iterator[Problem]:
     if status.engine_silence:
         remedy = "restart the container engine on that host"
         yield Problem(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, remedy)
-    for fault in status.faults:
+    for fault in (one for one in status.faults if not one.peer):
         severity = SEVERITY_CRITICAL if fault.blocks_tasks else SEVERITY_WARNING
         yield Problem(severity, fault.reason, fault.cause, fault.remedy)
     if status.disk_pressure:
