@@ -124,6 +124,7 @@ class Daemon:
             overlay=host.overlay,
             ingress=host.ingress,
             path_prober=host.path_prober,
+            fault_sources=[lambda: host.faults],
             membership=self._neighbours,
             transport=transport,
             disk=host.disk,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 
 from swarmpy.interfaces import PathProber
-from swarmpy.pb.objects_pb2 import ManagerStatus, Task
+from swarmpy.pb.objects_pb2 import ManagerStatus, NodeFault, Task
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER
 from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.rpc.peer import Peer
@@ -59,6 +59,8 @@ class SimulatedHost:
         """Tests set it before the daemon starts, to give the node a router."""
         self.path_prober: PathProber | None = None
         """Likewise, to have the node probe its paths."""
+        self.faults: list[NodeFault] = []
+        """What the node reports about its host."""
         self.daemon: Daemon | None = None
         """Set while the daemon is running."""
         self._world = world

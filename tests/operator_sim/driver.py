@@ -32,6 +32,7 @@ FAULTS = {
     "unplug": "disconnect {node} from the network for {seconds} s",
     "engine": "kill the dockerd of {node}, and start it after {seconds} s",
     "firewall": "drop the packets between {node} and other nodes' tasks for {seconds} s",
+    "flush": "flush the firewall of {node}, and restart its dockerd after {seconds} s",
     "lose": "switch {node} off permanently",
     "kill": "kill the container of {name}",
     "chaos": "inject random host, network and disk faults for {seconds} s",
@@ -229,7 +230,11 @@ class Driver:
         """Take turns among the nodes. Like a load balancer, skip those that are down."""
         async with asyncio.TaskGroup() as requests:
             for turn in itertools.count():
-                down = {one.node for one in self._active_faults() if one.kind != "firewall"}
+                down = {
+                    one.node
+                    for one in self._active_faults()
+                    if one.kind not in {"firewall", "flush"}
+                }
                 nodes = [name for name in self._scenario.nodes if name not in down]
                 for entry in self._entries if nodes else ():
                     requests.create_task(self._request(nodes[turn % len(nodes)], entry))

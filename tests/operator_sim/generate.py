@@ -47,7 +47,15 @@ FLAWS = {
 }
 OBSERVED_S = {"early-crash": 125, "late-crash": 130, "rare-crash": 330, "wrong-port": 90}
 """How long the operator looks on after it has deployed a flaw; 45 s for the others."""
-OUTAGES = {"power-cut": 4, "stop": 3, "unplug": 2, "engine": 2, "restart": 1, "firewall": 1}
+OUTAGES = {
+    "power-cut": 4,
+    "stop": 3,
+    "unplug": 2,
+    "engine": 2,
+    "restart": 1,
+    "firewall": 2,
+    "flush": 2,
+}
 NAMES = ("web", "db", "worker", "api", "proxy")
 
 

@@ -289,6 +289,8 @@ class RealSwarm:
             await asyncio.to_thread(
                 hosts.run, "nft", FIREWALL.format(node=node, address=host.address)
             )
+        elif fault == "flush":
+            await asyncio.to_thread(host.exec, "nft", "flush", "ruleset")
         else:
             await asyncio.to_thread(host.unplug)
 
@@ -296,7 +298,9 @@ class RealSwarm:
         host = self._hosts[node]
         if fault in {"power-cut", "unplug"}:
             await asyncio.to_thread(host.plug)
-        if fault in {"power-cut", "engine"}:
+        if fault == "flush":
+            await asyncio.to_thread(host.stop_engine)
+        if fault in {"power-cut", "engine", "flush"}:
             await asyncio.to_thread(host.start_engine, WAIT_S)
         if fault == "power-cut":
             await asyncio.to_thread(self._cluster.start_node, host)

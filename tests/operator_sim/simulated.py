@@ -12,6 +12,7 @@ from pathlib import Path
 from swarmpy.client.connection import Connection
 from swarmpy.core.network.ports import NO_ANSWER
 from swarmpy.core.network.routing import Listener
+from swarmpy.daemon.roles.host_network import OUTBOUND_NAT_LOST
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import Peer
@@ -249,6 +250,8 @@ class SimulatedSwarm:
             cluster.engine(node, answers=False)
         elif fault == "firewall":
             self._behind_firewall.add(node)
+        elif fault == "flush":
+            self._hosts[node].faults.append(OUTBOUND_NAT_LOST)
         else:
             self._unplugged.add(node)
             for other in (*self._hosts, simulation.PEOPLE):
@@ -260,6 +263,8 @@ class SimulatedSwarm:
             self.cluster.engine(node, answers=True)
         elif fault == "firewall":
             self._behind_firewall.remove(node)
+        elif fault == "flush":
+            self._hosts[node].faults.clear()
         elif fault == "unplug":
             self._unplugged.remove(node)
             for other in (*self._hosts, simulation.PEOPLE):

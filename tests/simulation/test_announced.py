@@ -131,3 +131,18 @@ async def test_a_removal_announces_that_an_old_node_forgets_anonymous_volumes(
                 node.description.capabilities[:] = sorted(RELEASE_0_3)
     found = await warnings_of(client.remove_service("shop_web"))
     assert ["its anonymous volume starts empty" in text for text in found] == [True] * is_old
+
+
+@simulated
+async def test_reattaching_a_volume_names_its_migrations(client, swarm):
+    user, migration = app(1), app(1, name="migrate", exit_after_s=1)
+    migration.task.restart.condition = RESTART_CONDITION_NONE
+    migration.task.containers[0].mounts.add(source="shop_data", target="/data")
+    user.depends_on.add(service=migration.name, condition=DEPENDENCY_CONDITION_COMPLETED)
+    spec = shop(user, migration)
+    spec.volumes.add(name="shop_data")
+    await client.deploy(spec)
+    await swarm.run_for(20)
+    [node_id] = swarm.newest_view().volumes.resolve("shop_data").node_ids
+    [text] = await warnings_of(client.reattach_volume("shop_data", node_id))
+    assert "if the chosen copy is older than the migration shop_migrate" in text

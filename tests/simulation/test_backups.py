@@ -362,3 +362,17 @@ def test_an_interrupted_backup_is_repeated(victim):
         assert (site.saved(), site.volume.backup.error) == ([OLD], "")
 
     simulate(scenario)
+
+
+def test_a_backup_from_a_clock_that_was_ahead_is_an_event():
+    async def scenario(site):
+        await site.start()
+        site.swarm.skew("m1", 7200)
+        await site.swarm.run_for(60)
+        site.swarm.skew("m1", 0)
+        count = len(site.saved())
+        await site.swarm.run_for(90)
+        assert len(site.saved()) > count
+        assert any("name the snapshot in a restore" in one.message for one in site.view.events)
+
+    simulate(scenario)

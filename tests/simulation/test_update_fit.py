@@ -253,7 +253,7 @@ def test_a_node_that_cannot_start_tasks_gets_none_and_keeps_those_that_work(is_p
             site.serving(),
             [NodeFault(reason="X", remedy="repair it", blocks_tasks=True)],
         )
-        site.swarm.hosts["w1"].daemon.running_agent.fault_sources.append(lambda: faults)
+        site.swarm.hosts["w1"].faults = faults
         await site.swarm.run_for(11)
 
         await site.deploy(pinned(2), app(1, "other", replicas=4), wait_s=20)

@@ -2,7 +2,12 @@
 
 import pytest
 
-from swarmpy.core.network.paths.broken import SETTLE_MS, broken_paths, has_broken_path
+from swarmpy.core.network.paths.broken import (
+    SETTLE_MS,
+    broken_paths,
+    has_broken_path,
+    unobserved_paths,
+)
 from swarmpy.core.network.paths.in_use import Path, Traffic, paths_in_use
 from swarmpy.core.network.paths.problems import host_problems, path_problems
 from swarmpy.core.network.ports import CLIENTS, GOSSIP, MISROUTED, NO_ANSWER, TOO_LARGE, TUNNEL
@@ -113,3 +118,13 @@ def test_only_paths_that_carry_traffic_are_in_use():
         "b": {Path("b", Traffic.PLAIN_PORTS, "host-b")},
         "c": {Path("c", Traffic.ENCRYPTED_OVERLAY, "data-c")},
     }
+
+
+def test_a_node_that_cannot_be_probed_is_a_note():
+    nodes = swarm()
+    for node in nodes.values():
+        node.description.encryption = "wireguard"
+    assert not unobserved_paths(nodes)
+    nodes["b"].description.answers_probes, nodes["c"].status.address = False, "2001:db8::3"
+    assert unobserved_paths(nodes).startswith("broken paths to b, c may go unnoticed")
+    assert not unobserved_paths({"b": nodes["b"]})

@@ -16,7 +16,7 @@ from tests.operator_sim.scenario import OTHER_STACK, STACK, Service
 WITHIN_S = 60
 SLICE_S = 10
 """Requests keep failing if some fail in every period of this length."""
-OUTAGES = {"power-cut", "stop", "unplug", "engine", "lose"}
+OUTAGES = {"power-cut", "stop", "unplug", "engine", "flush", "lose"}
 
 
 def violations(history: History) -> Iterator[Violation]:
