@@ -80,7 +80,7 @@ class SessionState:
         self.failures: dict[str, SwarmPyError] = {}
         """The last other error for each manager address, since a session was accepted."""
         self.found_duplicate = asyncio.Event()
-        """Set for good once a leader has found that another host runs this node."""
+        """Set permanently once a leader has found that another host runs this node."""
 
     @property
     def is_duplicate(self) -> bool:

@@ -48,7 +48,7 @@ GUARDS = {
     ),
     "a standby takes over": (3, decision, "max_age_s", lambda _: -3600.0),
     "services have problems": (4, service_status, "_problems", lambda *_: []),
-    "nodes have problems": (4, summary, "_node_problems", lambda _: ()),
+    "nodes have problems": (4, summary, "node_problems", lambda _: ()),
     "a plan lists its tasks": (5, stack_preview, "forecast", lambda *_: []),
     "a stack removes only its own services": (5, services, "_is_own", lambda *_: True),
 }  # fmt: skip

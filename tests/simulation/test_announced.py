@@ -1,4 +1,4 @@
-"""The exceptions of docs/guarantees.md are announced to those who meet them, and to nobody else."""
+"""The exceptions of docs/guarantees.md are announced to those who meet them, and only to them."""
 
 import pytest
 

@@ -13,6 +13,8 @@ from swarmpy.pb.types_pb2 import (
     Resources,
 )
 
+ENGINE_REMEDY = "restart the container engine on that host"
+ADDRESS_REMEDY = "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS"
 DUPLICATE_NODE = "DuplicateNode"
 """The reason of the problem, and of the refusal, when two hosts have one node's identity."""
 
@@ -61,12 +63,10 @@ def is_drained(node: Node) -> bool:
 def task_obstacle(node: Node) -> NodeFault | None:
     """Return why a node that is up cannot start tasks."""
     if cause := node.status.engine_silence:
-        remedy = "restart the container engine on that host"
-        return NodeFault(reason="EngineUnavailable", cause=cause, remedy=remedy)
+        return NodeFault(reason="EngineUnavailable", cause=cause, remedy=ENGINE_REMEDY)
     if missing := node.description.missing_addresses:
         cause = f"its host no longer has the address {', '.join(missing)}"
-        remedy = "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS"
-        return NodeFault(reason="AddressMissing", cause=cause, remedy=remedy)
+        return NodeFault(reason="AddressMissing", cause=cause, remedy=ADDRESS_REMEDY)
     return next((fault for fault in node.status.faults if fault.blocks_tasks), None)
 
 

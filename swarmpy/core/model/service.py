@@ -250,7 +250,7 @@ MANUAL_ROLLBACK = "rollback requested"
 
 
 def reports_rollback(service: Service) -> bool:
-    """Return whether a failed update was rolled back, and nobody has deployed since."""
+    """Return whether a failed update was rolled back, with no deployment since."""
     is_rollback = service.rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}
     return is_rollback and service.rollout.message != MANUAL_ROLLBACK
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from swarmpy.core.model.events import port_name
+from swarmpy.core.model.node import ADDRESS_REMEDY
 from swarmpy.core.network.reserved_ports import DNS_PORT
 from swarmpy.pb.objects_pb2 import Node
 
@@ -23,7 +24,7 @@ def address_problems(node: Node) -> Iterator[NetworkProblem]:
     for address in node.description.missing_addresses:
         yield NetworkProblem(
             f"{node.description.hostname or node.id}: its host no longer has the address {address}",
-            "restore the address, or on that node: swarmpy start --advertise-addr NEW_ADDRESS",
+            ADDRESS_REMEDY,
         )
 
 

@@ -9,15 +9,15 @@ from swarmpy.core.auth.rbac import EVERYTHING, READ, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permission, resource_of
 from swarmpy.core.cluster.dashboard import dashboard_route
 from swarmpy.core.model.clock_steps import CATCH_UP_MS, LATE_REASONS
-from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
-from swarmpy.core.model.node import is_down, is_drained, is_incompatible, is_ready
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.service import desired_slots, is_job
 from swarmpy.core.model.task import is_live, occupies_slot
-from swarmpy.core.network.node_problems import address_problems, closed_port_problems
 from swarmpy.core.network.paths.broken import broken_paths, unobserved_paths
 from swarmpy.core.network.reserved_ports import DNS_PORT
 from swarmpy.core.status.backup import repository_problems, state_backup_problems
 from swarmpy.core.status.cron_job import cron_job_status
+from swarmpy.core.status.node import node_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.service import STARTUP_GRACE_MS, ServiceStatus, slow_start_problems
 from swarmpy.core.status.volume import volume_problems
@@ -141,7 +141,7 @@ class _Summary:
     def _add_nodes_in_use(self) -> None:
         """Add those problems of nodes that affect a caller who may not list them."""
         for node in self._view.nodes:
-            if not any(_node_problems(node)):
+            if not any(node_problems(node)):
                 continue
             shown, is_used = Node(), self._uses_node(node.id)
             if is_used:
@@ -153,7 +153,7 @@ class _Summary:
                 for closed in (() if is_down(node) else node.status.closed_ports)
                 if self._uses_port(closed) or (is_used and closed.port == DNS_PORT)
             )
-            problems = (one._replace(remedy=ASK_ADMINISTRATOR) for one in _node_problems(shown))
+            problems = (one._replace(remedy=ASK_ADMINISTRATOR) for one in node_problems(shown))
             self._add(problems, "node", node.id, name)
 
     def _uses_node(self, node_id: str) -> bool:
@@ -185,7 +185,7 @@ class _Summary:
         for node in self._view.nodes:
             self.totals.nodes += 1
             self.totals.nodes_ready += is_ready(node)
-            self._add(_node_problems(node), "node", node.id, node_name(node, node.id))
+            self._add(node_problems(node), "node", node.id, node_name(node, node.id))
 
     def add_paths(self) -> None:
         nodes = self._view.nodes.by_id()
@@ -382,44 +382,3 @@ def _quorum_problems(snapshot: Snapshot) -> Iterator[Problem]:
         yield Problem(SEVERITY_CRITICAL, "QuorumAtRisk", cause, remedy)
     else:
         yield Problem(SEVERITY_WARNING, "ManagerUnreachable", cause, remedy)
-
-
-def _node_problems(node: Node) -> Iterator[Problem]:
-    """Yield a node's problems. A drained node may be down, because that is planned maintenance."""
-    status, name = node.status, node_name(node, node.id)
-    if is_incompatible(node):
-        remedy = "upgrade it; see docs/operations/upgrades.md"
-        yield Problem(SEVERITY_CRITICAL, "NodeIncompatible", status.incompatibility, remedy)
-    elif is_down(node) and not is_drained(node):
-        cause = f"down since {format_utc_time(status.since_ms)}"
-        remedy = (
-            "run swarmpy status on that host; if it is permanently lost, and with it the data of "
-            f"its volumes: {removal_commands(node)}"
-        )
-        detail = f": {status.message}" if status.message else ""
-        yield Problem(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)
-    if is_down(node):
-        return  # the other fields are outdated
-    if status.engine_silence:
-        remedy = "restart the container engine on that host"
-        yield Problem(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, remedy)
-    for fault in (one for one in status.faults if not one.peer):
-        severity = SEVERITY_CRITICAL if fault.blocks_tasks else SEVERITY_WARNING
-        yield Problem(severity, fault.reason, fault.cause, fault.remedy)
-    if status.disk_pressure:
-        remedy = "free disk space on that host; it gets no new tasks until then"
-        yield Problem(SEVERITY_WARNING, "DiskPressure", status.disk_pressure, remedy)
-    if status.memory_pressure:
-        remedy = (
-            "set memory limits and reservations for its services, move some, or add memory; "
-            "the kernel may kill processes on that host"
-        )
-        yield Problem(SEVERITY_WARNING, "MemoryPressure", status.memory_pressure, remedy)
-    for reason, problems in (
-        ("AddressMissing", list(address_problems(node))),
-        ("PortUnavailable", list(closed_port_problems(node))),
-    ):
-        if problems:
-            cause = "; ".join(item.description.removeprefix(f"{name}: ") for item in problems)
-            remedy = problems[0].remedy or "free the port on that host, or publish another port"
-            yield Problem(SEVERITY_WARNING, reason, cause, remedy)

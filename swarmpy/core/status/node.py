@@ -1,0 +1,52 @@
+"""The problems of one node. Those between nodes are in core/network/paths/broken.py."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
+from swarmpy.core.model.node import ENGINE_REMEDY, is_down, is_drained, is_incompatible
+from swarmpy.core.network.node_problems import address_problems, closed_port_problems
+from swarmpy.core.status.problem import Problem
+from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
+from swarmpy.pb.objects_pb2 import Node
+
+
+def node_problems(node: Node) -> Iterator[Problem]:
+    """Yield a node's problems. A drained node may be down, because that is planned maintenance."""
+    status, name = node.status, node_name(node, node.id)
+    if is_incompatible(node):
+        remedy = "upgrade it; see docs/operations/upgrades.md"
+        yield Problem(SEVERITY_CRITICAL, "NodeIncompatible", status.incompatibility, remedy)
+    elif is_down(node) and not is_drained(node):
+        cause = f"down since {format_utc_time(status.since_ms)}"
+        remedy = (
+            "run swarmpy status on that host; if it is permanently lost, and with it the data of "
+            f"its volumes: {removal_commands(node)}"
+        )
+        detail = f": {status.message}" if status.message else ""
+        yield Problem(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)
+    if is_down(node):
+        return  # the other fields are outdated
+    if status.engine_silence:
+        yield Problem(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, ENGINE_REMEDY)
+    for fault in (one for one in status.faults if not one.peer):
+        severity = SEVERITY_CRITICAL if fault.blocks_tasks else SEVERITY_WARNING
+        yield Problem(severity, fault.reason, fault.cause, fault.remedy)
+    if status.disk_pressure:
+        remedy = "free disk space on that host; it gets no new tasks until then"
+        yield Problem(SEVERITY_WARNING, "DiskPressure", status.disk_pressure, remedy)
+    if status.memory_pressure:
+        remedy = (
+            "set memory limits and reservations for its services, move some, or add memory; "
+            "the kernel may kill processes on that host"
+        )
+        yield Problem(SEVERITY_WARNING, "MemoryPressure", status.memory_pressure, remedy)
+    for reason, problems in (
+        ("AddressMissing", list(address_problems(node))),
+        ("PortUnavailable", list(closed_port_problems(node))),
+    ):
+        if problems:
+            cause = "; ".join(item.description.removeprefix(f"{name}: ") for item in problems)
+            remedy = problems[0].remedy or "free the port on that host, or publish another port"
+            yield Problem(SEVERITY_WARNING, reason, cause, remedy)
