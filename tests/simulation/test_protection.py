@@ -87,3 +87,14 @@ def test_so_does_one_that_a_failover_undoes():
     run = operate(first, second, lose, *removal, replace(second, wait_s=15), managers=3)
     assert (reported(run, 4), reported(run, 5)) == (["MigrationUndone"], [])
     assert sum(task.service == "migrate" for task in run.tasks) == 3
+
+
+def test_a_service_that_a_rollback_replaces_does_not_prevent_a_failover():
+    volume = Volume("data", standby="auto")
+    first = deploy(volume, replace(DB, node="w1"), wait_s=20)
+    free = deploy(volume, replace(DB, release=2), wait_s=20)
+    renamed = deploy(volume, replace(DB, name="store", renamed_from="db", node="w1"), wait_s=20)
+    lose = Step("lose", node="w1", wait_s=80)
+    run = operate(first, free, renamed, lose, Step("rollback", wait_s=20), managers=3, workers=1)
+    assert run.results[4].command.exit_code == 0
+    assert (run.tasks[-1].service, run.tasks[-1].node != "w1") == ("db", True)

@@ -27,9 +27,11 @@ def standby_problems(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> 
         where = f"{copy.hostname}:{copy.path}" if copy.path else copy.hostname
         cause = (
             f"it failed over at {format_utc_time(copy.failed_over_at_ms)}; writes after "
-            f"{format_utc_time(copy.snapshot_at_ms)} are only in the diverged copy on {where}"
+            f"{format_utc_time(copy.snapshot_at_ms)} are in the diverged copy on {where}"
         )
         remedy = f"recover what you need from it, then run: swarmpy volume prune-diverged {name}"
+        if volume.backup.snapshot_at_ms > copy.snapshot_at_ms:
+            remedy += f"; a backup may have some of them too: swarmpy volume snapshots {name}"
         yield Problem(SEVERITY_WARNING, "DivergedCopy", cause, remedy)
     if not volume.node_ids:
         return

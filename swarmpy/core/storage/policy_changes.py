@@ -44,7 +44,9 @@ def with_current_protection(revision: StackSpec, find: VolumeLookup) -> tuple[St
         if volume.backup.command.service not in {"", *services}:  # the rollback undoes a rename
             volume.backup.command.service = earlier_service
         if kept:
-            warnings.append(kept_by_rollback(volume.name, kept))
+            text = kept_by_rollback(volume.name, kept)
+            lacking = " and no ".join(name for name in kept if not current.HasField(name))
+            warnings.append(f"{text}; it now has no {lacking}" if lacking else text)
     return spec, warnings
 
 

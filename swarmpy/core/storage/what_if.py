@@ -406,7 +406,9 @@ class _Recovery:
         for one in forecast((by_name[name] for name in sorted(by_name)), cluster):
             pending = one.started + one.replaced - sum(one.nodes.values())
             if count := min(pending, counts[by_name[one.service].id]):
-                yield UnplaceableTasks(service=one.service, count=count, reason=one.reason)
+                is_tied = f"on node {self._node.id}, " in one.reason
+                reason = "its data cannot leave that node" if is_tied else one.reason
+                yield UnplaceableTasks(service=one.service, count=count, reason=reason)
 
 
 def _as_down(node: Node) -> Node:

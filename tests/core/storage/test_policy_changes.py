@@ -41,6 +41,7 @@ def test_a_rollback_keeps_the_current_settings_and_says_so(earlier, current):
     volume, [warning] = rolled_back(earlier, current)
     assert volume == VolumeSpec(name="data", **current)
     assert "keeps its current backup" in warning
+    assert ("it now has no backup and no standby" in warning) == (not current)
 
 
 def test_a_rollback_is_silent_if_the_settings_are_the_same():

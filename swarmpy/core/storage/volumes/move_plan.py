@@ -297,7 +297,7 @@ def _group_of(
     services = [
         service
         for service in state.services.values()
-        if not service.removing
+        if not (service.removing or service.retirement.stopped)
         and (service.spec.name in owners or any(mount_sources(service.spec.task)))
     ]
     templates = list(_templates(services, state))
