@@ -87,6 +87,20 @@ class SessionState:
         return self.found_duplicate.is_set()
 
     @property
+    def may_be_duplicate(self) -> bool:
+        """Whether a leader has said that another host runs this node, or may do so."""
+        errors = () if self.is_connected else self.failures.values()
+        return self.is_duplicate or any(x.fields.get("reason") == DUPLICATE_NODE for x in errors)
+
+    @property
+    def has_outcome(self) -> bool:
+        """Whether an attempt to connect has succeeded or failed. A redirect is neither."""
+        failures = (
+            x for x in self.failures.values() if not (isinstance(x, NotLeader) and x.leader)
+        )
+        return self.is_connected or self.refusal is not None or any(failures)
+
+    @property
     def is_connected(self) -> bool:
         return self._current is not None and self._current.was_accepted
 

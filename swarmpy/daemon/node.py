@@ -65,6 +65,8 @@ from swarmpy.task_group import TaskGroup, cancel_and_wait
 
 log = structlog.get_logger()
 
+ADMISSION_WAIT_S = 5.0
+"""How long a worker's gossip waits for a manager that neither answers nor fails."""
 ADDRESS_WAIT_S = 1.0
 ANNOUNCE_TIMEOUT_S = 3.0
 LISTENING_POLL_S = 0.05
@@ -268,6 +270,12 @@ class Node:
         has_moved = settings.address_change_pending and not self._is_manager()
         while not session.is_connected and (has_moved or not is_on_host(settings.bind_address)):
             await self._clock.sleep(ADDRESS_WAIT_S)
+        if not (self._is_manager() or self._overlap.is_taking_over):
+            deadline_s = self._clock.monotonic() + ADMISSION_WAIT_S
+            while session.may_be_duplicate or not (
+                session.has_outcome or self._clock.monotonic() > deadline_s
+            ):
+                await self._clock.sleep(ADDRESS_WAIT_S if session.failures else LISTENING_POLL_S)
         async with TaskGroup() as group:
             running = group.create_task(gossip.run())
             while settings.address_change_pending and not session.is_duplicate:

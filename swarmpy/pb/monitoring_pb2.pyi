@@ -103,7 +103,7 @@ class HealthProblem(_message.Message):
     cause: _builtins.str
     remedy: _builtins.str
     caused_by: _builtins.str
-    """the id of a node whose problem, also in the list, explains this one"""
+    """the id of an object whose problem, also in the list, explains this one"""
     def __init__(
         self,
         *,

@@ -371,7 +371,7 @@ class _Operator:
         seconds = 0 if kind == "restart" else self._rng.choice(durations_s)
         if self._chance(0.25):
             yield Step(kind, node=node, number=seconds, in_background=True, wait_s=2)
-            yield from self._release()
+            yield from self._roll_back() if self._chance(0.3) else self._release()
         else:
             yield Step(kind, node=node, number=seconds, wait_s=25)
 

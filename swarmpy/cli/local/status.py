@@ -238,7 +238,7 @@ def _print_problems(health: Health) -> None:
         mark = "✘" if problem.severity == SEVERITY_CRITICAL else "!"
         _print_problem(f"{mark} {_describe(problem)}", problem.remedy)
         for other in consequences.pop(problem.id, ()):
-            remedy = other.remedy if other.kind == "volume" else ""  # it may have a way out
+            remedy = other.remedy if other.kind == "volume" or other.id == problem.id else ""
             _print_problem(f"so: {_describe(other)}", remedy, indent="    ")
     for note in health.notes:
         _print_problem(f"note: {note.cause}", note.remedy)

@@ -66,7 +66,13 @@ class Writer:
 def _ordered(problems: Iterable[HealthProblem]) -> list[HealthProblem]:
     return sorted(
         problems,
-        key=lambda item: (-item.severity, _CAUSES_FIRST.get(item.kind, 3), item.name, item.reason),
+        key=lambda item: (
+            -item.severity,
+            _CAUSES_FIRST.get(item.kind, 3),
+            item.name,
+            bool(item.caused_by),
+            item.reason,
+        ),
     )
 
 

@@ -35,6 +35,7 @@ _SAME_PROBLEM: Final = {
     "TasksNotReady": "TasksFailing",
     "TasksPending": "TasksFailing",
     "PortNotListening": "TasksFailing",
+    "RolloutPaused": "TasksFailing",
     "ManagerUnreachable": "QuorumAtRisk",
     "StandbyStale": "StandbyMissing",
     "CertificateExpiring": "CertificateExpired",

@@ -26,7 +26,13 @@ from swarmpy.core.model.service import (
     reports_rollback,
     runs_to_completion,
 )
-from swarmpy.core.model.task import is_running, is_terminated, readiness_since_ms, should_run
+from swarmpy.core.model.task import (
+    awaits_handover,
+    is_running,
+    is_terminated,
+    readiness_since_ms,
+    should_run,
+)
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.status.crashes import crash_problems
@@ -254,7 +260,12 @@ def _is_overdue(since_ms: int, now_ms: int) -> bool:
 
 def _pending_cause(replicas: Replicas, now_ms: int) -> str:
     service = replicas.service
-    if pending := replicas.pending:
+    pending = [
+        task
+        for task in replicas.pending
+        if not awaits_handover(task) or now_ms - task.created_at_ms >= OUTAGE_GRACE_MS
+    ]
+    if pending:
         count = "1 task is" if len(pending) == 1 else f"{len(pending)} tasks are"
         return f"{count} pending: {pending[0].pending_reason}"
     # A DaemonSet that selects no node is normal in Kubernetes, for example one for GPUs.

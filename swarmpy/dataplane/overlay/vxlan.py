@@ -366,7 +366,7 @@ class VxlanOverlay:
     def _no_address_error(self) -> str:
         return (
             f"no interface on this host has the node's data address {self._bind_address}; "
-            "join again with --data-path-addr"
+            "see swarmpy status on that host"
         )
 
 

@@ -35,6 +35,9 @@ class Host:
     is_connected: bool = False
     is_duplicate: bool = False
 
+    def is_same(self, other: Host) -> bool:
+        return (self.address, self.source) == (other.address, other.source)
+
 
 class Duplicates:
     """One leader's record of the admitted and the refused host of each node."""
@@ -50,14 +53,14 @@ class Duplicates:
 
         Raises:
             Unavailable: it is not known yet whether the node has moved.
-            WrongState: the host is a duplicate. `fields["reason"]` is DUPLICATE_NODE.
+            WrongState: the host is a duplicate. Both have DUPLICATE_NODE in `fields["reason"]`.
         """
         node, now_s = self._ctx.store.view.nodes.get(peer.node_id), self._ctx.clock.monotonic()
         has_address = hello.address not in hello.description.missing_addresses
         host = Host(hello.address, has_address, peer.source, now_s, now_s)
         earlier = self._refused_host(node.id)
         if not hello.is_duplicate and self._may_connect(node, host, hello.manager.raft_address):
-            if earlier is not None and not earlier.is_duplicate:
+            if earlier is not None and (not earlier.is_duplicate or earlier.is_same(host)):
                 del self._refused[node.id]
             self._admitted[node.id] = host
             return host
@@ -68,7 +71,8 @@ class Duplicates:
         )
         self._refused[node.id] = host
         if not host.is_duplicate:
-            raise Unavailable(f"this node may still be running at {node.status.address}")
+            message = f"this node may still be running at {node.status.address}"
+            raise Unavailable(message, fields={"reason": DUPLICATE_NODE})
         fault = _fault(node, host)
         raise WrongState(fault.cause, remedy=fault.remedy, fields={"reason": DUPLICATE_NODE})
 

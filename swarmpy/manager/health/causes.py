@@ -1,4 +1,4 @@
-"""Marks the problems that only follow from the failure of a node, so that it is shown once."""
+"""Marks the problems that only follow from another one, so that each cause is shown once."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _OF_VOLUME: Final = frozenset({
 
 
 def mark_consequences(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> None:
-    """Set `caused_by` to the id of a node that has one of these problems."""
+    """Set `caused_by` to the id of a node with a problem, or to that of the failing service."""
     failed = {one.id for one in problems if one.kind == "node" and one.reason in _ALWAYS_CAUSES}
     troubled = {one.id for one in problems if one.kind == "node"}
     for problem in problems if troubled else ():
@@ -26,6 +26,10 @@ def mark_consequences(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> 
         if problem.reason == "TasksPending":
             causes.update(key for key in troubled if _takes_no_tasks(snapshot, key))
         problem.caused_by = min(causes.intersection(_nodes_behind(snapshot, problem)), default="")
+    failing = {one.id for one in problems if one.reason == "TasksFailing"}
+    for problem in problems:
+        if problem.reason == "RolloutPaused" and problem.id in failing:
+            problem.caused_by = problem.id
 
 
 def _takes_no_tasks(snapshot: Snapshot, node_id: str) -> bool:

@@ -124,3 +124,25 @@ def test_hosts_with_only_ipv6_form_a_swarm_and_a_blocked_port_is_a_warning(clust
     token = cluster.swarmpy(manager, "token", "create", "--role", "worker", "--quiet").stdout
     joined = on(cluster, third, "join", "fd00:99::11", "--token", token.strip())
     assert "cannot connect to this node at [fd00:99::13]:7947" in joined.stderr
+
+
+def test_a_clone_that_was_admitted_once_does_not_take_the_traffic_later(cluster):
+    manager, worker = form(cluster)
+    copy = cluster.hosts[2]
+
+    def is_at(host):
+        return cluster.node_states(manager).get(host.address) == "ready"
+
+    on(cluster, worker, "stop")
+    clone(cluster, worker, copy)
+    until(lambda: is_at(copy), 90, "the clone has replaced the original")
+    on(cluster, copy, "stop")
+    cluster.start_node(worker)
+    until(lambda: is_at(worker) and "healthy (" in status(cluster), 90, "the original is back")
+    until(lambda: cluster.get(manager, 8080), 60, "it serves")
+    starts = cluster.log_tail(copy, 10_000).count("gossip_started")
+    cluster.start_node(copy)
+    until(lambda: "DuplicateNode" in status(cluster), 60, "status names the clone")
+    assert cluster.log_tail(copy, 10_000).count("gossip_started") == starts
+    assert cluster.get(manager, 8080)
+    assert "PathBroken" not in status(cluster)

@@ -52,7 +52,8 @@ def node(swarm):
 @pytest.mark.parametrize("clone", CLONES)
 async def test_a_clone_is_refused_and_reported_until_it_stops(swarm, clone):
     original = await connect(swarm)
-    assert isinstance((await connect(swarm, **clone)).error, Unavailable)
+    first = (await connect(swarm, **clone)).error
+    assert (type(first), first.fields) == (Unavailable, {"reason": "DuplicateNode"})
     assert not node(swarm).status.faults
     refused = await run_for(swarm, 12, original, **clone)
     assert isinstance(refused.error, WrongState)
@@ -104,3 +105,12 @@ async def test_a_new_leader_prefers_the_recorded_address_and_keeps_the_fault(swa
         duplicates.admit(*request(**clone))
     assert duplicates.admit(*request()).address == FIRST
     assert len(duplicates.faults(node(swarm))) == 1
+
+
+async def test_a_refused_host_that_is_admitted_later_is_no_duplicate(swarm):
+    original = await connect(swarm)
+    await run_for(swarm, FORGET_AFTER_S, original, address=SECOND)
+    original.disconnect()
+    await settle()
+    await run_for(swarm, 1, await connect(swarm, address=SECOND))
+    assert (node(swarm).status.address, list(node(swarm).status.faults)) == (SECOND, [])

@@ -336,6 +336,19 @@ def test_the_consequences_of_a_failed_node_name_it():
     assert [one.caused_by for one in unrelated.problems] == ["", ""]
 
 
+def test_a_paused_update_follows_from_its_failing_tasks():
+    state = service(task(1, age=0, previous=CRASHED), rollout={"state": o.ROLLOUT_STATE_PAUSED})
+    found = {one.reason: one.caused_by for one in health_of(snapshot(**state)).problems}
+    assert found == {"TasksFailing": "", "RolloutPaused": "s1"}
+
+
+@pytest.mark.parametrize(("age", "reasons"), [(5000, []), (MINUTE, ["TasksPending"])])
+def test_a_task_that_waits_for_a_move_is_a_problem_only_if_that_lasts(age, reasons):
+    held = "volume data is held for a move; the task starts when that has ended"
+    waiting = task(1, t.TASK_STATE_PENDING, age=age, on="", pending_reason=held)
+    assert [one.reason for one in health_of(snapshot(**service(waiting))).problems] == reasons
+
+
 def test_a_slow_start_that_fails_requests_is_in_the_status_but_not_announced():
     starting = task(1, t.TASK_STATE_STARTING, age=MINUTE, ports=[{"target": 80}])
     state = snapshot(**service(starting))
