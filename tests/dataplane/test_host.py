@@ -59,8 +59,14 @@ def test_the_engines_iptables_rules_are_found(host, iptables):
     host.run(iptables, "-t", "nat", "-N", "DOCKER")
     jump = "-t nat -A PREROUTING -m addrtype --dst-type LOCAL -j DOCKER"
     host.run(iptables, *jump.split())
+    host.run(iptables, "-t", "nat", "-A", "DOCKER", "-i", "docker0", "-j", "RETURN")
+    host.run(iptables, "-t", "nat", "-A", "POSTROUTING", "-o", "wg0", "-j", "MASQUERADE")
+    assert not host.inside(has_engine_rules)
+    assert host.inside(lambda: has_engine_rules(""))
+    masquerade = "-t nat -A POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE"
+    host.run(iptables, *masquerade.split())
     assert host.inside(has_engine_rules)
-    host.run(iptables, "-t", "nat", "-F")
+    host.run(iptables, "-t", "nat", "-F", "PREROUTING")
     assert not host.inside(has_engine_rules)
 
 

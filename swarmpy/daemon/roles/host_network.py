@@ -17,7 +17,7 @@ import structlog
 from swarmpy.core.network.paths.in_use import Traffic
 from swarmpy.core.network.ports import NO_ANSWER, TOO_LARGE, describe_wrong_sysctl
 from swarmpy.core.network.task_ports import TUNNEL_ENDS
-from swarmpy.daemon.roles.backends import check_engine, has_net_admin
+from swarmpy.daemon.roles.backends import has_net_admin
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.host import path_routes, sysctls
 from swarmpy.dataplane.host.engine_nat import engine_writes_rules, has_engine_rules
@@ -60,8 +60,10 @@ def is_outbound_nat_lost(settings: Settings) -> bool | None:
     try:
         if not (is_local and has_net_admin()) or has_engine_rules() or not engine_writes_rules():
             return False
-        check_engine(settings)  # it answers only after it has written its rules
-        return not has_engine_rules()
+        from swarmpy.runtime.docker.client import masqueraded_bridge  # noqa: PLC0415
+
+        # The engine answers only after it has written its rules.
+        return not has_engine_rules(masqueraded_bridge(settings.engine_host))
     except (OSError, SwarmPyError):
         return None
 

@@ -18,24 +18,31 @@ from typing import Final
 from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.fingerprint import chain_rules
 
-_CHAIN: Final = b"DOCKER\0"
+_HOOKS: Final = {"PREROUTING": 0, "POSTROUTING": 4}
 _GET_INFO, _GET_ENTRIES = 64, 65
-_INFO, _ENTRIES = struct.Struct("32s48xI"), struct.Struct("32sI0P")
-"""ipt_getinfo and ipt_get_entries (linux/netfilter_ipv4/ip_tables.h): the name and the size."""
+_INFO, _ENTRIES = struct.Struct("32s4x5I5I4xI"), struct.Struct("32sI0P")
+"""ipt_getinfo and ipt_get_entries (linux/netfilter_ipv4/ip_tables.h)."""
 
 
-def has_engine_rules() -> bool:
-    """Return whether any of the engine's firewall backends has its NAT rules. Raises OSError."""
+def has_engine_rules(bridge: str = "docker0") -> bool:
+    """Return whether any of the engine's firewall backends has its NAT rules. Raises OSError.
+
+    `bridge` is one that the engine masquerades, or "" if none is known.
+    """
     with closing(Netlink(NETFILTER)) as netfilter:
+
+        def has(chain: str, name: str, legacy_name: str) -> bool:
+            rules = b"".join(chain_rules(netfilter, "ip nat", chain))
+            return f"{name}\0".encode() in rules or f"{legacy_name}\0".encode() in _legacy(chain)
+
         return (
-            any(_CHAIN in rule for rule in chain_rules(netfilter, "ip nat", "PREROUTING"))
-            or bool(chain_rules(netfilter, "ip docker-bridges", "nat-POSTROUTING"))
-            or (_CHAIN in (legacy := _legacy_nat_table()) and b"addrtype\0" in legacy)
-        )
+            has("PREROUTING", "DOCKER", "addrtype")  # a legacy jump has no chain name
+            and (not bridge or has("POSTROUTING", bridge, bridge))
+        ) or bool(chain_rules(netfilter, "ip docker-bridges", "nat-POSTROUTING"))
 
 
-def _legacy_nat_table() -> bytes:
-    """Return the raw table of iptables-legacy. Asking for a missing one would create it."""
+def _legacy(chain: str) -> bytes:
+    """Return a raw nat chain of iptables-legacy. Asking for a missing table would create it."""
     names = Path("/proc/thread-self/net/ip_tables_names")
     if not names.exists() or "nat" not in names.read_text().split():
         return b""
@@ -48,8 +55,10 @@ def _legacy_nat_table() -> bytes:
                 raise OSError(ctypes.get_errno(), "cannot read the nat table")
             return buffer.raw
 
-        _, size_bytes = _INFO.unpack(get(_GET_INFO, _INFO.pack(b"nat", 0)))
-        return get(_GET_ENTRIES, _ENTRIES.pack(b"nat", size_bytes) + bytes(size_bytes))
+        _, *offsets, size_bytes = _INFO.unpack(get(_GET_INFO, b"nat".ljust(_INFO.size, b"\0")))
+        table = get(_GET_ENTRIES, _ENTRIES.pack(b"nat", size_bytes) + bytes(size_bytes))
+    start, end = offsets[_HOOKS[chain] :: 5]  # hook_entry and underflow
+    return table[_ENTRIES.size :][start:end]
 
 
 def engine_writes_rules(proc: Path = Path("/proc")) -> bool:

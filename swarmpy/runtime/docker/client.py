@@ -71,6 +71,22 @@ def engine_version(docker_host: str | None) -> str:
         ) from error
 
 
+def masqueraded_bridge(docker_host: str | None) -> str:
+    """Return the engine's default bridge, or "" if it has none or no outbound NAT for it.
+
+    Raises:
+        EngineUnavailable: the engine does not respond.
+    """
+    try:
+        with _open_client(engine_address(docker_host), timeout=PING_TIMEOUT_S) as client:
+            networks = client.networks(names=["bridge"])
+    except (DockerException, OSError) as error:
+        raise EngineUnavailable(f"cannot list the Docker Engine's networks: {error}") from error
+    options = next((one["Options"] or {} for one in networks if one["Name"] == "bridge"), {})
+    has_nat = options.get("com.docker.network.bridge.enable_ip_masquerade") == "true"
+    return str(options.get("com.docker.network.bridge.name", "")) if has_nat else ""
+
+
 def is_docker_available(docker_host: str | None = None) -> bool:
     """Return whether the engine responds."""
     try:
