@@ -392,9 +392,10 @@ def _node_problems(node: Node) -> Iterator[Problem]:
         yield Problem(SEVERITY_CRITICAL, "NodeIncompatible", status.incompatibility, remedy)
     elif is_down(node) and not is_drained(node):
         cause = f"down since {format_utc_time(status.since_ms)}"
+        check = f", and check that {status.address} is reachable" if status.address else ""
         remedy = (
-            "run swarmpy status on that host; if it is permanently lost, and with it the data of "
-            f"its volumes: {removal_commands(node)}"
+            f"run swarmpy status on that host{check}; if it is permanently lost, and with it the "
+            f"data of its volumes: {removal_commands(node)}"
         )
         detail = f": {status.message}" if status.message else ""
         yield Problem(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)
