@@ -81,8 +81,14 @@ def test_a_cloned_worker_is_refused(cluster):
     assert (worker.docker("ps", "-q"), copy.docker("ps", "-q")) == (containers, "")
     assert "gossip_started" not in cluster.log_tail(copy, 10_000)
     assert copy.address in status(cluster)
-    on(cluster, copy, "stop")
+    assert f"at {copy.address}, run swarmpy leave --force" in status(cluster)
+    on(cluster, copy, "leave", "--force")
     until(lambda: copy.address not in status(cluster), 60, "status is quiet")
+    assert cluster.node_states(manager) == {manager.address: "ready", worker.address: "ready"}
+    assert cluster.running_on(manager, "site_web") == [worker.address]
+    assert worker.docker("ps", "-q") == containers
+    assert cluster.get(manager, 8080)
+    cluster.swarmpy(manager, "status")
 
 
 def test_detected_addresses_are_detected_again(cluster):
