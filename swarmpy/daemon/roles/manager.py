@@ -203,13 +203,15 @@ class ManagerRole:
                 f"check that there is a leader, and that it can reach {address}",
             )
         elif self._raft.leadership.leader_id is None:
-            error = NoLeader.counted(len(self._raft.reachable()), len(members))
+            reachable = self._raft.reachable()
+            error = NoLeader.counted(len(reachable), len(members))
+            silent = ", ".join(sorted(members[key] for key in members.keys() - reachable))
             yield condition(
                 Reason.NO_LEADER,
-                error.message,
-                "start the other managers, and unlock them if autolock is on; if their addresses "
-                "have changed: swarmpy start --manager ADDRESS; "
-                + lost_managers_hint(on_manager=True),
+                error.message + (f"; no response from {silent}" if silent else ""),
+                "start the other managers, unlock them if autolock is on, and check that no "
+                "firewall blocks their cluster port; if their addresses have changed: "
+                "swarmpy start --manager ADDRESS; " + lost_managers_hint(on_manager=True),
             )
         elif self._has_moved():
             yield condition(

@@ -377,7 +377,10 @@ def _quorum_problems(snapshot: Snapshot) -> Iterator[Problem]:
         f"{len(snapshot.reachable)} of {len(snapshot.managers)} managers are reachable and "
         f"{needed} are needed; unreachable: {', '.join(names)}"
     )
-    remedy = "start or unlock these managers, or replace them: swarmpy node demote NODE"
+    remedy = (
+        "start or unlock these managers, open their cluster port (by default 2377/tcp), "
+        "or replace them: swarmpy node demote NODE"
+    )
     if len(snapshot.reachable) <= needed:
         yield Problem(SEVERITY_CRITICAL, "QuorumAtRisk", cause, remedy)
     else:
