@@ -7,11 +7,14 @@ name, such as `-k 7949-udp-in`.
 import json
 import os
 import signal
+import subprocess
+import sys
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
+from subprocess import DEVNULL
 from typing import NamedTuple
 
 import pytest
@@ -26,6 +29,8 @@ HARMLESS_S = 40
 """How long requests must keep working. It covers the timeouts of gossip and of sessions."""
 OUTSIDE = ("nsenter", f"--net=/run/netns/{FABRIC}")
 SIZE = 300_000
+INTERNET = f"{NET}.1:8000"
+"""A server without a route to the containers, so it answers them only through outbound NAT."""
 STACK = r"""
 x-web: &web
   image: swarmpy/hello:1
@@ -67,7 +72,12 @@ def cluster(make_hosts, tmp_path_factory):
     file = tmp_path_factory.mktemp("stack") / "stack.yaml"
     file.write_text(STACK)
     cluster.swarmpy(first, "stack", "deploy", "-c", str(file), "t")
-    return cluster
+    (file.parent / "large").write_text("x" * SIZE)
+    address, port = INTERNET.split(":")
+    serve = (*OUTSIDE, sys.executable, "-m", "http.server", "-b", address, port)
+    with subprocess.Popen(serve, cwd=file.parent, stdout=DEVNULL, stderr=DEVNULL) as server:
+        yield cluster
+        server.kill()
 
 
 @contextmanager
@@ -94,6 +104,39 @@ def commands(breaking, repairing, cluster):
         second.exec("sh", "-ec", repairing.format(**names))
 
 
+@contextmanager
+def lost_address(cluster):
+    """The manager sees only a silent node. Its remedy must lead to the cause on that host."""
+    first, second = cluster.hosts
+    restore = "ip addr add {h2}/24 dev eth0; ip route replace default via {gateway}"
+    with commands("ip addr del {h2}/24 dev eth0", restore, cluster):
+        yield
+        remedy = f"swarmpy status on that host, and check that {second.address} is reachable"
+        assert remedy in cluster.swarmpy(first, "status", check=False).stdout
+        local = cluster.swarmpy(second, "status", check=False).stdout
+        assert f"{second.address} is no longer on this host" in local
+
+
+@contextmanager
+def on_manager(fault, cluster):
+    """Make h2 a second manager during a fault."""
+    first, second = cluster.hosts
+
+    def has_role(role):
+        result = cluster.swarmpy(second, "status", "--format", "json", check=False)
+        return not result.returncode and json.loads(result.stdout)["node"]["role"] == role
+
+    cluster.swarmpy(first, "node", "promote", "h2")
+    until(lambda: has_role("manager") and count_managers(cluster) == 2, WITHIN_S, "two managers")
+    try:
+        with fault(cluster):
+            yield
+    finally:
+        until(lambda: not problems(cluster), WITHIN_S, "status is quiet after the repair")
+        cluster.swarmpy(first, "node", "demote", "h2")
+        until(lambda: has_role("worker") and count_managers(cluster) == 1, WITHIN_S, "one manager")
+
+
 def routing_rule(priority):
     """Route the other node through a table of its own, as Tailscale does."""
     add = f"ip route add {{h1}} dev eth0 table 52; ip rule add pref {priority} lookup 52"
@@ -107,6 +150,7 @@ def flushed(command, cluster):
     host.exec(*command.split())
     try:
         yield
+        assert not requests_work(cluster)
     finally:
         host.stop_engine()
         host.start_engine()
@@ -117,13 +161,18 @@ def wrong_clock(cluster):
     host = cluster.hosts[1]
     [library] = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
     fake = {"LD_PRELOAD": str(library), "FAKETIME": "+1h", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-    cluster.kill_node(host)
-    cluster.start_node(host, **fake)
-    try:
-        yield
-    finally:
+
+    def restart(**environment):
         cluster.kill_node(host)
-        cluster.start_node(host)
+        cluster.start_node(host, **environment)
+        until(lambda: not cluster.swarmpy(host, "status", check=False).returncode, WITHIN_S, "h2")
+
+    try:
+        restart(**fake)
+        yield
+        assert "3600 s ahead" in cluster.swarmpy(cluster.hosts[0], "events").stdout
+    finally:
+        restart()
 
 
 @contextmanager
@@ -153,7 +202,7 @@ def full_disk(cluster):
 class Row(NamedTuple):
     fault: Callable[[Cluster], AbstractContextManager]
     cause: str
-    """What `status` must say, unless requests keep working."""
+    """What `status` must say, unless requests keep working. If it is empty, they must."""
     is_always_named: bool = False
 
 
@@ -167,29 +216,33 @@ def port_rows(port, cause, *, is_always_named=False):
     }
 
 
+def between_managers(rows):
+    return {
+        f"managers-{name}": row._replace(fault=partial(on_manager, row.fault))
+        for name, row in rows.items()
+    }
+
+
 ROWS = {
     **port_rows("7947/tcp", "7947/tcp"),
     **port_rows("7947/udp", "7947/udp"),
     **port_rows("7948/udp", "7948/udp", is_always_named=True),
     **port_rows("7949/udp", "7949/udp", is_always_named=True),
-    **port_rows("2377/tcp", "2377"),
-    **port_rows("2378/tcp", "NodeDown"),
-    **port_rows("7950/tcp", "7950"),
+    **port_rows("2377/tcp", ""),  # a worker uses it only to join
+    **between_managers(port_rows("2377/tcp", "")),  # either end of a Raft link can connect
+    "managers-2377-tcp": Row(
+        partial(on_manager, partial(dropped, "tcp dport 2377")), ":2377", is_always_named=True
+    ),
+    **port_rows("2378/tcp", "NodeDown"),  # nothing connects to this port of a worker
+    **port_rows("7950/tcp", ""),  # only transfers use it, and none runs here
     "gossip": Row(partial(dropped, "th dport 7947"), "7947/udp", is_always_named=True),
     "mtu": Row(partial(dropped, "ip length > 1400"), "MTU"),
     "udp-mtu": Row(partial(dropped, "ip protocol udp ip length > 1400"), "MTU"),
-    "vpn-rule": Row(routing_rule(5270), "routing rule"),
+    "vpn-rule": Row(routing_rule(5270), ""),
     "first-rule": Row(routing_rule(1), "routing rule"),
-    "nat": Row(partial(flushed, "iptables -t nat -F POSTROUTING"), "NAT"),
-    "flush": Row(partial(flushed, "nft flush ruleset"), "NAT"),
-    "address": Row(
-        partial(
-            commands,
-            "ip addr del {h2}/24 dev eth0",
-            "ip addr add {h2}/24 dev eth0; ip route replace default via {gateway}",
-        ),
-        "NodeDown",
-    ),
+    "nat": Row(partial(flushed, "iptables -t nat -F POSTROUTING"), "NAT", is_always_named=True),
+    "flush": Row(partial(flushed, "nft flush ruleset"), "NAT", is_always_named=True),
+    "address": Row(lost_address, "NodeDown", is_always_named=True),
     "clock": Row(wrong_clock, "clock"),
     "engine": Row(hung_engine, "Docker Engine", is_always_named=True),
     "disk": Row(full_disk, "DiskPressure", is_always_named=True),
@@ -205,7 +258,7 @@ def requests_work(cluster):
             if len(run(*OUTSIDE, "curl", "-sf", "-m", "3", url, check=False)) != SIZE:
                 return False
     first, second = cluster.hosts
-    for host, service, target in ((first, "near", "far"), (second, "far", f"{first.address}:8080")):
+    for host, service, target in ((first, "near", "far"), (second, "far", INTERNET)):
         ids = host.docker("ps", "-q", "-f", f"name=t_{service}.", check=False).split()
         fetch = f"timeout 3 wget -qO- {target}/large | wc -c"
         size = host.docker("exec", ids[0], "sh", "-c", fetch, check=False) if ids else ""
@@ -221,19 +274,26 @@ def problems(cluster):
     return [f"{one['reason']} {one['name']}: {one['cause']}" for one in health["problems"]]
 
 
+def count_managers(cluster):
+    result = cluster.swarmpy(cluster.hosts[0], "status", "--format", "json", check=False)
+    return json.loads(result.stdout)["swarm"]["totals"]["managers_reachable"]
+
+
 def observe(cluster, row):
     """Return once `status` names the cause, or requests have kept working."""
     started_s = time.monotonic()
     while True:
         elapsed_s, found = time.monotonic() - started_s, problems(cluster)
-        if any(row.cause in one and "h2" in one for one in found):
+        about_h2 = [one for one in found if "h2" in one or cluster.hosts[1].address in one]
+        if row.cause and any(row.cause in one for one in about_h2):
             print(f"named after {elapsed_s:.0f} s: {found}")
             assert sum(one.startswith("PathBroken") for one in found) <= 1, found
             return
         if not row.is_always_named and elapsed_s >= HARMLESS_S and requests_work(cluster):
             print(f"requests work, and status reports {found}")
+            assert row.cause or not found
             return
-        assert elapsed_s < WITHIN_S, f"status does not name {row.cause}: {found}"
+        assert elapsed_s < WITHIN_S, f"requests fail, or {row.cause!r} is not named: {found}"
         time.sleep(1)
 
 
