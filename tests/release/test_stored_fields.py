@@ -16,6 +16,7 @@ from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, RELEASES, environment_for, release_tree
 
 SAFE_TO_IGNORE = {
+    "HealthProblem.caused_by": "it shows consequences as problems of their own, as it always did",
     "NodeDescription.answers_probes": "the node's paths count as unknown",
     "NodeStatus.path_fault_ms": "it counts crashes during a broken path, as it always did",
     "NodeStatus.faults": "it neither reports them nor avoids the node",
