@@ -142,7 +142,8 @@ async def swarm(tmp_path, monkeypatch):
     async with two_managers(settings, tmp_path) as managers, AsyncExitStack() as stack:
         swarm = Swarm(managers, tmp_path, monkeypatch)
         await put(swarm.store, nodes=[builders.node("w2"), builders.node("w3")])
-        for worker in swarm.workers.values():
+        for node_id, worker in swarm.workers.items():
+            await swarm.edit_node(node_id, lambda x: setattr(x.status, "address", "127.0.0.1"))
             await stack.enter_async_context(in_background(worker.run(managers.addresses["m1"])))
             await worker.connected.wait()
         for node_id in ("m2", *WORKERS):
