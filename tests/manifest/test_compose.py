@@ -280,7 +280,8 @@ def test_the_environment_overrides_dotenv(tmp_path: Path) -> None:
 
 
 def test_a_stack_needs_a_name_and_a_service(load: Load, tmp_path: Path) -> None:
-    path = tmp_path / "stack.yaml"
+    path = tmp_path / "---" / "stack.yaml"  # this directory gives no name
+    path.parent.mkdir()
     path.write_text("services: {web: {image: x}}")
     with pytest.raises(InvalidInput, match="stack name ''"):
         load_stack([path], name=None, environment={})
