@@ -6,6 +6,7 @@ diff.
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import shlex
@@ -17,6 +18,7 @@ from typer.testing import CliRunner
 
 from swarmpy.cli.main import app
 from swarmpy.cli.output import time
+from swarmpy.manager.controllers import base
 from tests.cli.kubectl.sample import NOON_MS, sample_swarm
 
 SESSIONS = sorted((Path(__file__).parent / "sessions").glob("*.txt"))
@@ -28,6 +30,7 @@ RESOURCE_VERSION = re.compile(r"(resourceVersion\W+)\d+")
 def replay(text: str, directory: Path, patch: pytest.MonkeyPatch) -> str:
     """Run a transcript's commands in order against one swarm, and return the new transcript."""
     patch.setattr(time, "now_ms", lambda: NOON_MS)
+    patch.setattr(base, "CLOCK_STEP_S", math.inf)  # the sample sets the clocks to age its rows
     with sample_swarm() as swarm, swarm.listening(directory / "s.sock") as endpoint:
         patch.setenv("SWARMPY_HOST", endpoint.address)
         patch.delenv("SWARMPY_DEBUG", raising=False)
