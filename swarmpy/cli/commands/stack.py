@@ -352,7 +352,8 @@ def restart(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
         restarted = [
             client.restart(row.id)
             for row in _selected(client, words)
-            if not (is_job(row) or is_bare(row) or runs_to_completion(row) or row.removing)
+            if not (is_job(row) or is_bare(row) or runs_to_completion(row))
+            if not (row.removing or row.HasField("retirement"))
         ]
         for row in restarted:
             render.echo(row.spec.name)
