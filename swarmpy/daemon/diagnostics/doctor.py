@@ -231,7 +231,8 @@ def _host_network(settings: Settings, dashboard: Port | None) -> Iterator[Findin
         commands = [*advice.commands, *filter(None, [PERSISTENCE_HINTS.get(tool)])]
         what = f"{tool} blocks {', '.join(advice.blocked)}"
         if advice.is_optional:
-            what = f"{WARNING}{what}, so {RELAYED}"
+            is_relayed = f"{settings.transfer_port}/tcp" in advice.blocked
+            what = f"{WARNING}{what}, so {RELAYED if is_relayed else 'no other host can use it'}"
         yield Finding("firewall", advice.is_optional, what, remedy="\n".join(commands))
 
 

@@ -7,7 +7,14 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from swarmpy.core.network.reserved_ports import CONTROL_API, GOSSIP, METRICS, OVERLAYS, TRANSFERS
+from swarmpy.core.network.reserved_ports import (
+    CONTROL_API,
+    DOCKER_API,
+    GOSSIP,
+    METRICS,
+    OVERLAYS,
+    TRANSFERS,
+)
 from swarmpy.daemon.diagnostics.packet_filter import Packet, Table
 from swarmpy.daemon.roles.listeners import all_ports
 from swarmpy.daemon.settings import Settings
@@ -45,7 +52,7 @@ class Port:
     only_from: str = ""
     """The node to open it for. Set for VXLAN, which has no authentication."""
     is_optional: bool = False
-    """The node works without it, but more slowly."""
+    """The node works without it."""
 
     def __str__(self) -> str:
         return f"{self.number}/{self.protocol}" + (f" from {self.only_from}" * bool(self.only_from))
@@ -79,7 +86,8 @@ def required_ports(
             yield from (Port(one.port, one.protocol, only_from=node) for node in sorted(nodes))
         elif (one.port, purpose) != (settings.metrics_port, METRICS):  # it is on loopback
             is_for_nodes = purpose in {CONTROL_API, GOSSIP, OVERLAYS, TRANSFERS}
-            yield Port(one.port, one.protocol, is_for_nodes, is_optional=purpose == TRANSFERS)
+            is_optional = purpose in {TRANSFERS, DOCKER_API, METRICS}
+            yield Port(one.port, one.protocol, is_for_nodes, is_optional=is_optional)
 
 
 def is_filtering(found: Filter, host: HostFacts) -> bool:

@@ -150,11 +150,12 @@ def test_a_worker_needs_no_manager_ports_and_none_that_are_disabled():
         ("80,7950", 7950, ["7950/tcp", "80/tcp"], False),
         ("80,7950", 0, ["80/tcp"], False),
         ("80", 80, ["80/tcp"], False),
+        ("2374", 7950, ["2374/tcp"], True),
     ],
 )
-def test_the_transfer_port_is_optional(dropped, transfer_port, blocked, is_optional):
+def test_the_transfer_port_and_the_docker_api_are_optional(dropped, transfer_port, blocked, is_optional):
     settings = Settings(Path("/state"), HOST.address, transfer_port=transfer_port)
-    ports = list(required_ports(settings, HOST.nodes, is_manager=False, has_tunnels=False))
+    ports = list(required_ports(settings, HOST.nodes, is_manager=True, has_tunnels=False))
     rule = f"-A INPUT -p tcp -m multiport --dports {dropped} -j DROP"
     table = parse_iptables(f"-P INPUT ACCEPT\n{rule}")
     advice = advise(Filter("iptables", "input", table, "INPUT"), ports, HOST)
