@@ -56,7 +56,8 @@ def _run_with_sudo(path: Path) -> int:
     import subprocess  # noqa: PLC0415  slow to import
 
     arguments = [] if path == SYSTEM_SOCKET else [str(path)]
-    command = ["sudo", "-n", "--", sys.argv[0], "dial-stdio", *arguments]
+    program = os.environ.get("SWARMPY_CALLED_AS", sys.argv[0])  # set by the installed launcher
+    command = ["sudo", "-n", "--", program, "dial-stdio", *arguments]
     reason = ""
     with contextlib.suppress(OSError):  # sudo is not installed
         if os.geteuid() != 0:
@@ -68,7 +69,7 @@ def _run_with_sudo(path: Path) -> int:
             reason = f" ({messages.strip()})"
     return _fail(
         f"permission denied on {path}{reason}",
-        f"log in as root, or let this user run {sys.argv[0]} with sudo and without a password",
+        f"log in as root, or let this user run {program} with sudo and without a password",
     )
 
 

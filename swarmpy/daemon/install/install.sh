@@ -459,6 +459,7 @@ prepare_repair() {
 #!/bin/sh
 # Runs swarmpy.cli.main.
 target=$quoted
+export SWARMPY_CALLED_AS="\$0" # a rule in sudoers names this path
 [ ! -x "\$target/bin/python" ] || exec "\$target/libexec/swarmpy" "\$@"
 echo "error: the Python that SwarmPy was installed with has been removed" >&2
 echo "hint: as the owner of the installation, run: sh \$target/repair.sh" >&2

@@ -216,7 +216,7 @@ def test_a_canary_shows_its_progress_and_is_promoted(page: Page, swarm, client) 
         check_page(page, "service-canary")
         page.get_by_role("button", name="Promote").click()
         confirm(page, "Promote")
-        expect(page.locator(".facts")).to_contain_text("Canary promoted by a user")
+        expect(page.locator(".facts").first).to_contain_text("Canary promoted by a user")
     finally:
         client.remove_stack("trial")
         client.wait_gone(stacks=["trial"])
