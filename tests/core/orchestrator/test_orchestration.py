@@ -199,7 +199,7 @@ def test_a_crashing_task_never_loops_without_back_off() -> None:
     cluster.settle(3_600_000)
     doubling, every_five_minutes = 12, 1 + (3600 - 511) // 300
     assert cluster.event_reasons().count("TaskFailed") == doubling + every_five_minutes
-    assert len(cluster.tasks()) <= 14, "task history is bounded"
+    assert len(cluster.tasks()) <= 15, "task history is bounded, with the first crash"
 
 
 EVENTS = st.lists(

@@ -73,13 +73,14 @@ def test_a_new_task_of_the_previous_version_has_its_files_digests_and_ports():
     [
         (ROLLOUT_STATE_PAUSED, FAILED, ["t1"]),
         (ROLLOUT_STATE_COMPLETED, FAILED, ["t1"]),
-        (ROLLOUT_STATE_COMPLETED, SHUTDOWN, ["t0", "t1"]),
+        (ROLLOUT_STATE_COMPLETED, SHUTDOWN, ["t0", "t1", "t2"]),
     ],
 )
 def test_a_task_of_the_proven_version_is_kept_while_the_new_one_fails(state, ending, deleted):
     current = version(2, proven=1)
     current.rollout.state = state
-    tasks = history((1, SHUTDOWN, SHUTDOWN), *[(2, ending, SHUTDOWN)] * 21)
+    stopped = [(2, SHUTDOWN, SHUTDOWN)] * 2  # the second one is the run before a crash loop
+    tasks = history((1, SHUTDOWN, SHUTDOWN), *stopped, *[(2, ending, SHUTDOWN)] * 20)
     actions = reap("s1", current, tasks, {}, 20).actions
     assert actions == tuple(map(DeleteTask, deleted))
 

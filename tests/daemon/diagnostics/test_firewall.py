@@ -153,7 +153,9 @@ def test_a_worker_needs_no_manager_ports_and_none_that_are_disabled():
         ("2374", 7950, ["2374/tcp"], True),
     ],
 )
-def test_the_transfer_port_and_the_docker_api_are_optional(dropped, transfer_port, blocked, is_optional):
+def test_the_transfer_port_and_the_docker_api_are_optional(
+    dropped, transfer_port, blocked, is_optional
+):
     settings = Settings(Path("/state"), HOST.address, transfer_port=transfer_port)
     ports = list(required_ports(settings, HOST.nodes, is_manager=True, has_tunnels=False))
     rule = f"-A INPUT -p tcp -m multiport --dports {dropped} -j DROP"
