@@ -70,6 +70,11 @@ def task_obstacle(node: Node) -> NodeFault | None:
     return next((fault for fault in node.status.faults if fault.blocks_tasks), None)
 
 
+def needs_repair(node: Node) -> bool:
+    """Return whether a node gets no new tasks because of a fault on its host or a full disk."""
+    return bool(task_obstacle(node) or node.status.disk_pressure)
+
+
 def is_schedulable(node: Node) -> bool:
     """Return whether the node is ready, can start tasks, and is not paused or drained."""
     is_paused = node.spec.availability == AVAILABILITY_PAUSE

@@ -15,7 +15,7 @@ from typing import TypeAlias
 
 from swarmpy.core.model.actions import Action, SetPendingReason
 from swarmpy.core.model.events import RecordEvent, removal_commands, task_event
-from swarmpy.core.model.node import is_down, task_obstacle
+from swarmpy.core.model.node import is_down, needs_repair
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.node import Ready
 from swarmpy.core.scheduler.filters.pipeline import FILTERS, applicable_filters
@@ -132,7 +132,7 @@ def _closest_node_remedy(requirements: TaskRequirements, failures: Iterable[Filt
 
     def distance(failure: FilterFailures) -> tuple[int, bool, str, str]:
         info, failed = failure
-        is_broken = is_down(info.node) or task_obstacle(info.node) or info.node.status.disk_pressure
+        is_broken = is_down(info.node) or needs_repair(info.node)
         return len(failed), not is_broken, info.name, info.id
 
     info, failed = min(failures, key=distance)

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from swarmpy.core.container.messages import INTERRUPTIONS, OUT_OF_MEMORY, describe_exit_code
 from swarmpy.core.model.events import task_name
-from swarmpy.core.model.node import is_ready, task_obstacle
+from swarmpy.core.model.node import is_ready, needs_repair
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.model.service import is_job, runs_to_completion
@@ -50,8 +50,7 @@ def has_crashed(task: Task) -> bool:
 def is_healthy_node(node: Node | None) -> bool:
     if node is None or not is_ready(node):
         return False
-    status = node.status
-    return not (task_obstacle(node) or status.disk_pressure or status.memory_pressure)
+    return not (needs_repair(node) or node.status.memory_pressure)
 
 
 def new_crash(old: Task, new: Task) -> str:

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from swarmpy.core.model.actions import SetPendingReason
-from swarmpy.core.model.node import as_recovered, is_down, task_obstacle
+from swarmpy.core.model.node import as_recovered, is_down, needs_repair
 from swarmpy.core.model.service import is_job, runs_to_completion
 from swarmpy.core.model.slots import Slot, SlotKey, occupied_slots
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
@@ -147,7 +147,7 @@ class _Model:
 
     def has_unusable_node(self, slot: Slot) -> bool:
         nodes = self._nodes({task.node_id for task in slot.holders if is_live(task)})
-        return any(task_obstacle(node) or node.status.disk_pressure for node in nodes)
+        return any(map(needs_repair, nodes))
 
     def unplaced(self, slots: Sequence[Slot], stopping: Iterable[Slot]) -> dict[SlotKey, str]:
         """Return why the new tasks of `slots` find no node once those of `stopping` are gone."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from swarmpy.core.model.node import task_obstacle
+from swarmpy.core.model.node import needs_repair
 from swarmpy.core.model.task import is_live, is_up, occupies_slot
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.pb.monitoring_pb2 import HealthProblem
@@ -24,17 +24,12 @@ def mark_consequences(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> 
     for problem in problems if troubled else ():
         causes = set(failed)
         if problem.reason == "TasksPending":
-            causes.update(key for key in troubled if _takes_no_tasks(snapshot, key))
+            causes.update(key for key in troubled if needs_repair(snapshot.view.nodes.get(key)))
         problem.caused_by = min(causes.intersection(_nodes_behind(snapshot, problem)), default="")
     failing = {one.id for one in problems if one.reason == "TasksFailing"}
     for problem in problems:
         if problem.reason == "RolloutPaused" and problem.id in failing:
             problem.caused_by = problem.id
-
-
-def _takes_no_tasks(snapshot: Snapshot, node_id: str) -> bool:
-    node = snapshot.view.nodes.get(node_id)
-    return bool(node.status.disk_pressure or task_obstacle(node))
 
 
 def _nodes_behind(snapshot: Snapshot, problem: HealthProblem) -> Iterator[str]:
