@@ -10,6 +10,7 @@ from swarmpy.client.streams import Changes
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.pb import objects_pb2
 from swarmpy.pb.backups_pb2 import Repository
+from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.notifications_pb2 import Receiver
 from swarmpy.pb.objects_pb2 import Service, Task
@@ -39,6 +40,7 @@ TABLE_OF: dict[type[Any], str] = {
     PushedImage: "pushed_images",
     Repository: "repositories",
     Receiver: "receivers",
+    GitSource: "git_sources",
     objects_pb2.JoinToken: "join_tokens",
     objects_pb2.Event: "events",
 }

@@ -255,6 +255,8 @@ class SyncClient:
     repositories = _blocking(Client.repositories)
     check_repository = _blocking(Client.check_repository)
     remove_repository = _blocking(Client.remove_repository)
+    follow_stack = _blocking(Client.follow_stack)
+    git_sources = _blocking(Client.git_sources)
     add_receiver = _blocking(Client.add_receiver)
     receivers = _blocking(Client.receivers)
     test_receiver = _blocking(Client.test_receiver)

@@ -9,8 +9,9 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from swarmpy.errors import Conflict, NotLeader
 from swarmpy.ids import IdSource
@@ -18,12 +19,14 @@ from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
 from swarmpy.interfaces.notifications import NotificationSender
 from swarmpy.manager.auth.admission import admit
+from swarmpy.manager.git.interface import GitBackend, no_git_backend
 from swarmpy.manager.ignored_fields import warn_of_ignored_fields
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.kubernetes.native_changes import reflect_native_changes
 from swarmpy.manager.kubernetes.native_review import NativeReview
 from swarmpy.manager.kubernetes.webhooks import has_admission_webhooks
 from swarmpy.manager.notifications.sender import ProcessSender
+from swarmpy.manager.server import Method
 from swarmpy.manager.service_warnings import warn_of_service_changes
 from swarmpy.manager.settings import ManagerSettings
 from swarmpy.manager.version_gate import VersionGate
@@ -38,6 +41,13 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import TrackedView, View
 
 T = TypeVar("T")
+
+COMMIT_GUARD: ContextVar[Callable[[Transaction, Any], None] | None] = ContextVar(
+    "commit_guard", default=None
+)
+"""Set while a Git commit is deployed. It gets each write and its result, and may add to the write
+or refuse it.
+"""
 
 
 class Executor(Protocol):
@@ -123,6 +133,9 @@ class ManagerContext:
     backup_engine: BackupEngineFactory = no_backup_engine
     sender: NotificationSender = field(default_factory=ProcessSender)
     executor: Executor = asyncio.to_thread
+    git_backend: Callable[[], GitBackend] = no_git_backend
+    control_methods: dict[str, Method] = field(default_factory=dict)
+    """The control API by RPC name, for the calls that deploy a Git commit."""
     image_platforms: dict[str, list[str]] = field(default_factory=dict)
     """Digest -> node platforms, from recent lookups. A digest's platforms never change."""
     _writes: WriteSequencer = field(default_factory=WriteSequencer)
@@ -216,9 +229,17 @@ class ManagerContext:
         """
         review = None if self.kubernetes is None else NativeReview(self.kubernetes)
 
+        guard = COMMIT_GUARD.get()
+
+        def guarded(tx: Transaction) -> T:
+            result = decide(tx)
+            if guard is not None:
+                guard(tx, result)
+            return result
+
         def decide_as_leader(tx: Transaction) -> T:
             self.require_leader()
-            result = admit(tx, decide, self.kubernetes)
+            result = admit(tx, guarded, self.kubernetes)
             warn_of_ignored_fields(tx, self.store.view.nodes)
             warn_of_service_changes(tx)
             if review is not None:

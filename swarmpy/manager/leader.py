@@ -34,6 +34,7 @@ from swarmpy.manager.dispatcher.clock_skew import ClockSkewMonitor
 from swarmpy.manager.dispatcher.liveness import LivenessMonitor
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
 from swarmpy.manager.dispatcher.statuses import StatusBatcher
+from swarmpy.manager.git.lazy import LeaderGit
 from swarmpy.manager.health.sampler import MetricSampler
 from swarmpy.manager.health.servers import watch_servers
 from swarmpy.manager.images.keeper import ImageKeeper
@@ -82,6 +83,7 @@ class LeaderState:
         self.ingress = IngressBroker(ctx, self.sessions)
         self.metrics = MetricSampler(ctx, self.stats, self.ingress)
         self.storage = StorageBroker(ctx, self.sessions)
+        self.git = LeaderGit(ctx)
 
     def enter(self) -> AbstractAsyncContextManager[None]:
         """Return a scope that aborts its block with NotLeader when leadership ends."""
@@ -122,6 +124,7 @@ class LeaderState:
             "volume restores": partial(run_restores, ctx, self.transfers),
             "state backups": partial(run_state_backups, ctx, self.transfers, self.backups.locks),
             "notifications": partial(send_notifications, ctx),
+            "git sources": self.git.run,
             "outdated files": FileVersionReaper(ctx).run,
             "host certificates": HostCertificateIssuer(ctx).run,
             "acme certificates": AcmeIssuer(ctx).run,

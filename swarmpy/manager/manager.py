@@ -33,6 +33,7 @@ from swarmpy.manager.dispatcher.attachments import Attachments
 from swarmpy.manager.dispatcher.membership import Membership
 from swarmpy.manager.dispatcher.streams import AgentStreams
 from swarmpy.manager.forwarding import ControlForwarder
+from swarmpy.manager.git.interface import GitBackend, no_git_backend
 from swarmpy.manager.health.exporter import ManagerExporter
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.manager.leader import CONTROLLERS, LeaderState
@@ -86,6 +87,7 @@ class Manager:
         backup_engine: BackupEngineFactory = no_backup_engine,
         sender: NotificationSender | None = None,
         executor: Executor = asyncio.to_thread,
+        git_backend: Callable[[], GitBackend] = no_git_backend,
     ) -> None:
         """`rng` generates join token secrets, so it must be a `random.SystemRandom` in production.
         `on_store_loop` is needed when another event loop serves the cluster port.
@@ -105,6 +107,7 @@ class Manager:
             backup_engine,
             sender or ProcessSender(),
             executor,
+            git_backend,
         )
         self._transport = transport
         self._controllers = controllers
@@ -120,7 +123,9 @@ class Manager:
         """Serve Control, Dispatcher, Audit and Monitoring. May be called for several servers."""
         control = control_pb2.DESCRIPTOR.services_by_name["Control"]
         handlers = control_handlers(self._ctx, self.leader_state, self._transport)
-        add_to_server(server, control, bind_methods(control, handlers), self._control_behaviour)
+        methods = bind_methods(control, handlers)
+        self._ctx.control_methods.update((method.name, method) for method in methods)
+        add_to_server(server, control, methods, self._control_behaviour)
         dispatcher = dispatcher_pb2.DESCRIPTOR.services_by_name["Dispatcher"]
         agents: list[object] = [
             SessionHandler(self._ctx, self.leader_state),

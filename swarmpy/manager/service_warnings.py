@@ -18,7 +18,7 @@ from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST
-from swarmpy.rpc.call_warnings import warn
+from swarmpy.rpc.call_warnings import Risk, warn
 from swarmpy.store.transaction import Transaction
 
 
@@ -32,8 +32,10 @@ def warn_of_service_changes(tx: Transaction) -> None:
             nodes = (tx.view.nodes.find(x.node_id) for x in tasks if x.status.has_anonymous_volumes)
             if any(node and not has_capability(node, DATA_LOCATIONS) for node in nodes):
                 warn(
-                    f"if {name} is deployed again, its anonymous volume starts empty, because its "
-                    "node runs a version before 0.4; the data stays there: docker volume ls"
+                    Risk(
+                        f"if {name} is deployed again, its anonymous volume starts empty, because "
+                        "its node runs a version before 0.4; the data stays there: docker volume ls"
+                    )
                 )
         elif old is None or old.spec.task != new.spec.task:
             if new.spec.HasField("docker") and concurrency(new):

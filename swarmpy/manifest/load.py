@@ -54,6 +54,8 @@ class LoadedStack:
     bind_sources: Sequence[BindSource] = ()
     """Pass this to the client, so that missing directories are created and project files travel."""
     is_named_after_directory: bool = False
+    unset_variables: frozenset[str] = frozenset()
+    """The `warnings` about variables that are not set."""
 
     @property
     def important_warnings(self) -> list[str]:
@@ -222,8 +224,9 @@ def _read(
     builds = used_builds(context.builds, spec)
     mounted = {one.source for item in workloads_of(spec).values() for one in bind_mounts(item.task)}
     binds = describe_sources((bind for bind in context.binds if bind.path in mounted), compose_file)
+    harmless, unset = frozenset(problems.harmless), frozenset(problems.possible_causes)
     return LoadedStack(
-        spec, warnings, builds, tuple(context.kept), frozenset(problems.harmless), binds
+        spec, warnings, builds, tuple(context.kept), harmless, binds, unset_variables=unset
     )
 
 

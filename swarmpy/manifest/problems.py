@@ -53,7 +53,7 @@ class Problems:
         self.warnings: list[str] = []
         self.harmless: set[str] = set()
         """The warnings that need no action. The CLI prints them only with --verbose."""
-        self._possible_causes: list[str] = []
+        self.possible_causes: list[str] = []
         self._tolerated_because = ""
 
     def add(
@@ -94,7 +94,7 @@ class Problems:
             self._add_error(place, path, message)
             return
         self.warn(place, path, message)
-        self._possible_causes.append(self.warnings[-1])
+        self.possible_causes.append(self.warnings[-1])
 
     @contextmanager
     def tolerate(self, reason: str) -> Iterator[None]:
@@ -117,5 +117,5 @@ class Problems:
         if len(self._errors) > ERRORS_SHOWN:
             at_least = "at least " if len(self._errors) >= ERRORS_MAX else ""
             lines.append(f"... and {at_least}{len(self._errors) - ERRORS_SHOWN} more")
-        lines += self._possible_causes[:ERRORS_SHOWN]
+        lines += self.possible_causes[:ERRORS_SHOWN]
         raise InvalidManifest("\n".join(lines), remedy=REMEDY)

@@ -1,7 +1,7 @@
 """Recognizes files that are encrypted with sops, and decrypts them with the `sops` program.
 
 The format is taken from the content, because names such as `.env.production` do not show it.
-Only code that runs on the user's machine may decrypt: a server would use its own keys.
+A server must not use its own keys, so a checkout is decrypted only with the key that belongs to it.
 
 Source: https://getsops.io/docs/
 """
@@ -9,12 +9,14 @@ Source: https://getsops.io/docs/
 from __future__ import annotations
 
 import json
+import os
 import re
 import subprocess
 import tempfile
 from pathlib import Path
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.problems import printable
 from swarmpy.manifest.text_file import decode_text, encoding_of, name_of, read_bytes
 
@@ -97,9 +99,20 @@ def _format_of(text: str, name: str) -> str:
 
 def _run(arguments: list[str], name: str) -> bytes:
     remedy = "check that sops --decrypt works for it on this machine"
+    command, environment = ["sops", *arguments], None
+    if checkout := CHECKOUT.get():
+        remedy = "install sops on all managers, and pass an age key: stack follow --sops-key FILE"
+        # A file names the key servers to call, so sops gets no network.
+        command[:0] = ["unshare", "--net", *(["--user"] if os.geteuid() else [])]
+        environment = dict.fromkeys(("HOME", "GNUPGHOME"), str(Path(arguments[-1]).parent))
+        environment |= {
+            "PATH": os.environ.get("PATH", os.defpath),
+            "SOPS_AGE_KEY": checkout.sops_key,
+        }
     try:
         done = subprocess.run(
-            ["sops", *arguments],
+            command,
+            env=environment,
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=TIMEOUT_S,

@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.limits import INPUT_MAX_BYTES
 from swarmpy.manifest.problems import printable
 
@@ -28,6 +29,8 @@ _BYTE_ORDER_MARKS = (
 
 def name_of(path: Path) -> str:
     """Return the name of a file as it appears in messages."""
+    if checkout := CHECKOUT.get():
+        path = checkout.relative(path)
     return "stdin" if path == STDIN else printable(from_system(str(path)))
 
 
@@ -66,6 +69,8 @@ def read_bytes(path: Path, limit: int = INPUT_MAX_BYTES, name: str = "") -> byte
         InvalidManifest: the file cannot be read or is larger than `limit`.
     """
     name = printable(name) or name_of(path)
+    if (checkout := CHECKOUT.get()) and (refusal := checkout.refusal(path)):
+        raise InvalidManifest(f"{name}: {refusal}", remedy=checkout.remedy)
     try:
         if path == STDIN:
             data = sys.stdin.buffer.read(limit + 1)
@@ -74,6 +79,8 @@ def read_bytes(path: Path, limit: int = INPUT_MAX_BYTES, name: str = "") -> byte
                 data = file.read(limit + 1)
     except OSError as error:
         remedy = _REMEDIES.get(error.errno or 0, "")
+        if checkout and error.errno == errno.ENOENT:
+            remedy = checkout.remedy
         raise InvalidManifest(f"{name}: {error.strerror}", remedy=remedy) from None
     except ValueError:
         raise InvalidManifest(f"{name}: invalid file name") from None

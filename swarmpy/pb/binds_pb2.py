@@ -24,23 +24,23 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/binds.proto\x12\nswarmpy.v1\"f\n\rFileTreeEntry\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x11\n\tdirectory\x18\x02 \x01(\x08\x12\x0c\n\x04mode\x18\x03 \x01(\r\x12\x0b\n\x03uid\x18\x04 \x01(\r\x12\x0b\n\x03gid\x18\x05 \x01(\r\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\"6\n\x08\x46ileTree\x12*\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x19.swarmpy.v1.FileTreeEntry\"\x84\x01\n\nBindSource\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06\x63reate\x18\x03 \x01(\x08\x12%\n\x07\x63ontent\x18\x04 \x01(\x0b\x32\x14.swarmpy.v1.FileTree\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x14\n\x0c\x63ompose_file\x18\x06 \x01(\t\"P\n\rBindDirectory\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x14\n\x0clocal_digest\x18\x04 \x01(\t\">\n\x07NewPath\x12\x0c\n\x04path\x18\x01 \x01(\t\x12%\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x14.swarmpy.v1.FileTree*i\n\tPathState\x12\x16\n\x12PATH_STATE_UNKNOWN\x10\x00\x12\x16\n\x12PATH_STATE_MISSING\x10\x01\x12\x14\n\x10PATH_STATE_EMPTY\x10\x02\x12\x16\n\x12PATH_STATE_PRESENT\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16swarmpy/pb/binds.proto\x12\nswarmpy.v1\"f\n\rFileTreeEntry\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x11\n\tdirectory\x18\x02 \x01(\x08\x12\x0c\n\x04mode\x18\x03 \x01(\r\x12\x0b\n\x03uid\x18\x04 \x01(\r\x12\x0b\n\x03gid\x18\x05 \x01(\r\x12\x0c\n\x04\x64\x61ta\x18\x06 \x01(\x0c\"6\n\x08\x46ileTree\x12*\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x19.swarmpy.v1.FileTreeEntry\"\x9e\x01\n\nBindSource\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06\x63reate\x18\x03 \x01(\x08\x12%\n\x07\x63ontent\x18\x04 \x01(\x0b\x32\x14.swarmpy.v1.FileTree\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x14\n\x0c\x63ompose_file\x18\x06 \x01(\t\x12\x18\n\x0frepository_path\x18\xcc\x08 \x01(\t\"P\n\rBindDirectory\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\x14\n\x0clocal_digest\x18\x04 \x01(\t\">\n\x07NewPath\x12\x0c\n\x04path\x18\x01 \x01(\t\x12%\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x14.swarmpy.v1.FileTree*i\n\tPathState\x12\x16\n\x12PATH_STATE_UNKNOWN\x10\x00\x12\x16\n\x12PATH_STATE_MISSING\x10\x01\x12\x14\n\x10PATH_STATE_EMPTY\x10\x02\x12\x16\n\x12PATH_STATE_PRESENT\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.binds_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PATHSTATE']._serialized_start=479
-  _globals['_PATHSTATE']._serialized_end=584
+  _globals['_PATHSTATE']._serialized_start=505
+  _globals['_PATHSTATE']._serialized_end=610
   _globals['_FILETREEENTRY']._serialized_start=38
   _globals['_FILETREEENTRY']._serialized_end=140
   _globals['_FILETREE']._serialized_start=142
   _globals['_FILETREE']._serialized_end=196
   _globals['_BINDSOURCE']._serialized_start=199
-  _globals['_BINDSOURCE']._serialized_end=331
-  _globals['_BINDDIRECTORY']._serialized_start=333
-  _globals['_BINDDIRECTORY']._serialized_end=413
-  _globals['_NEWPATH']._serialized_start=415
-  _globals['_NEWPATH']._serialized_end=477
+  _globals['_BINDSOURCE']._serialized_end=357
+  _globals['_BINDDIRECTORY']._serialized_start=359
+  _globals['_BINDDIRECTORY']._serialized_end=439
+  _globals['_NEWPATH']._serialized_start=441
+  _globals['_NEWPATH']._serialized_end=503
 # @@protoc_insertion_point(module_scope)

@@ -114,6 +114,7 @@ class BindSource(_message.Message):
     CONTENT_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     COMPOSE_FILE_FIELD_NUMBER: _builtins.int
+    REPOSITORY_PATH_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """as in Mount.source"""
     name: _builtins.str
@@ -124,6 +125,8 @@ class BindSource(_message.Message):
     """why it exists on the deploying machine but cannot travel with the stack"""
     compose_file: _builtins.str
     """the project's first file; a node that has it has the project"""
+    repository_path: _builtins.str
+    """from the root of a followed repository, if `name` starts with ".." """
     @_builtins.property
     def content(self) -> Global___FileTree:
         """unset if it is absent, or if `error` is set"""
@@ -137,10 +140,11 @@ class BindSource(_message.Message):
         content: Global___FileTree | None = ...,
         error: _builtins.str = ...,
         compose_file: _builtins.str = ...,
+        repository_path: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_file", b"compose_file", "content", b"content", "create", b"create", "error", b"error", "name", b"name", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_file", b"compose_file", "content", b"content", "create", b"create", "error", b"error", "name", b"name", "path", b"path", "repository_path", b"repository_path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -13,6 +13,7 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
 from swarmpy.pb import binds_pb2 as _binds_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
+from swarmpy.pb import git_pb2 as _git_pb2
 from swarmpy.pb import gossip_pb2 as _gossip_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
@@ -29,6 +30,35 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class _FollowAction:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _FollowActionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FollowAction.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    FOLLOW_ACTION_CHECK: _FollowAction.ValueType  # 0
+    """poll now, and deploy the newest commit unless that was done"""
+    FOLLOW_ACTION_DEPLOY: _FollowAction.ValueType  # 1
+    """deploy the newest commit in any case"""
+    FOLLOW_ACTION_PAUSE: _FollowAction.ValueType  # 2
+    FOLLOW_ACTION_RESUME: _FollowAction.ValueType  # 3
+    """and check"""
+    FOLLOW_ACTION_STOP: _FollowAction.ValueType  # 4
+    """the stack stays as it is"""
+
+class FollowAction(_FollowAction, metaclass=_FollowActionEnumTypeWrapper): ...
+
+FOLLOW_ACTION_CHECK: FollowAction.ValueType  # 0
+"""poll now, and deploy the newest commit unless that was done"""
+FOLLOW_ACTION_DEPLOY: FollowAction.ValueType  # 1
+"""deploy the newest commit in any case"""
+FOLLOW_ACTION_PAUSE: FollowAction.ValueType  # 2
+FOLLOW_ACTION_RESUME: FollowAction.ValueType  # 3
+"""and check"""
+FOLLOW_ACTION_STOP: FollowAction.ValueType  # 4
+"""the stack stays as it is"""
+Global___FollowAction: _TypeAlias = FollowAction  # noqa: Y015
 
 class _ApplyMode:
     ValueType = _typing.NewType("ValueType", _builtins.int)
@@ -2374,6 +2404,74 @@ class RemoveLoadBalancerResponse(_message.Message):
 Global___RemoveLoadBalancerResponse: _TypeAlias = RemoveLoadBalancerResponse  # noqa: Y015
 
 @_typing.final
+class FollowStackRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STACK_FIELD_NUMBER: _builtins.int
+    ACTION_FIELD_NUMBER: _builtins.int
+    SPEC_FIELD_NUMBER: _builtins.int
+    SECRETS_FIELD_NUMBER: _builtins.int
+    APPROVE_FIELD_NUMBER: _builtins.int
+    stack: _builtins.str
+    action: Global___FollowAction.ValueType
+    approve: _builtins.str
+    """With DEPLOY: a prefix of the newest commit's id. Accepts its risks, or its missing images."""
+    @_builtins.property
+    def spec(self) -> _git_pb2.GitSourceSpec:
+        """With either of these, the caller becomes the owner. Nothing is stored if the repository cannot
+        be read or the commit is rejected.
+        """
+
+    @_builtins.property
+    def secrets(self) -> _git_pb2.GitSecrets: ...
+    def __init__(
+        self,
+        *,
+        stack: _builtins.str = ...,
+        action: Global___FollowAction.ValueType = ...,
+        spec: _git_pb2.GitSourceSpec | None = ...,
+        secrets: _git_pb2.GitSecrets | None = ...,
+        approve: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "approve", b"approve", "secrets", b"secrets", "spec", b"spec", "stack", b"stack"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FollowStackRequest: _TypeAlias = FollowStackRequest  # noqa: Y015
+
+@_typing.final
+class FollowStackResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOURCE_FIELD_NUMBER: _builtins.int
+    DEPLOYMENT_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def source(self) -> _git_pb2.GitSource: ...
+    @_builtins.property
+    def deployment(self) -> Global___DeployStackResponse:
+        """set if this call deployed a commit"""
+
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        source: _git_pb2.GitSource | None = ...,
+        deployment: Global___DeployStackResponse | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["deployment", b"deployment", "source", b"source"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deployment", b"deployment", "source", b"source", "warnings", b"warnings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FollowStackResponse: _TypeAlias = FollowStackResponse  # noqa: Y015
+
+@_typing.final
 class DeployStackRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2791,10 +2889,13 @@ class StackSummary(_message.Message):
     TASKS_RUNNING_FIELD_NUMBER: _builtins.int
     TASKS_WANTED_FIELD_NUMBER: _builtins.int
     SERVICES_STOPPED_FIELD_NUMBER: _builtins.int
+    GIT_STATE_FIELD_NUMBER: _builtins.int
     services: _builtins.int
     tasks_running: _builtins.int
     tasks_wanted: _builtins.int
     services_stopped: _builtins.int
+    git_state: _builtins.str
+    """if it follows a repository: "follows Git", "differs from Git", ..."""
     @_builtins.property
     def stack(self) -> _objects_pb2.Stack: ...
     def __init__(
@@ -2805,10 +2906,11 @@ class StackSummary(_message.Message):
         tasks_running: _builtins.int = ...,
         tasks_wanted: _builtins.int = ...,
         services_stopped: _builtins.int = ...,
+        git_state: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["services", b"services", "services_stopped", b"services_stopped", "stack", b"stack", "tasks_running", b"tasks_running", "tasks_wanted", b"tasks_wanted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["git_state", b"git_state", "services", b"services", "services_stopped", b"services_stopped", "stack", b"stack", "tasks_running", b"tasks_running", "tasks_wanted", b"tasks_wanted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,6 +8,7 @@ from swarmpy.pb import backups_pb2 as swarmpy_dot_pb_dot_backups__pb2
 from swarmpy.pb import control_pb2 as swarmpy_dot_pb_dot_control__pb2
 from swarmpy.pb import dashboard_pb2 as swarmpy_dot_pb_dot_dashboard__pb2
 from swarmpy.pb import dispatcher_pb2 as swarmpy_dot_pb_dot_dispatcher__pb2
+from swarmpy.pb import git_pb2 as swarmpy_dot_pb_dot_git__pb2
 from swarmpy.pb import images_pb2 as swarmpy_dot_pb_dot_images__pb2
 from swarmpy.pb import metric_history_pb2 as swarmpy_dot_pb_dot_metric__history__pb2
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
@@ -494,6 +495,16 @@ class ControlStub:
                 '/swarmpy.v1.Control/RemoveRepository',
                 request_serializer=swarmpy_dot_pb_dot_backups__pb2.RemoveRepositoryRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_backups__pb2.RemoveRepositoryResponse.FromString,
+                _registered_method=True)
+        self.FollowStack = channel.unary_unary(
+                '/swarmpy.v1.Control/FollowStack',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.FollowStackRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.FollowStackResponse.FromString,
+                _registered_method=True)
+        self.ListGitSources = channel.unary_unary(
+                '/swarmpy.v1.Control/ListGitSources',
+                request_serializer=swarmpy_dot_pb_dot_git__pb2.ListGitSourcesRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_git__pb2.ListGitSourcesResponse.FromString,
                 _registered_method=True)
         self.AddReceiver = channel.unary_unary(
                 '/swarmpy.v1.Control/AddReceiver',
@@ -1294,6 +1305,19 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FollowStack(self, request, context):
+        """Lets a stack follow a Git repository, or controls that. It does not wait for a rollout.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListGitSources(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def AddReceiver(self, request, context):
         """Stores a receiver of notifications. Nothing is sent to check it.
         """
@@ -2055,6 +2079,16 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.RemoveRepository,
                     request_deserializer=swarmpy_dot_pb_dot_backups__pb2.RemoveRepositoryRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_backups__pb2.RemoveRepositoryResponse.SerializeToString,
+            ),
+            'FollowStack': grpc.unary_unary_rpc_method_handler(
+                    servicer.FollowStack,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.FollowStackRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.FollowStackResponse.SerializeToString,
+            ),
+            'ListGitSources': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListGitSources,
+                    request_deserializer=swarmpy_dot_pb_dot_git__pb2.ListGitSourcesRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_git__pb2.ListGitSourcesResponse.SerializeToString,
             ),
             'AddReceiver': grpc.unary_unary_rpc_method_handler(
                     servicer.AddReceiver,
@@ -4695,6 +4729,60 @@ class Control:
             '/swarmpy.v1.Control/RemoveRepository',
             swarmpy_dot_pb_dot_backups__pb2.RemoveRepositoryRequest.SerializeToString,
             swarmpy_dot_pb_dot_backups__pb2.RemoveRepositoryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FollowStack(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/FollowStack',
+            swarmpy_dot_pb_dot_control__pb2.FollowStackRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.FollowStackResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListGitSources(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/ListGitSources',
+            swarmpy_dot_pb_dot_git__pb2.ListGitSourcesRequest.SerializeToString,
+            swarmpy_dot_pb_dot_git__pb2.ListGitSourcesResponse.FromString,
             options,
             channel_credentials,
             insecure,

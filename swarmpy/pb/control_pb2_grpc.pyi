@@ -12,6 +12,7 @@ from swarmpy.pb import backups_pb2 as _backups_pb2
 from swarmpy.pb import control_pb2 as _control_pb2
 from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
+from swarmpy.pb import git_pb2 as _git_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
 from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
@@ -163,6 +164,9 @@ class ControlStub:
     """Runs `restic check`, and stores its outcome in the repository's row."""
     RemoveRepository: _grpc.UnaryUnaryMultiCallable[_backups_pb2.RemoveRepositoryRequest, _backups_pb2.RemoveRepositoryResponse]
     """Forgets a repository. Its data stays where it is."""
+    FollowStack: _grpc.UnaryUnaryMultiCallable[_control_pb2.FollowStackRequest, _control_pb2.FollowStackResponse]
+    """Lets a stack follow a Git repository, or controls that. It does not wait for a rollout."""
+    ListGitSources: _grpc.UnaryUnaryMultiCallable[_git_pb2.ListGitSourcesRequest, _git_pb2.ListGitSourcesResponse]
     AddReceiver: _grpc.UnaryUnaryMultiCallable[_notifications_pb2.AddReceiverRequest, _notifications_pb2.AddReceiverResponse]
     """Stores a receiver of notifications. Nothing is sent to check it."""
     ListReceivers: _grpc.UnaryUnaryMultiCallable[_notifications_pb2.ListReceiversRequest, _notifications_pb2.ListReceiversResponse]
@@ -362,6 +366,9 @@ class ControlAsyncStub(ControlStub):
     """Runs `restic check`, and stores its outcome in the repository's row."""
     RemoveRepository: _aio.UnaryUnaryMultiCallable[_backups_pb2.RemoveRepositoryRequest, _backups_pb2.RemoveRepositoryResponse]  # type: ignore[assignment]
     """Forgets a repository. Its data stays where it is."""
+    FollowStack: _aio.UnaryUnaryMultiCallable[_control_pb2.FollowStackRequest, _control_pb2.FollowStackResponse]  # type: ignore[assignment]
+    """Lets a stack follow a Git repository, or controls that. It does not wait for a rollout."""
+    ListGitSources: _aio.UnaryUnaryMultiCallable[_git_pb2.ListGitSourcesRequest, _git_pb2.ListGitSourcesResponse]  # type: ignore[assignment]
     AddReceiver: _aio.UnaryUnaryMultiCallable[_notifications_pb2.AddReceiverRequest, _notifications_pb2.AddReceiverResponse]  # type: ignore[assignment]
     """Stores a receiver of notifications. Nothing is sent to check it."""
     ListReceivers: _aio.UnaryUnaryMultiCallable[_notifications_pb2.ListReceiversRequest, _notifications_pb2.ListReceiversResponse]  # type: ignore[assignment]
@@ -1092,6 +1099,21 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.RemoveRepositoryResponse, _abc.Awaitable[_backups_pb2.RemoveRepositoryResponse]]:
         """Forgets a repository. Its data stays where it is."""
+
+    @_abc_1.abstractmethod
+    def FollowStack(
+        self,
+        request: _control_pb2.FollowStackRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_control_pb2.FollowStackResponse, _abc.Awaitable[_control_pb2.FollowStackResponse]]:
+        """Lets a stack follow a Git repository, or controls that. It does not wait for a rollout."""
+
+    @_abc_1.abstractmethod
+    def ListGitSources(
+        self,
+        request: _git_pb2.ListGitSourcesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_git_pb2.ListGitSourcesResponse, _abc.Awaitable[_git_pb2.ListGitSourcesResponse]]: ...
 
     @_abc_1.abstractmethod
     def AddReceiver(

@@ -23,24 +23,25 @@ _sym_db = _symbol_database.Default()
 
 
 from swarmpy.pb import backups_pb2 as swarmpy_dot_pb_dot_backups__pb2
+from swarmpy.pb import git_pb2 as swarmpy_dot_pb_dot_git__pb2
 from swarmpy.pb import images_pb2 as swarmpy_dot_pb_dot_images__pb2
 from swarmpy.pb import notifications_pb2 as swarmpy_dot_pb_dot_notifications__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarmpy/pb/transaction.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/backups.proto\x1a\x17swarmpy/pb/images.proto\x1a\x1eswarmpy/pb/notifications.proto\x1a\x18swarmpy/pb/objects.proto\"8\n\nRowVersion\x12\r\n\x05table\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\x04\"\xe5\x08\n\x07\x43hanges\x12$\n\x07\x63luster\x18\x01 \x03(\x0b\x32\x13.swarmpy.v1.Cluster\x12\x1e\n\x04node\x18\x02 \x03(\x0b\x32\x10.swarmpy.v1.Node\x12$\n\x07service\x18\x03 \x03(\x0b\x32\x13.swarmpy.v1.Service\x12\x1e\n\x04task\x18\x04 \x03(\x0b\x32\x10.swarmpy.v1.Task\x12$\n\x07network\x18\x05 \x03(\x0b\x32\x13.swarmpy.v1.Network\x12\"\n\x06\x63onfig\x18\x06 \x03(\x0b\x32\x12.swarmpy.v1.Config\x12\"\n\x06secret\x18\x07 \x03(\x0b\x32\x12.swarmpy.v1.Secret\x12 \n\x05stack\x18\x08 \x03(\x0b\x32\x11.swarmpy.v1.Stack\x12)\n\njoin_token\x18\t \x03(\x0b\x32\x15.swarmpy.v1.JoinToken\x12 \n\x05\x65vent\x18\n \x03(\x0b\x32\x11.swarmpy.v1.Event\x12%\n\x08\x63ron_job\x18\x0b \x03(\x0b\x32\x13.swarmpy.v1.CronJob\x12&\n\x08revision\x18\x0c \x03(\x0b\x32\x14.swarmpy.v1.Revision\x12\"\n\x06volume\x18\r \x03(\x0b\x32\x12.swarmpy.v1.Volume\x12;\n\x13registry_credential\x18\x0e \x03(\x0b\x32\x1e.swarmpy.v1.RegistryCredential\x12/\n\rload_balancer\x18\x10 \x03(\x0b\x32\x18.swarmpy.v1.LoadBalancer\x12 \n\x05route\x18\x11 \x03(\x0b\x32\x11.swarmpy.v1.Route\x12\x31\n\x0enetwork_policy\x18\x12 \x03(\x0b\x32\x19.swarmpy.v1.NetworkPolicy\x12\x31\n\x0estack_revision\x18\x13 \x03(\x0b\x32\x19.swarmpy.v1.StackRevision\x12,\n\x0b\x63\x65rtificate\x18\x14 \x03(\x0b\x32\x17.swarmpy.v1.Certificate\x12$\n\x07\x61\x63\x63ount\x18\x15 \x03(\x0b\x32\x13.swarmpy.v1.Account\x12\x1e\n\x04role\x18\x16 \x03(\x0b\x32\x10.swarmpy.v1.Role\x12-\n\x0crole_binding\x18\x17 \x03(\x0b\x32\x17.swarmpy.v1.RoleBinding\x12\x37\n\x11kubernetes_object\x18\x18 \x03(\x0b\x32\x1c.swarmpy.v1.KubernetesObject\x12-\n\x0cpushed_image\x18n \x03(\x0b\x32\x17.swarmpy.v1.PushedImage\x12+\n\nrepository\x18\x9a\x03 \x03(\x0b\x32\x16.swarmpy.v1.Repository\x12\'\n\x08receiver\x18\xce\x04 \x03(\x0b\x32\x14.swarmpy.v1.Receiver\x12\'\n\x07removed\x18\x0f \x03(\x0b\x32\x16.swarmpy.v1.RowVersion\"\x7f\n\x0bTransaction\x12\n\n\x02id\x18\x01 \x01(\t\x12\x16\n\x0eproposed_at_ms\x18\x02 \x01(\x03\x12$\n\x07\x63hanges\x18\x03 \x01(\x0b\x32\x13.swarmpy.v1.Changes\x12&\n\x06\x63hecks\x18\x04 \x03(\x0b\x32\x16.swarmpy.v1.RowVersion\"a\n\rStoreSnapshot\x12\r\n\x05index\x18\x01 \x01(\x04\x12!\n\x04rows\x18\x02 \x01(\x0b\x32\x13.swarmpy.v1.Changes\x12\x1e\n\x16recent_transaction_ids\x18\x03 \x03(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cswarmpy/pb/transaction.proto\x12\nswarmpy.v1\x1a\x18swarmpy/pb/backups.proto\x1a\x14swarmpy/pb/git.proto\x1a\x17swarmpy/pb/images.proto\x1a\x1eswarmpy/pb/notifications.proto\x1a\x18swarmpy/pb/objects.proto\"8\n\nRowVersion\x12\r\n\x05table\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\x04\"\x91\t\n\x07\x43hanges\x12$\n\x07\x63luster\x18\x01 \x03(\x0b\x32\x13.swarmpy.v1.Cluster\x12\x1e\n\x04node\x18\x02 \x03(\x0b\x32\x10.swarmpy.v1.Node\x12$\n\x07service\x18\x03 \x03(\x0b\x32\x13.swarmpy.v1.Service\x12\x1e\n\x04task\x18\x04 \x03(\x0b\x32\x10.swarmpy.v1.Task\x12$\n\x07network\x18\x05 \x03(\x0b\x32\x13.swarmpy.v1.Network\x12\"\n\x06\x63onfig\x18\x06 \x03(\x0b\x32\x12.swarmpy.v1.Config\x12\"\n\x06secret\x18\x07 \x03(\x0b\x32\x12.swarmpy.v1.Secret\x12 \n\x05stack\x18\x08 \x03(\x0b\x32\x11.swarmpy.v1.Stack\x12)\n\njoin_token\x18\t \x03(\x0b\x32\x15.swarmpy.v1.JoinToken\x12 \n\x05\x65vent\x18\n \x03(\x0b\x32\x11.swarmpy.v1.Event\x12%\n\x08\x63ron_job\x18\x0b \x03(\x0b\x32\x13.swarmpy.v1.CronJob\x12&\n\x08revision\x18\x0c \x03(\x0b\x32\x14.swarmpy.v1.Revision\x12\"\n\x06volume\x18\r \x03(\x0b\x32\x12.swarmpy.v1.Volume\x12;\n\x13registry_credential\x18\x0e \x03(\x0b\x32\x1e.swarmpy.v1.RegistryCredential\x12/\n\rload_balancer\x18\x10 \x03(\x0b\x32\x18.swarmpy.v1.LoadBalancer\x12 \n\x05route\x18\x11 \x03(\x0b\x32\x11.swarmpy.v1.Route\x12\x31\n\x0enetwork_policy\x18\x12 \x03(\x0b\x32\x19.swarmpy.v1.NetworkPolicy\x12\x31\n\x0estack_revision\x18\x13 \x03(\x0b\x32\x19.swarmpy.v1.StackRevision\x12,\n\x0b\x63\x65rtificate\x18\x14 \x03(\x0b\x32\x17.swarmpy.v1.Certificate\x12$\n\x07\x61\x63\x63ount\x18\x15 \x03(\x0b\x32\x13.swarmpy.v1.Account\x12\x1e\n\x04role\x18\x16 \x03(\x0b\x32\x10.swarmpy.v1.Role\x12-\n\x0crole_binding\x18\x17 \x03(\x0b\x32\x17.swarmpy.v1.RoleBinding\x12\x37\n\x11kubernetes_object\x18\x18 \x03(\x0b\x32\x1c.swarmpy.v1.KubernetesObject\x12-\n\x0cpushed_image\x18n \x03(\x0b\x32\x17.swarmpy.v1.PushedImage\x12+\n\nrepository\x18\x9a\x03 \x03(\x0b\x32\x16.swarmpy.v1.Repository\x12\'\n\x08receiver\x18\xce\x04 \x03(\x0b\x32\x14.swarmpy.v1.Receiver\x12*\n\ngit_source\x18\xcc\x08 \x03(\x0b\x32\x15.swarmpy.v1.GitSource\x12\'\n\x07removed\x18\x0f \x03(\x0b\x32\x16.swarmpy.v1.RowVersion\"\x7f\n\x0bTransaction\x12\n\n\x02id\x18\x01 \x01(\t\x12\x16\n\x0eproposed_at_ms\x18\x02 \x01(\x03\x12$\n\x07\x63hanges\x18\x03 \x01(\x0b\x32\x13.swarmpy.v1.Changes\x12&\n\x06\x63hecks\x18\x04 \x03(\x0b\x32\x16.swarmpy.v1.RowVersion\"a\n\rStoreSnapshot\x12\r\n\x05index\x18\x01 \x01(\x04\x12!\n\x04rows\x18\x02 \x01(\x0b\x32\x13.swarmpy.v1.Changes\x12\x1e\n\x16recent_transaction_ids\x18\x03 \x03(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.transaction_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_ROWVERSION']._serialized_start=153
-  _globals['_ROWVERSION']._serialized_end=209
-  _globals['_CHANGES']._serialized_start=212
-  _globals['_CHANGES']._serialized_end=1337
-  _globals['_TRANSACTION']._serialized_start=1339
-  _globals['_TRANSACTION']._serialized_end=1466
-  _globals['_STORESNAPSHOT']._serialized_start=1468
-  _globals['_STORESNAPSHOT']._serialized_end=1565
+  _globals['_ROWVERSION']._serialized_start=175
+  _globals['_ROWVERSION']._serialized_end=231
+  _globals['_CHANGES']._serialized_start=234
+  _globals['_CHANGES']._serialized_end=1403
+  _globals['_TRANSACTION']._serialized_start=1405
+  _globals['_TRANSACTION']._serialized_end=1532
+  _globals['_STORESNAPSHOT']._serialized_start=1534
+  _globals['_STORESNAPSHOT']._serialized_end=1631
 # @@protoc_insertion_point(module_scope)

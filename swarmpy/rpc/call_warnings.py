@@ -26,6 +26,12 @@ TEXT_MAX_BYTES = 600
 _HANDLER: ContextVar[Callable[[str], None] | None] = ContextVar("warning_handler", default=None)
 
 
+class Risk(str):
+    """A warning about data. It holds a commit back, because nobody reads a commit's warnings."""
+
+    __slots__ = ()
+
+
 def warn(text: str) -> None:
     """Report a warning. Without a handler it is logged to the standard logger "swarmpy"."""
     handler = _HANDLER.get() or logging.getLogger("swarmpy").warning

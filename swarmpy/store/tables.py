@@ -25,6 +25,7 @@ from swarmpy.core.model.volumes import (
 )
 from swarmpy.core.routes.reports.status import match_keys
 from swarmpy.pb.backups_pb2 import Repository
+from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.notifications_pb2 import Receiver
 from swarmpy.pb.objects_pb2 import (
@@ -83,6 +84,7 @@ Row: TypeAlias = (
     | PushedImage
     | Repository
     | Receiver
+    | GitSource
 )
 
 ValuesOf: TypeAlias = Callable[[Any], Collection[str]]
@@ -305,6 +307,7 @@ SCHEMAS: tuple[Schema, ...] = (
     ),
     Schema("repositories", "repository", Repository, {"name": lambda row: (row.name,)}),
     Schema("receivers", "receiver", Receiver, {"name": lambda row: (row.name,)}),
+    Schema("git_sources", "git_source", GitSource, {"name": lambda row: (row.name,)}),
     Schema("join_tokens", "join_token", JoinToken, {}),
     Schema("events", "event", Event, {"object_id": lambda event: (event.object_id,)}),
 )

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from swarmpy.errors import NotFound
 from swarmpy.pb import objects_pb2 as pb
 from swarmpy.pb.backups_pb2 import Repository
+from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.notifications_pb2 import Receiver
 from swarmpy.pb.transaction_pb2 import RowVersion
@@ -163,6 +164,7 @@ class Transaction:
     registry_credentials: TableWriter[pb.RegistryCredential]
     repositories: TableWriter[Repository]
     receivers: TableWriter[Receiver]
+    git_sources: TableWriter[GitSource]
     kubernetes_objects: TableWriter[pb.KubernetesObject]
     join_tokens: TableWriter[pb.JoinToken]
     events: TableWriter[pb.Event]

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from swarmpy.pb.backups_pb2 import Repository
+from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.notifications_pb2 import Receiver
 from swarmpy.pb.objects_pb2 import (
@@ -67,6 +68,7 @@ class View:
         self.registry_credentials = Table[RegistryCredential](BY_NAME["registry_credentials"])
         self.repositories = Table[Repository](BY_NAME["repositories"])
         self.receivers = Table[Receiver](BY_NAME["receivers"])
+        self.git_sources = Table[GitSource](BY_NAME["git_sources"])
         self.kubernetes_objects = Table[KubernetesObject](BY_NAME["kubernetes_objects"])
         self.join_tokens = Table[JoinToken](BY_NAME["join_tokens"])
         self.events = Table[Event](BY_NAME["events"])

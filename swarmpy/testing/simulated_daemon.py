@@ -14,6 +14,7 @@ from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.reserved_ports import TRANSFER_PORT, TRANSFERS
 from swarmpy.core.network.routing import Listener
 from swarmpy.errors import SwarmPyError
+from swarmpy.gitops.deployer import GitDeployer
 from swarmpy.ids import IdSource
 from swarmpy.kubernetes.lazy import LazyBackend
 from swarmpy.manager.manager import Manager
@@ -189,6 +190,7 @@ class Daemon:
             backup_engine=lambda: host.backup_engine,
             sender=host.sender,
             executor=_run_inline,
+            git_backend=lambda: GitDeployer(self._world.git, _run_inline),
         )
         self.store, self.raft, self.manager = store, raft, manager
         server = await transport.serve(f"{host.name}:{API_PORT}", manager.register)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass, field
 
+from swarmpy.testing._fake_git import FakeGit
 from swarmpy.testing.fake_sender import Inbox
 from swarmpy.testing.invariants import Invariants
 from swarmpy.testing.memory_network import MemoryNetwork
@@ -27,6 +28,8 @@ class World:
     """Backup repositories by location, which every host can reach."""
     inboxes: dict[str, Inbox] = field(default_factory=dict)
     """The destinations of notifications by URL, which every host can reach."""
+    git: FakeGit = field(default_factory=FakeGit)
+    """The Git repositories, which every host can reach."""
     lease_ports: dict[str, MemoryLeasePort] = field(default_factory=dict)
     """By host name."""
 

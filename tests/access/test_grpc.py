@@ -108,7 +108,7 @@ EXPECTED = {
         ListTasks MeasureTasks ListCronJobs ListConfigs ListSecrets ListNetworks ListVolumes
         ListLoadBalancers ListRoutes ListEvents ListPushedImages ListUsers""",
     ),
-    **rows("view", "GetStack ListStackRevisions", lambda ns: {"stack": ns}),
+    **rows("view", "GetStack ListStackRevisions ListGitSources", lambda ns: {"stack": ns}),
     **rows("view", "GetService ListRevisions GetMetricHistory", named("service", "web")),
     **rows("view", "Explain Logs", named("target", "web")),
     **rows("view", "GetTask", lambda ns: {"task": f"{ns}-task"}),
@@ -119,6 +119,7 @@ EXPECTED = {
     **rows("view", "GetLoadBalancer", named("load_balancer", "lb")),
     **rows("view", "GetRoute", lambda ns: {"route": compose(ns).routes[0].name}),
     **rows("edit", "DeployStack", lambda ns: {"spec": compose(ns)}),
+    **rows("edit", "FollowStack", lambda ns: {"stack": ns, "spec": {"url": "git://a.example/x"}}),
     **rows("edit", "SetStopped", lambda ns: {"stack": ns, "stopped": True}),
     **rows("edit", "RemoveStack", lambda ns: {"stack": ns, "volumes": True}),
     **rows(

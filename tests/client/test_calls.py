@@ -20,6 +20,7 @@ from swarmpy.errors import (
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DESCRIPTOR, ApplyObjectsRequest, ObjectName
+from swarmpy.pb.git_pb2 import GitSecrets, GitSourceSpec
 from swarmpy.pb.objects_pb2 import CANARY_STATE_PROMOTED, PodMetadata
 from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_PINNED,
@@ -303,6 +304,21 @@ async def test_load_balancers(client: Client) -> None:
     assert (await client.load_balancer("front")).load_balancer.spec.selector == {"app": "web"}
     await client.remove_load_balancer("front")
     assert await client.load_balancers() == []
+
+
+@calls("FollowStack ListGitSources")
+async def test_git_sources(client: Client, swarm: ServedSwarm) -> None:
+    url = "https://git.example/shop.git"
+    commit = swarm.simulation.world.git.push(
+        url, "Add web", {"compose.yaml": "services: {web: {image: web}}"}
+    )
+    response = await client.follow_stack("shop", GitSourceSpec(url=url), GitSecrets(token="t0ken"))
+    assert [row.spec.name for row in response.deployment.services] == ["shop_web"]
+    [source] = await client.git_sources()
+    assert [one.id for one in source.commits] == [commit]
+    assert "t0ken" not in f"{response}{source}"
+    await client.follow_stack("shop", action="stop")
+    assert await client.git_sources("shop") == []
 
 
 @calls("AddReceiver ListReceivers TestReceiver RemoveReceiver")

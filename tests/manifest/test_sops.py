@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import shutil
+import socket
 import subprocess
+from contextvars import copy_context
 from pathlib import Path
 
 import pytest
@@ -14,8 +16,10 @@ from swarmpy.cli.flags.files import read_content
 from swarmpy.cli.flags.parse import variables
 from swarmpy.cli.kubectl.manifests import ManifestFlags, load_manifests
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.checkout import CHECKOUT, Checkout
 from swarmpy.manifest.export.stack import export_stack_file
 from swarmpy.manifest.load import load_stack, load_stack_text
+from swarmpy.manifest.sops import plaintext
 
 VALUE = "ENC[AES256_GCM,data:6Q==,iv:G1IAJTrfcff+1lg=,tag:dGrVmC9hkOVY/Iv4Q8QHXA==,type:str]"
 ENCRYPTED = {
@@ -142,6 +146,44 @@ def test_the_real_program_decrypts_every_format(name, content, monkeypatch):
     assert load(USES["secret"]).secrets[0].data == content
     if not name.endswith((".ini", ".key")):
         assert load(USES["env_file"]).services[0].task.containers[0].environment == {"A": "b"}
+
+
+@pytest.mark.long
+@pytest.mark.skipif(
+    not (shutil.which("sops") and shutil.which("age-keygen")), reason="needs sops and age"
+)
+def test_a_checkout_is_decrypted_only_with_its_own_key_and_without_a_network(monkeypatch):
+    subprocess.run(["age-keygen", "-o", "key"], check=True, capture_output=True)
+    recipient = subprocess.check_output(["age-keygen", "-y", "key"], text=True).strip()
+    Path("a.yaml").write_text("A: b\n")
+    document = yaml.safe_load(
+        subprocess.check_output(["sops", "--encrypt", "--age", recipient, "a.yaml"])
+    )
+    monkeypatch.setenv("SOPS_AGE_KEY_FILE", str(Path("key").absolute()))
+
+    def decrypt(key):
+        context = copy_context()
+        context.run(CHECKOUT.set, Checkout(Path.cwd(), Path("/none"), sops_key=key))
+        return context.run(plaintext, yaml.safe_dump(document).encode(), "a.yaml")
+
+    with socket.create_server(("127.0.0.1", 0)) as vault:
+        address = f"http://127.0.0.1:{vault.getsockname()[1]}"
+        now = document["sops"]["lastmodified"]
+        document["sops"]["hc_vault"] = [
+            {
+                "vault_address": address,
+                "engine_path": "a",
+                "key_name": "a",
+                "enc": "a",
+                "created_at": now,
+            }
+        ]
+        with pytest.raises(InvalidManifest, match="cannot be decrypted"):
+            decrypt("")
+        vault.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            vault.accept()
+    assert decrypt(Path("key").read_text()) == b"A: b\n"
 
 
 def test_an_encrypted_kubernetes_secret_is_refused():

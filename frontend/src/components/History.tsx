@@ -94,3 +94,37 @@ function Entry({ revision }: { revision: Revision }) {
     </li>
   );
 }
+
+interface Commit {
+  id: string;
+  subject: string;
+  at_ms: number;
+  outcome: Status;
+}
+
+/** The latest commits of the repository that a stack follows. */
+export function Commits({ id }: { id: string }) {
+  return (
+    <Card flush>
+      <Loaded view={useView<{ summary: string; commits: Commit[] }>("stack_commits", { id })}>
+        {({ summary, commits }) => (
+          <ol class="list history">
+            <li>{summary}</li>
+            {commits.map((commit) => (
+              <li key={`${commit.id}-${commit.at_ms}`}>
+                <div class="row">
+                  <h2>{commit.id}</h2>
+                  <StatusBadge status={commit.outcome} />
+                </div>
+                <div class="muted small">
+                  {commit.subject} · <Time ms={commit.at_ms} />
+                </div>
+                {commit.outcome[2] && <p>{commit.outcome[2]}</p>}
+              </li>
+            ))}
+          </ol>
+        )}
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,7 +1,7 @@
 import { Pencil, Plus } from "lucide";
 import { Actions, type Offer } from "../components/Actions";
 import { Card, Facts, Icon, ObjectPage, Page, Time } from "../components/basics";
-import { History } from "../components/History";
+import { Commits, History } from "../components/History";
 import { Replicas, type Status, StatusBadge } from "../components/status";
 import { type Column, PagedTable } from "../components/Table";
 import { Tabs } from "../components/Tabs";
@@ -30,6 +30,7 @@ interface StackDetail extends StackRow {
   can_read_logs: boolean;
   offers: Offer[];
   has_history: boolean;
+  follows_git: boolean;
 }
 
 const OBJECT_LABELS = {
@@ -141,6 +142,11 @@ function Stack({ id }: { id: string }) {
                 id: "logs",
                 label: "Logs",
                 render: () => <StackLogs id={stack.id} />,
+              },
+              stack.follows_git && {
+                id: "commits",
+                label: "Commits",
+                render: () => <Commits id={stack.id} />,
               },
               stack.has_history && {
                 id: "history",

@@ -20,6 +20,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import (
     AllowEmptySecretsOption,
+    Format,
     ListFlags,
     ShowValuesOption,
     WaitFlags,
@@ -68,7 +69,10 @@ if TYPE_CHECKING:
     from swarmpy.core.stack.builds import Builder
     from swarmpy.manifest.load import LoadedStack
 
-app = group_app("Manage stacks.\n\nIn a project's directory, STACK can be left out, except for rm.")
+app = group_app(
+    "Manage stacks.\n\nIn a project's directory, STACK can be left out, except for rm and follow.",
+    more="swarmpy.cli.commands.stack_follow",
+)
 
 
 CHANGES_EXIT_CODE = 2
@@ -296,7 +300,11 @@ _COLUMNS: Columns[StackSummary] = {
     "SERVICES": lambda row: str(row.services),
     "RUNNING": lambda row: f"{row.tasks_running}/{row.tasks_wanted}",
     "AGE": lambda row: time.age(row.stack.created_at_ms),
-    "STATE": lambda row: "removing" if row.stack.removing else _stopped(row),
+    "STATE": lambda row: (
+        "removing"
+        if row.stack.removing
+        else ", ".join(filter(None, (_stopped(row), row.git_state)))
+    ),
 }
 
 
@@ -525,10 +533,17 @@ def history(
 ) -> None:
     """List the revisions of a stack and their outcomes, oldest first."""
     with SyncClient.connect() as client:
-        revisions = client.stack_revisions(stack_or_project(stack))
+        revisions = client.stack_revisions(name := stack_or_project(stack))
+        is_table = flags.output is Format.TABLE and not (flags.quiet or flags.filter)
+        sources = client.git_sources(name) if is_table else []
     if not show_values:
         mask_revisions(revisions)
     render.listing(revisions, _REVISION_COLUMNS, lambda row: str(row.number), flags)
+    for source in sources:
+        from swarmpy.cli.commands.stack_follow import show_source  # noqa: PLC0415
+
+        render.echo("")
+        show_source(source, truncate=not flags.no_trunc)
 
 
 @app.command("export")

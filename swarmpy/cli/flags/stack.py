@@ -13,11 +13,11 @@ import typer
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.errors import InvalidInput, SwarmPyError
+from swarmpy.manifest import DEFAULT_FILES
 
 if TYPE_CHECKING:
     from swarmpy.manifest.load import LoadedStack
 
-DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml")
 _BUILD_KEY = re.compile(rb"""^[^#\n]*?\bbuild["']?\s*:""", re.MULTILINE)
 PEEK_BYTES = 1 << 20
 

@@ -228,6 +228,12 @@ NATIVE_SUB_PATHS: Final = _register_for_tasks(
     "mount a sub-path of a volume outside a Kubernetes pod",
     lambda spec: not spec.HasField("pod") and has_sub_paths(spec),
 )
+GIT_SOURCES: Final = _register(
+    "git-sources",
+    "follow a Git repository",
+    tables=("git_sources",),
+    fields=("FollowStackRequest.stack", "BindSource.repository_path"),
+)
 NOTIFICATIONS: Final = _register("notifications", "add a receiver", tables=("receivers",))
 ONE_OFF_TASKS: Final = _register(
     "one-off-tasks", "run a one-off task", fields=("Service.one_off", "Task.one_off")

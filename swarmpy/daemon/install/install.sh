@@ -330,6 +330,8 @@ install_system_packages() {
         have nft || install_packages --no-install-recommends nftables ||
             warn "nftables is not installed, so a slower userspace proxy may forward published ports"
         have restic || install_restic
+        have git || { is_available git && install_packages --no-install-recommends git; } ||
+            warn "git is not installed; only stacks that follow a repository need it"
         have btrfs || { is_available btrfs-progs && install_packages --no-install-recommends btrfs-progs; } ||
             warn "btrfs-progs is not installed; only standby copies of volumes need it"
     fi

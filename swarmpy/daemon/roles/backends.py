@@ -27,6 +27,7 @@ from swarmpy.security.node_identity import NodeIdentity
 if TYPE_CHECKING:
     from swarmpy.ingress.http_router import HttpRouter
     from swarmpy.interfaces.fence import Fence
+    from swarmpy.manager.git.interface import GitBackend
     from swarmpy.runtime.docker.runtime import DockerRuntime
     from swarmpy.runtime.process.runtime import ProcessRuntime
 
@@ -174,3 +175,18 @@ def fence_error(settings: Settings) -> str:
     if settings.docker_host and not settings.docker_host.startswith("unix://"):
         return f"its Docker Engine is not on a local socket ({settings.docker_host})"
     return support.fence_error()
+
+
+def git_backend_factory(settings: Settings) -> Callable[[], GitBackend]:
+    """Return a function that imports and creates the backend when a stack first needs it."""
+
+    @cache
+    def backend() -> GitBackend:
+        import asyncio  # noqa: PLC0415
+
+        from swarmpy.gitops.deployer import GitDeployer  # noqa: PLC0415
+        from swarmpy.gitops.git import GitProgram  # noqa: PLC0415
+
+        return GitDeployer(GitProgram(settings.state_dir / "git"), asyncio.to_thread)
+
+    return backend

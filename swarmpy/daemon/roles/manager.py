@@ -24,7 +24,7 @@ from swarmpy.daemon.keys.self_signing import sign_from_log
 from swarmpy.daemon.known_managers import KnownManagers, host_of
 from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.api_ports import ApiPorts
-from swarmpy.daemon.roles.backends import backup_engine_factory
+from swarmpy.daemon.roles.backends import backup_engine_factory, git_backend_factory
 from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreProxy
 from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent, advertise_manager
@@ -140,6 +140,7 @@ class ManagerRole:
             audit=self._audit,
             kubernetes=LazyBackend(),
             backup_engine=backup_engine_factory(settings, clock),
+            git_backend=git_backend_factory(settings),
         )
         self._port.register(
             JOIN_PROTOCOL, on_streams(self._manager.join_server.handle), needs_certificate=False

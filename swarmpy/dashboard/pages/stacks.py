@@ -7,9 +7,10 @@ from collections import defaultdict
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
 from swarmpy.core.model.service import is_job
+from swarmpy.core.stack.git_source import followed_ref, short_id, state_name
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
-from swarmpy.dashboard.status import Status, outcome_status, replicas_of, worst_of
+from swarmpy.dashboard.status import Status, Tone, outcome_status, replicas_of, worst_of
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, paged, permitted
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -21,6 +22,10 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import StackSpec
 
 TABLES = ("stacks", "services", "tasks", "nodes")
+COMMIT_TONES: dict[str, Tone] = {
+    "succeeded": "ok", "failed": "bad", "rejected": "bad", "held": "warn", "waiting": "info",
+    "in progress": "info",
+}  # fmt: skip
 OBJECT_TABLES = {
     "cronjobs": "cron_jobs",
     "routes": "routes",
@@ -92,6 +97,7 @@ async def stack(ctx: ViewContext) -> Json:
     deletes_namespace = await ctx.may_read(
         AccessQuestion(verb="delete", resource="namespaces", name=found.name)
     )
+    may_read_history = await ctx.may_read(*read_history)
     has_nothing_to_remove = found.removing or (is_unused and not deletes_namespace)
     offers = [] if has_nothing_to_remove else [_removal(found, with_namespace=deletes_namespace)]
     return {
@@ -101,7 +107,8 @@ async def stack(ctx: ViewContext) -> Json:
         "can_create": may_deploy and is_unused,
         "can_read_logs": await ctx.permissions.allows(read_logs),
         "offers": await permitted(ctx, found.name, offers),
-        "has_history": is_compose and await ctx.may_read(*read_history),
+        "has_history": is_compose and may_read_history,
+        "follows_git": may_read_history and bool(await ctx.client.git_sources(found.name)),
     }
 
 
@@ -177,6 +184,33 @@ async def history(ctx: ViewContext) -> Json:
     return {"revisions": models[::-1]}
 
 
+async def commits(ctx: ViewContext) -> Json:
+    """Describe the repository that a stack follows, and list its commits, newest first."""
+    name = ctx.state.stack(ctx.params.text("id")).name
+    for source in await ctx.client.git_sources(name):
+        notes = (
+            source.paused and "Polling is paused.",
+            source.drift and f"The stack differs from Git: {source.drift}.",
+            source.error and f"The last poll failed: {source.error}.",
+        )
+        rows = [
+            {
+                "id": short_id(one),
+                "subject": one.subject,
+                "at_ms": one.seen_at_ms,
+                "outcome": Status(
+                    state_name(one),
+                    COMMIT_TONES.get(state_name(one), "neutral"),
+                    "; ".join(one.risks) or one.message,
+                ),
+            }
+            for one in reversed(source.commits)
+        ]
+        summary = f"Follows {followed_ref(source.spec)} of {source.spec.url}."
+        return {"summary": " ".join(filter(None, (summary, *notes))), "commits": rows}
+    return {"summary": "The stack follows no repository.", "commits": []}
+
+
 async def roll_back(client: Client, params: Params) -> Json:
     name, revision = params.reference("name"), params.number("revision")
     if not revision:
@@ -198,6 +232,7 @@ async def remove(client: Client, params: Params) -> Json:
 VIEWS = {
     "stacks": View(stacks, TABLES, STATUS_REFRESH_S),
     "stack": View(stack, (*TABLES, *OBJECT_TABLES.values()), STATUS_REFRESH_S),
+    "stack_commits": View(commits, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1),
     "stack_history": View(history, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1),
 }
 ACTIONS = {"roll_back_stack": roll_back, "remove_stack": remove}

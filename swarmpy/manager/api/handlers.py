@@ -31,6 +31,7 @@ from swarmpy.manager.api.workloads.services import Services
 from swarmpy.manager.api.workloads.stop import Stops
 from swarmpy.manager.api.workloads.tasks import Explain, Tasks, Usage
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.git.lazy import GitSources
 from swarmpy.manager.images.api import PushedImages
 from swarmpy.manager.kubernetes.handler import KubernetesObjects
 from swarmpy.manager.kubernetes.pod_metadata import TaskMetadata
@@ -66,6 +67,7 @@ def control_handlers(
         Metrics(ctx, leader_state),
         Users(ctx),
         Receivers(ctx),
+        GitSources(ctx, lambda: leader_state().git),
         Dashboard(ctx),
         SingleSignOn(ctx),
         VolumeMoves(ctx),

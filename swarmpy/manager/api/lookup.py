@@ -16,6 +16,7 @@ from swarmpy.core.stack.objects import KINDS
 from swarmpy.errors import Ambiguous, Conflict, InUse, NotFound
 from swarmpy.manager.auth.admission import CALLER, NAME_LABEL
 from swarmpy.manager.auth.namespaces import Namespaces
+from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
@@ -93,6 +94,7 @@ def prune_stack(tx: Transaction, stack_id: str) -> None:
     ):
         with tx.stacks.edit(stack_id) as edited:
             edited.removing = True
+        stop_following(tx, stack)
 
 
 def reject_if_file_used(view: View, kind: str, versions: Iterable[Config | Secret]) -> None:

@@ -39,6 +39,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import CronJob, KubernetesAuthor, Service, Stack
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
+from swarmpy.rpc.call_metadata import Impersonation
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -66,6 +67,8 @@ class AccountCall:
     """
     author: KubernetesAuthor
     """The user whose permissions these are."""
+    account_id: str = ""
+    impersonated: Impersonation | None = None
 
 
 CALLER: ContextVar[AccountCall | None] = ContextVar("caller", default=None)

@@ -54,7 +54,8 @@ async def authorize_call(
 
     rights = authorize(view)
     groups = subject.impersonated.groups if subject.impersonated else ()
-    CALLER.set(AccountCall(parsed, authorize, KubernetesAuthor(user=rights.user, groups=groups)))
+    author = KubernetesAuthor(user=rights.user, groups=groups)
+    CALLER.set(AccountCall(parsed, authorize, author, subject.account_id, subject.impersonated))
     ACTOR.set(subject.actor(view))
 
     if method.streams_response:

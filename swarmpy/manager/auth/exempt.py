@@ -37,6 +37,11 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "addresses",
         "RemoveUserRequest": "name namespace",
     },
+    "Checked in gitops/; each commit is admitted like a direct write of this account.": {
+        "FollowStackRequest": "stack action spec secrets approve",
+        "GitSourceSpec": "url branch tag paths profiles interval_s",
+        "GitSecrets": "token username ssh_key host_keys variables sops_key files",
+    },
     "Copied into the service of a one-off task, which is admitted like a direct write.": {
         "RunTaskRequest": "argv tty stdin environment user working_dir entrypoint",
     },
@@ -130,7 +135,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     },
     "Becomes a secret or a host path in the stack, which is admitted like a direct write.": {
         "DeployStackRequest": "bind_sources",
-        "BindSource": "path name create content error compose_file",
+        "BindSource": "path name create content error compose_file repository_path",
         "FileTree": "entries",
         "FileTreeEntry": "path directory mode uid gid data",
     },

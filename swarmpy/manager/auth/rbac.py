@@ -572,6 +572,10 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "DeleteObjects": _for_delete,
     "DeployStack": _for_deploy,
     "RemoveStack": _for_remove_stack,
+    "FollowStack": lambda view, request: _for_deploy(
+        view, DeployStackRequest(spec=StackSpec(name=request.stack))
+    ),
+    "ListGitSources": _in_stack(*STACK_HISTORY_RESOURCES),  # the handler omits the others
     "GetStack": _in_stack("deployments", "pods"),
     "ListStackRevisions": _in_stack(*STACK_HISTORY_RESOURCES),
     # Without a filter these need nothing, because visibility.py omits what is not readable.

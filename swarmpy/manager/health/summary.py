@@ -123,6 +123,7 @@ class _Summary:
         self.add_volumes(services)
         self.add_repositories()
         self.add_receivers()
+        self.add_git_sources()
         self.add_waiting_workloads()
         self.add_traffic()
         self.add_dashboard()
@@ -293,6 +294,17 @@ class _Summary:
                 )
                 problem = Problem(SEVERITY_WARNING, "ReceiverFailing", error, remedy)
                 self._add([problem], "receiver", row.id, row.name)
+
+    def add_git_sources(self) -> None:
+        """A failed commit is named in the problems of its services, if they have any."""
+        for stored in self._view.git_sources:
+            if not self._allows(
+                [AccessQuestion(verb="list", resource="deployments", namespace=stored.name)]
+            ):
+                continue
+            from swarmpy.manager.git.status import add_problems  # noqa: PLC0415  rarely needed
+
+            add_problems(self._view, stored, self._snapshot.now_ms, self.problems)
 
     def add_waiting_workloads(self) -> None:
         """Add the Kubernetes workloads that have not taken effect, and so may have no service."""

@@ -41,7 +41,7 @@ from swarmpy.manager.storage.users import (
 )
 from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import warn
+from swarmpy.rpc.call_warnings import Risk, warn
 from swarmpy.store.view import View
 
 
@@ -231,7 +231,7 @@ def check_update(view: View, old: Service, new: Service) -> None:
     if (rules := list(all_constraints(new.spec.task))) != list(all_constraints(old.spec.task)):
         for row in filter(None, map(find, sorted(mounted_volumes(new.spec.task)))):
             if text := notes.constrained_standby(row, rules, nodes.values()):
-                warn(text)
+                warn(Risk(text))
     anonymous = [row for row in rows if row.HasField("anonymous")]
     for text in data_warnings(DataChange({name: old}, {name: new}, find, find, anonymous, nodes)):
-        warn(text)
+        warn(Risk(text))

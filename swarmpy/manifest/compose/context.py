@@ -9,12 +9,13 @@ from pathlib import Path
 
 from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.compose.project_files import WrittenBind
 from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.text_file import system_path
+from swarmpy.manifest.text_file import from_system, system_path
 from swarmpy.manifest.traefik.routers import DeployedLabels
 from swarmpy.manifest.tree import MappingNode, SourcePosition
 
@@ -92,8 +93,21 @@ class Context:
         """
         if self.is_text_only:
             raise InvalidManifest(f"{place} {NO_FILES}", remedy=NO_FILES_REMEDY)
-        if text.startswith("~"):
+        if text.startswith("~") and CHECKOUT.get():
+            path = Path("/", system_path(text))  # outside the checkout, so it is refused
+        elif text.startswith("~"):
             path = Path.home() / system_path(text[1:].lstrip("/"))
         else:
             path = self.scopes[place.file].directory.absolute() / system_path(text)
         return Path(os.path.normpath(path))
+
+    def mount_source(self, text: str, place: SourcePosition, key: str) -> str:
+        """Return the absolute path that a bind source stands for."""
+        path, checkout = self.path(text, place), CHECKOUT.get()
+        if checkout and not text.startswith("/"):
+            if refusal := checkout.refusal(path):
+                remedy = "use a path in the repository, an absolute path on the nodes, or a volume"
+                self.problems.add(place, key, f"source {text!r} {refusal}", remedy=remedy)
+            else:
+                path = checkout.nominal_root / checkout.relative(path)
+        return from_system(str(path))

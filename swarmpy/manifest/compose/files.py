@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.limits import CONTENT_MAX_BYTES
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
@@ -197,6 +198,9 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
         try:
             if key == "environment":
                 remedy = "export it, or set it in .env"
+                remedy = (
+                    "store it: swarmpy stack follow --env-file FILE" if CHECKOUT.get() else remedy
+                )
                 raise InvalidManifest(f"variable {text} is not set", remedy=remedy)  # noqa: TRY301
             data = read_bytes(context.path(text, place), CONTENT_MAX_BYTES, text)
         except InvalidManifest as error:

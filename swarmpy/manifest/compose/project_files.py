@@ -14,6 +14,7 @@ from pathlib import Path
 
 from swarmpy.core.storage.binds.tree import DEPTH_MAX, ENTRIES_MAX, TREE_MAX_BYTES, has_content
 from swarmpy.core.validation.stack import STACK_MAX_BYTES
+from swarmpy.manifest.checkout import CHECKOUT, Checkout
 from swarmpy.manifest.problems import printable
 from swarmpy.manifest.text_file import STDIN, from_system, is_unicode, system_path
 from swarmpy.pb.binds_pb2 import BindSource, FileTree
@@ -39,13 +40,15 @@ class _CannotTravelError(Exception):
 def describe_sources(binds: Iterable[WrittenBind], compose_file: Path | None) -> list[BindSource]:
     """Return one description for each path. Without a Compose file, nothing is read."""
     sources: dict[str, BindSource] = {}
-    room_bytes = TOTAL_MAX_BYTES
+    room_bytes, checkout = TOTAL_MAX_BYTES, CHECKOUT.get()
     # If a path is also written as an absolute one, that is its meaning.
     for bind in sorted(binds, key=lambda bind: not bind.text.startswith("/")):
         if bind.path not in sources:
             source = sources[bind.path] = BindSource(path=bind.path)
-            if compose_file is not None:
+            if compose_file is not None and checkout is None:
                 _describe(source, bind.text, compose_file)
+            elif compose_file is not None and checkout and not bind.text.startswith("/"):
+                _describe_in_checkout(source, compose_file.parent, checkout)
             if source.content.ByteSize() > room_bytes:
                 source.ClearField("content")
                 source.error = f"exceeds the {TOTAL_MAX_BYTES >> 20} MiB for all project files"
@@ -56,6 +59,12 @@ def describe_sources(binds: Iterable[WrittenBind], compose_file: Path | None) ->
 
 def _is_file(path: str, compose_file: Path | None) -> bool:
     local = system_path(path)
+    if checkout := CHECKOUT.get():
+        if not local.is_relative_to(checkout.nominal_root):
+            return False
+        local = checkout.actual(local)
+        if checkout.refusal(local):
+            return False
     return compose_file is not None and os.path.exists(local) and not os.path.isdir(local)  # noqa: PTH110, PTH112
 
 
@@ -77,13 +86,27 @@ def _describe(source: BindSource, text: str, compose_file: Path) -> None:
         if is_absolute and not has_content(content):
             return
         source.content.CopyFrom(content)
-    relative = from_system(os.path.relpath(path, root))
-    if is_inside:
-        source.name = "." if relative == "." else f"./{relative}"
-    else:
-        source.name = os.path.normpath(text) if text.startswith("~") else relative
+    is_home = text.startswith("~") and not is_inside
+    source.name = os.path.normpath(text) if is_home else _relative_name(path, root)
     if compose_file != STDIN and is_unicode(name := from_system(str(file))):
         source.compose_file = name
+
+
+def _describe_in_checkout(source: BindSource, project: Path, checkout: Checkout) -> None:
+    """Everything in the repository can travel. No node has the project, so none is named."""
+    path = checkout.actual(system_path(source.path))
+    try:
+        source.content.CopyFrom(_read(path, checkout.root))
+    except _CannotTravelError as error:
+        source.error = printable(str(error))
+    source.name = _relative_name(path, project)
+    if not path.is_relative_to(project):
+        source.repository_path = from_system(str(checkout.relative(path)))
+
+
+def _relative_name(path: Path, root: Path) -> str:
+    relative = from_system(os.path.relpath(path, root))
+    return f"./{relative}" if relative != "." and path.is_relative_to(root) else relative
 
 
 def _read_outside(path: Path) -> FileTree:
@@ -109,6 +132,8 @@ def _read(path: Path, root: Path) -> FileTree:
         try:
             if not Path(os.path.realpath(entry)).is_relative_to(real_root):
                 raise _CannotTravelError(f"{subject}is a link that leaves the project")
+            if (checkout := CHECKOUT.get()) and (refusal := checkout.refusal(entry)):
+                raise _CannotTravelError(subject + refusal)
             status = entry.stat()
             children = _children(entry, name) if stat.S_ISDIR(status.st_mode) else None
             data = b"" if children is not None else _data(entry, status, subject)

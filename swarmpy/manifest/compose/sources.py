@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarmpy.errors import InvalidManifest
+from swarmpy.manifest.checkout import is_refused
 from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.limits import INPUT_MAX_BYTES, ExpansionBudget
@@ -123,8 +124,11 @@ class Sources:
 
 
 def is_file(path: Path) -> bool:
-    """Like `Path.is_file`, but False for every error, such as a name that is too long."""
-    return os.path.isfile(path)  # noqa: PTH113
+    """Like `Path.is_file`, but False for every error, such as a name that is too long.
+
+    A path that a checkout refuses counts as a file, so that reading it gives the reason.
+    """
+    return is_refused(path) or os.path.isfile(path)  # noqa: PTH113
 
 
 class _InvalidEnvFile(Mapping[str, str]):

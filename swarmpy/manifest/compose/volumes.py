@@ -13,6 +13,7 @@
 from __future__ import annotations
 
 from swarmpy.core.model.template_text import is_template
+from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.compose.volume_policies import read_policies
 from swarmpy.manifest.reader import EXTENSION, Reader
@@ -80,7 +81,10 @@ def _with_absolute_device(spec: VolumeSpec, volume: Reader, context: Context) ->
     device, place = spec.options.get("device", ""), volume.position_of("driver_opts")
     is_bind = volume.text("driver") == "local" and spec.options.get("o") == "bind"
     is_relative = is_bind and device and not device.startswith("/")
-    if is_relative and not context.refuses_files(place, volume.path_of("driver_opts")):
+    if is_relative and CHECKOUT.get():
+        what = f"device {device!r} is in the checkout, which no node has"
+        volume.error("driver_opts", what, remedy="use an absolute path, or a relative bind mount")
+    elif is_relative and not context.refuses_files(place, volume.path_of("driver_opts")):
         spec.options["device"] = from_system(str(context.path(device, place)))
     return spec
 

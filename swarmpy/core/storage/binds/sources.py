@@ -98,6 +98,8 @@ class Source:
     def stable_path(self) -> str:
         """Its path on a node that does not have the project; "" if it is outside the project."""
         name = self.project.name
+        if self.project.repository_path:
+            name = f"./.repository/{self.project.repository_path}"
         if name != "." and not name.startswith("./"):
             return ""
         return posixpath.normpath(f"{PROJECTS_DIRECTORY}/{self.stack}/{name}")
@@ -206,6 +208,8 @@ def _bind_mounts(spec: TaskSpec) -> Iterator[tuple[ContainerSpec, Mount]]:
 
 def _check(project: BindSource) -> None:
     name = project.name
-    if name.startswith("./") and not is_sub_path(name[2:]):
+    if not is_sub_path(project.repository_path) or (
+        name.startswith("./") and not is_sub_path(name[2:])
+    ):
         raise InvalidInput(f"bind source {name!r} is outside its project", remedy="normalize it")
     check_tree(project.content)

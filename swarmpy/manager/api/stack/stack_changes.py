@@ -34,6 +34,7 @@ from swarmpy.manager.api.workloads.service_changes import (
 from swarmpy.manager.api.workloads.stop import reject_if_stopped
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.route_status import validate_route_certificates
 from swarmpy.manager.queries.service_revisions import record_revision
@@ -45,7 +46,7 @@ from swarmpy.manager.queries.stack_state import (
 )
 from swarmpy.pb.objects_pb2 import Network, Service, Stack
 from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
-from swarmpy.rpc.call_warnings import warn
+from swarmpy.rpc.call_warnings import Risk, warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -114,7 +115,7 @@ class StackChanges:
         for volume_id, new in planned.update_volumes:
             old = self.tx.view.volumes.get(volume_id)
             if text := reduced_protection(old, new, self.expiring.get(new.name), self.ctx.now_ms):
-                warn(text)
+                warn(Risk(text))
         tasks_of = partial(self.tx.view.tasks.by, "service_id")
         stored = [
             row for one in spec.services for row in self.tx.view.services.by("name", one.name)
@@ -143,6 +144,7 @@ class StackChanges:
         with self.tx.stacks.edit(stack.id) as edited:
             edited.removing = True
         _mark_removing(self.tx, planned)
+        stop_following(self.tx, stack)
         if volumes:
             remove_stack_volumes(self.tx, stack.id, keep_standalone=False)
 
@@ -164,6 +166,7 @@ class StackChanges:
             tx.stack_revisions.delete(revision.id)
         with tx.stacks.edit(stack.id) as edited:
             edited.source = ""
+        stop_following(tx, stack)
         if volumes:
             remove_stack_volumes(tx, stack.id, keep_standalone=True)
 

@@ -40,8 +40,9 @@ from swarmpy.manager.api.stack.stack_warnings import (
 from swarmpy.manager.api.workloads.cron_jobs import pin_cron_jobs
 from swarmpy.manager.api.workloads.stop import keep_stopped, start_deployed
 from swarmpy.manager.brokers.storage import StorageBroker
-from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.context import COMMIT_GUARD, ManagerContext
 from swarmpy.manager.queries import stack_revisions
+from swarmpy.manager.queries.git_sources import git_state, manual_change_warnings
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_ownership import declared_objects, is_from_kubernetes, listed_in
@@ -72,7 +73,7 @@ from swarmpy.pb.control_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import DroppedObjects, Stack
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import warn
+from swarmpy.rpc.call_warnings import Risk, warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -123,7 +124,7 @@ class Stacks:
         """
         file, has_kept_content = request.spec, bool(request.keep_content)
         request = partial_deployment.narrowed(request) if request.services else request
-        survey = Survey()
+        survey, is_commit = Survey(), COMMIT_GUARD.get() is not None
         binds, check_index = (
             (None, request.check_index)
             if self._broker is None
@@ -157,8 +158,11 @@ class Stacks:
             listed = [
                 one.text for one in notes if one.is_news or (one.is_listed and request.dry_run)
             ]
-            about_data = [one.text for one in notes if one.is_warning and one.text not in listed]
-            for text in (*(() if binds is None else binds.warnings), *about_data, *warnings):
+            risks = [
+                *(() if binds is None else binds.warnings),
+                *(x.text for x in notes if x.is_warning and (is_commit or x.text not in listed)),
+            ]
+            for text in (*map(Risk, risks), *warnings):
                 warn(text)
             is_needed = request.dry_run or may_change_order(planned)
             forecasts = forecast_tasks(tx, planned, preview, self._ctx.now_ms) if is_needed else []
@@ -253,7 +257,7 @@ def _apply(
     request: DeployStackRequest,
 ) -> tuple[StackPlan, list[str]]:
     """Write a deployment's changes. Return them, and the warnings that are not about data."""
-    tx, view = changes.tx, changes.tx.view
+    tx, view, is_commit = changes.tx, changes.tx.view, COMMIT_GUARD.get() is not None
     revisions = stack_revisions.revisions_of(view, stack.id)
     previous = revisions[-1].spec if revisions else StackSpec()
     whole, pruning = spec, _take_ownership(tx, stack, spec, previous)
@@ -261,7 +265,8 @@ def _apply(
         spec, pruning = selected(whole, request.services), Pruning(lambda *_: False, ())
         partial_deployment.reject_pending_removals(view, stack.id, spec)
     warnings = [
-        *check_secrets(view, request, stack.id),
+        *map(Risk, check_secrets(view, request, stack.id)),
+        *(() if is_commit else manual_change_warnings(view, stack)),
         *encrypted_values(request),
         *shared_hosts(view, spec, stack.id),
         *undone_scales(spec, previous, view.services.by("stack_id", stack.id)),
@@ -281,7 +286,7 @@ def _apply(
     planned = pin_cron_jobs(tx, planned, digests)
     if request.services:
         planned = partial_deployment.with_stopped_dependencies(view, stack.id, spec, planned)
-    if request.revision:
+    if request.revision or is_commit:
         keep_stopped(tx, stack.id)
     else:
         start_deployed(tx, planned, stack.id, changes.ctx.now_ms)
@@ -332,6 +337,7 @@ def _summary(view: View, stack: Stack, lookup: ServiceLookup) -> StackSummary:
     counts = list(map(lookup.replicas_of, services))
     return StackSummary(
         stack=stack,
+        git_state=git_state(view, stack),
         services=len(services),
         services_stopped=sum(row.stopped for row in services),
         tasks_running=sum(replicas.ready for replicas in counts),

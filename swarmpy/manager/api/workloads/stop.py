@@ -172,7 +172,7 @@ def start_deployed(tx: Transaction, planned: StackPlan, stack_id: str, now_ms: i
 
 
 def keep_stopped(tx: Transaction, stack_id: str) -> None:
-    """Let a rollback start nothing. What it creates is stopped if the rest of the stack is."""
+    """Let a rollback or a commit start nothing. What it creates is stopped if all the rest is."""
     rows = workloads_in(tx.view, stack_id)
     if names := sorted(row.spec.name for row in rows if row.stopped):
         warn(f"{', '.join(names)} will stay stopped until: swarmpy stack start")

@@ -16,7 +16,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import warn
+from swarmpy.rpc.call_warnings import Risk, warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -81,6 +81,8 @@ async def warn_of_missing_room(view: View, broker: StorageBroker, stack: StackSp
         else:
             continue
         warn(
-            f"volume {name} needs a pool of {size_bytes >> 20} MiB, and {cause}; set a smaller "
-            "standby.pool_size, or free disk space"
+            Risk(
+                f"volume {name} needs a pool of {size_bytes >> 20} MiB, and {cause}; set a smaller "
+                "standby.pool_size, or free disk space"
+            )
         )

@@ -9,6 +9,7 @@ from swarmpy.core.container.template import is_foreign_template
 from swarmpy.core.model.template_text import escape_template
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.characters import describe_characters
+from swarmpy.manifest.checkout import CHECKOUT, is_refused
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.dotenv import layered, load_dotenv, read_raw
 from swarmpy.manifest.reader import Reader, as_text
@@ -35,6 +36,8 @@ def read_environment(service: Reader, context: Context) -> dict[str, str]:
         if value is None and context.is_text_only:  # the user's shell is not available
             remedy = f"set {name} under Variables, give it a value, or remove it"
             service.error("environment", f"variable {name} is not set", remedy=remedy)
+        elif value is None and CHECKOUT.get():
+            service.problems.warn_possible_cause(place, path, f"variable {name} is not set")
     defined = {name: value for name, value in declared.items() if value is not None}
     outer = layered(context.variables(service.position_of("env_file")), defined)
     from_files = _read_files(service, "env_file", outer, context)
@@ -101,7 +104,7 @@ def _read_file(
     else:
         name = as_text(item, path, context.problems) or ""
     file = context.path(name, item.place)
-    if not name or not (is_required or os.path.exists(file)):  # noqa: PTH110  # it never raises
+    if not name or not (is_required or is_refused(file) or os.path.exists(file)):  # noqa: PTH110  # it never raises
         return
     if file not in context.env_texts:
         context.env_texts[file] = read_env_text(file, name)

@@ -22,7 +22,6 @@ from swarmpy.manifest.compose.files import read_mode
 from swarmpy.manifest.compose.project_files import WrittenBind
 from swarmpy.manifest.problems import CANDIDATES_MAX, MESSAGE_MAX_CHARS, suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
-from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.tree import MappingNode, SourcePosition, Value
 from swarmpy.manifest.units import size_bytes
 from swarmpy.pb.specs_pb2 import (
@@ -261,7 +260,7 @@ def _resolve(
         if not mount.source:
             add(place, path, "a bind needs a source", "a path on the node")
         if not context.is_text_only:
-            mount.source = from_system(str(context.path(mount.source, place)))
+            mount.source = context.mount_source(mount.source, place, path)
         elif mount.source.startswith("/"):
             mount.source = posixpath.normpath(mount.source)
         else:

@@ -1,0 +1,329 @@
+"""`swarmpy stack follow`: lets a stack follow a Git repository, and shows its commits."""
+
+from __future__ import annotations
+
+import asyncio
+import posixpath
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any, Literal
+
+import typer
+
+from swarmpy import SyncClient
+from swarmpy.cli.flags.base import Format, FormatOption, WaitFlags, with_flags
+from swarmpy.cli.flags.parse import duration_s, read_input_file
+from swarmpy.cli.flags.stack import ProfilesOption
+from swarmpy.cli.lazy import group_app
+from swarmpy.cli.output import render, time
+from swarmpy.cli.output.changes import note_deferred
+from swarmpy.cli.output.progress import wait
+from swarmpy.cli.output.serialize import plain
+from swarmpy.cli.output.table import Columns
+from swarmpy.core.stack.git_source import (
+    INTERVAL_MAX_S,
+    INTERVAL_S,
+    approval,
+    followed_ref,
+    short_id,
+    state_name,
+    title,
+)
+from swarmpy.errors import InvalidInput, NotFound, StateConflict, TimedOut, Unhealthy
+from swarmpy.manifest.sops import read_env_text
+from swarmpy.pb.control_pb2 import FollowStackResponse
+from swarmpy.pb.git_pb2 import (
+    COMMIT_STATE_FAILED,
+    COMMIT_STATE_HELD,
+    COMMIT_STATE_IN_PROGRESS,
+    COMMIT_STATE_SUCCEEDED,
+    COMMIT_STATE_WAITING,
+    GitCommit,
+    GitSecrets,
+    GitSource,
+    GitSourceSpec,
+)
+
+app = group_app("")
+
+WAITING_POLL_S = 10.0
+OUTCOME_POLL_S = 0.5
+
+
+def _option(help_text: str, *names: str, metavar: str = "FILE") -> Any:
+    return typer.Option(*names, metavar=metavar, help=help_text)
+
+
+@dataclass(frozen=True, slots=True)
+class FollowFlags(WaitFlags):
+    branch: Annotated[
+        str | None, _option("Branch to follow. Default: the repository's.", metavar="NAME")
+    ] = None
+    tag: Annotated[
+        str | None,
+        _option(
+            "Follow the highest version among the tags that match, such as 'v1.*'.",
+            metavar="PATTERN",
+        ),
+    ] = None
+    paths: Annotated[
+        list[str] | None,
+        _option(
+            "Compose file in the repository; can be repeated. Or a directory of Kubernetes "
+            "manifests. Default: compose.yaml.",
+            "--path",
+            metavar="PATH",
+        ),
+    ] = None
+    profiles: ProfilesOption = None
+    every: Annotated[
+        float | None,
+        typer.Option(parser=duration_s, metavar="DURATION", help="Poll interval. Default: 1m."),
+    ] = None
+    token_file: Annotated[
+        str | None, _option("Read an HTTP token from this file, or - for stdin.")
+    ] = None
+    username: Annotated[
+        str | None, _option("User name for the token. Default: git.", metavar="NAME")
+    ] = None
+    ssh_key: Annotated[str | None, _option("Private deploy key, without a passphrase.")] = None
+    host_key: Annotated[
+        str | None, _option("The SSH server's keys, as ssh-keyscan prints them.")
+    ] = None
+    env_files: Annotated[
+        list[Path] | None,
+        _option(
+            "Store these variables with the stack, in place of the earlier ones. Can be repeated.",
+            "--env-file",
+        ),
+    ] = None
+    files: Annotated[
+        list[str] | None,
+        _option(
+            "Store a local file with the stack, and add it to each commit at PATH. "
+            "PATH= removes it. Can be repeated.",
+            "--file",
+            metavar="PATH[=FILE]",
+        ),
+    ] = None
+    sops_key: Annotated[str | None, _option("age key for the files that sops has encrypted.")] = (
+        None
+    )
+    now: Annotated[bool, typer.Option("--now", help="Poll now, and wait for the outcome.")] = False
+    approve: Annotated[
+        str,
+        _option(
+            "Deploy the newest commit although it is held or waits for an image, "
+            "or deploy it again.",
+            metavar="COMMIT",
+        ),
+    ] = ""
+    pause: Annotated[bool, typer.Option("--pause", help="Stop polling until --resume.")] = False
+    resume: Annotated[bool, typer.Option("--resume", help="Continue polling.")] = False
+    stop: Annotated[
+        bool,
+        typer.Option(
+            "--stop", help="Stop following, and delete what was stored for it. The stack stays."
+        ),
+    ] = False
+    output: FormatOption = Format.TABLE
+
+
+@app.command("follow")
+@with_flags
+def follow(
+    stack: Annotated[str, typer.Argument(metavar="STACK")],
+    url: Annotated[str | None, typer.Argument(metavar="[URL]")] = None,
+    *,
+    flags: FollowFlags,
+) -> None:
+    """Deploy each new commit of a Git repository.
+
+    With URL, it deploys the current commit and waits for the services to converge. Without URL, a
+    flag changes only its own setting. Without either, it shows the latest commits.
+    """
+    chosen = [
+        name for name in ("now", "approve", "pause", "resume", "stop") if getattr(flags, name)
+    ]
+    if len(chosen) > 1:
+        raise InvalidInput(f"--{chosen[0]} and --{chosen[1]} conflict", remedy="give only one")
+    secrets = _secrets(flags)
+    with SyncClient.connect() as client:
+        spec = _spec(client, stack, url, flags)
+        if not (chosen or spec or secrets):
+            source = _source(client, stack)
+            if flags.output is Format.TABLE:
+                show_source(source, truncate=False)
+            else:
+                render.inspect(source, flags.output)
+            return
+        action: Literal["check", "deploy", "pause", "resume", "stop"] = "deploy" if url else "check"
+        action = (
+            "pause"
+            if flags.pause
+            else "stop"
+            if flags.stop
+            else "resume"
+            if flags.resume
+            else action
+        )
+        response = client.follow_stack(stack, spec, secrets, action=action, approve=flags.approve)
+        render.echo(
+            f"{stack} follows nothing, and keeps running"
+            if flags.stop
+            else _heading(response.source)
+        )
+        if not (flags.pause or flags.stop) and (
+            chosen or not response.source.paused or response.HasField("deployment")
+        ):
+            _report(client, _until_ready(client, response, flags), flags)
+
+
+def _source(client: SyncClient, stack: str) -> GitSource:
+    for source in client.git_sources(stack):
+        return source
+    remedy = f"swarmpy stack follow {stack} URL"
+    raise NotFound(f"stack {stack!r} does not follow a repository", remedy=remedy)
+
+
+def _spec(
+    client: SyncClient, stack: str, url: str | None, flags: FollowFlags
+) -> GitSourceSpec | None:
+    """Return the spec that the arguments describe, or None if they change nothing in it."""
+    settings = (url, flags.branch, flags.tag, flags.paths, flags.profiles, flags.every)
+    if all(value is None for value in settings):
+        return None
+    spec = _source(client, stack).spec if url is None else GitSourceSpec(url=url)
+    if flags.branch is not None or flags.tag is not None:
+        spec.branch, spec.tag = flags.branch or "", flags.tag or ""
+    spec.paths[:] = flags.paths or list(spec.paths)
+    spec.profiles[:] = flags.profiles or list(spec.profiles)
+    if flags.every is not None:
+        spec.interval_s = max(1, round(min(flags.every, 1000 * INTERVAL_MAX_S)))
+    return spec
+
+
+def _secrets(flags: FollowFlags) -> GitSecrets | None:
+    secrets = GitSecrets(username=flags.username)
+    files = {
+        "token": flags.token_file,
+        "ssh_key": flags.ssh_key,
+        "host_keys": flags.host_key,
+        "sops_key": flags.sops_key,
+    }
+    for field, file in files.items():
+        if file is not None:
+            setattr(secrets, field, read_input_file(file).decode("utf-8-sig", "replace").strip())
+    if flags.env_files:
+        text = "\n".join(read_env_text(path).removeprefix("\ufeff") for path in flags.env_files)
+        try:
+            secrets.variables = text
+        except ValueError:
+            raise InvalidInput("an --env-file is not UTF-8", remedy="save it as UTF-8") from None
+    for item in flags.files or ():
+        path, has_file, file = item.partition("=")
+        data = read_input_file(file if has_file else path) if file or not has_file else b""
+        if not data and (file or not has_file):
+            raise InvalidInput(f"{file or path} is empty", remedy=f"to remove it: --file {path}=")
+        secrets.files[posixpath.normpath(path)] = data
+    return secrets if secrets.ListFields() else None
+
+
+def _until_ready(
+    client: SyncClient, response: FollowStackResponse, flags: FollowFlags
+) -> FollowStackResponse:
+    """Try a waiting commit again until it no longer waits, unless --detach is set."""
+    name, waited_s, awaited = response.source.name, 0.0, ""
+    while (commit := response.source.commits[-1]).state == COMMIT_STATE_WAITING:
+        if awaited != commit.message:
+            render.note(f"{title(commit)} is waiting: {commit.message}; {commit.remedy}")
+        if flags.detach:
+            break
+        if waited_s >= flags.timeout:
+            raise TimedOut(
+                f"{title(commit)} is still waiting", remedy="it is deployed when it can be"
+            )
+        client.run(asyncio.sleep(delay_s := min(WAITING_POLL_S, flags.timeout - waited_s)))
+        awaited, waited_s, response = commit.message, waited_s + delay_s, client.follow_stack(name)
+    return response
+
+
+def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlags) -> None:
+    """Print what became of the newest commit, wait for its outcome, and raise if that is bad."""
+    commit = response.source.commits[-1]
+    for text in response.warnings:
+        render.warn(text)
+    if commit.state == COMMIT_STATE_HELD:
+        for line in commit.plan:
+            render.echo(line)
+        raise StateConflict(
+            f"{title(commit)} needs an approval: {'; '.join(commit.risks)}",
+            remedy=f"correct it, or deploy it as it is: {approval(response.source)}",
+        )
+    deployment = response.deployment
+    if response.HasField("deployment"):
+        render.echo(f"deploying {title(commit)}")
+        for change in deployment.changes:
+            render.echo(f"{change.action:9} {change.kind} {change.name}")
+        note_deferred(deployment.changes)
+        for note in (*deployment.volume_notes, *deployment.bind_notes):
+            render.note(note)
+    if not flags.detach:
+        if deployment.services:
+            wait(client, deployment, flags)
+        _await_outcome(client, response.source, flags.timeout)
+
+
+def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> None:
+    commit = source.commits[-1]
+    for _ in range(int(timeout_s / OUTCOME_POLL_S) + 1):
+        source = _source(client, source.name)
+        commit = next(
+            (x for x in source.commits if x.deployed_at_ms == commit.deployed_at_ms), commit
+        )
+        if commit.state != COMMIT_STATE_IN_PROGRESS:
+            break
+        client.run(asyncio.sleep(OUTCOME_POLL_S))
+    outcome = ": ".join(filter(None, (title(commit), state_name(commit), commit.message)))
+    if commit.state != COMMIT_STATE_SUCCEEDED:
+        errors = {COMMIT_STATE_FAILED: Unhealthy, COMMIT_STATE_IN_PROGRESS: TimedOut}
+        remedy = f"see swarmpy stack ps {source.name}; to deploy it again: {approval(source)}"
+        raise errors.get(commit.state, StateConflict)(outcome, remedy=remedy)
+    render.echo(outcome)
+    if source.drift:
+        render.warn(_drift(source))
+
+
+def _heading(source: GitSource) -> str:
+    spec = source.spec
+    when = "paused" if source.paused else f"every {spec.interval_s or INTERVAL_S} s"
+    what = f"{', '.join(spec.paths)} on " if spec.paths else ""
+    what += f"{followed_ref(spec)} of {spec.url}"
+    return f"{source.name} follows {what} as {source.owner.name} ({when})"
+
+
+def _drift(source: GitSource) -> str:
+    return f"{source.name} differs from Git: {source.drift}; to return to Git: {approval(source)}"
+
+
+_COLUMNS: Columns[GitCommit] = {
+    "COMMIT": short_id,
+    "SUBJECT": lambda row: row.subject,
+    "AGE": lambda row: time.age(row.seen_at_ms),
+    "REVISION": lambda row: str(row.revision or ""),
+    "OUTCOME": state_name,
+    "MESSAGE": lambda row: "; ".join(row.risks or row.message.splitlines()),
+}
+
+
+def show_source(source: GitSource, *, truncate: bool) -> None:
+    """Print what a stack follows, its latest commits, and what needs attention."""
+    render.echo(_heading(source))
+    render.show(source.commits, _COLUMNS, Format.TABLE, plain, truncate=truncate)
+    for commit in (one for one in source.commits if one.state == COMMIT_STATE_HELD):
+        for line in (*commit.plan, f"to deploy this plan: {approval(source)}"):
+            render.echo(line)
+    if source.drift:
+        render.echo(_drift(source))
+    if source.error:
+        render.warn(f"the last poll failed: {source.error}; {source.remedy}")

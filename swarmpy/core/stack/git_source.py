@@ -1,0 +1,163 @@
+"""Validates the settings of a stack that follows a Git repository, and names its commits."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from typing import Final, NamedTuple
+
+from swarmpy.errors import InvalidInput
+from swarmpy.pb.git_pb2 import CommitState, GitCommit, GitSecrets, GitSource, GitSourceSpec
+
+FORMAT: Final = 1
+INTERVAL_S: Final = 60
+INTERVAL_MIN_S: Final = 5
+INTERVAL_MAX_S: Final = 24 * 3600
+SETTINGS_MAX_BYTES: Final = 512 << 10
+CREDENTIALS: Final = ("token", "username", "ssh_key", "host_keys")
+"""The fields of GitSecrets that belong to the URL, and not to what is deployed."""
+
+_HOST = r"(?P<host>[A-Za-z0-9_][A-Za-z0-9_.-]*|\[[0-9A-Fa-f:.]+\])"
+_USER = r"(?:(?P<user>[A-Za-z0-9_][A-Za-z0-9_.+-]*)@)?"
+_PATH = r"[\w~/%.+=,][\w~/%.+=,@:-]*"
+_URL = re.compile(
+    rf"(?P<scheme>https?|ssh|git)://{_USER}{_HOST}(?::(?P<port>\d{{1,5}}))?(?P<path>/{_PATH})"
+)
+_SCP_URL = re.compile(rf"{_USER}{_HOST}:(?!//)(?P<path>{_PATH})")
+_PORTS: Final = {"http": 80, "https": 443, "ssh": 22, "git": 9418}
+_REF = re.compile(r"(?!-)[^\x00-\x20\x7f~^:\\]{1,200}")
+_HOST_KEY = re.compile(r"\b(?:ssh|ecdsa|sk)-[\w@.-]+ AAAA[A-Za-z0-9+/]+=*")
+
+
+class Remote(NamedTuple):
+    """The parts of a URL. A path on the managers has the scheme "file" and no host."""
+
+    scheme: str
+    host: str = ""
+    port: int = 0
+    path: str = ""
+
+
+def parse_url(url: str) -> Remote:
+    """Raises InvalidInput, which does not quote the URL: it may contain a password."""
+    if url.startswith(("/", "file:///")) and url.isprintable():
+        return Remote("file")
+    if re.match(r"(https?|git)://[^/]*@|ssh://[^/@]*:[^/@]*@", url):
+        raise InvalidInput(
+            "the URL contains a user or a password, which histories and logs would show",
+            remedy="remove it, and pass --token-file FILE, with --username if the server needs one",
+        )
+    match = _URL.fullmatch(url) or _SCP_URL.fullmatch(url)
+    if match is None or int(match.groupdict().get("port") or 0) > 65535:
+        raise InvalidInput(
+            "invalid repository URL",
+            remedy="write https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH",
+        )
+    scheme = match.groupdict().get("scheme", "ssh")
+    port = int(match.groupdict().get("port") or _PORTS[scheme])
+    return Remote(scheme, match["host"].strip("[]"), port, match["path"])
+
+
+def host_keys(secrets: GitSecrets) -> list[str]:
+    """Return each pinned key as "TYPE BASE64"."""
+    return _HOST_KEY.findall(secrets.host_keys)
+
+
+def validate(spec: GitSourceSpec, secrets: GitSecrets) -> None:
+    """Raise InvalidInput for the first invalid setting. No message quotes a secret."""
+    remote, identities = parse_url(spec.url), re.findall(r"(?m)^\s*([^#\s].*)", secrets.sops_key)
+    is_ssh, is_http = remote.scheme == "ssh", remote.scheme.startswith("http")
+    outside = [path for path in (*spec.paths, *secrets.files) if not _is_inside(path)]
+    checks = (
+        (
+            spec.ByteSize() + secrets.ByteSize() > SETTINGS_MAX_BYTES,
+            f"the variables, files and keys are larger than {SETTINGS_MAX_BYTES >> 10} KiB",
+            "create large ones with swarmpy secret create, and declare them as external",
+        ),
+        (spec.branch and spec.tag, "both a branch and a tag were given", "give only one"),
+        (
+            not _REF.fullmatch(spec.branch or spec.tag or "HEAD")
+            or re.search(r"[*?[]", spec.branch),
+            f"invalid branch or tag {spec.branch or spec.tag!r}",
+            "write --branch main, or a pattern such as --tag 'v1.*'",
+        ),
+        (
+            outside,
+            f"the path {''.join(outside[:1])!r} is not in the repository",
+            "write it from the repository's root, such as deploy/compose.yaml",
+        ),
+        (
+            not INTERVAL_MIN_S <= (spec.interval_s or INTERVAL_S) <= INTERVAL_MAX_S,
+            f"the interval is {spec.interval_s} s",
+            f"choose between {INTERVAL_MIN_S}s and {INTERVAL_MAX_S // 3600}h",
+        ),
+        (secrets.token and not is_http, "a token needs an HTTP URL", "use https://, or --ssh-key"),
+        (
+            (secrets.ssh_key or secrets.host_keys) and not is_ssh,
+            "a deploy key needs an SSH URL",
+            "use ssh://, or --token-file",
+        ),
+        (
+            not (secrets.token + secrets.username).isprintable(),
+            "the token or the username has more than one line",
+            "pass a file that contains only the token",
+        ),
+        (
+            is_ssh and "PRIVATE KEY-----" not in secrets.ssh_key,
+            "an SSH URL needs the private part of a deploy key",
+            "create one with ssh-keygen -N '' -f FILE, register FILE.pub, and pass --ssh-key FILE",
+        ),
+        (
+            is_ssh and not host_keys(secrets),
+            "an SSH URL needs the server's host key",
+            f"save the output of ssh-keyscan -p {remote.port} {remote.host}, compare it with the "
+            "published keys, and pass --host-key FILE",
+        ),
+        (
+            not all(line.startswith("AGE-SECRET-KEY-") for line in identities),
+            "the sops key is not an age key",
+            "pass the file that age-keygen wrote",
+        ),
+    )
+    for is_invalid, message, remedy in checks:
+        if is_invalid:
+            raise InvalidInput(message, remedy=remedy)
+
+
+def _is_inside(path: str) -> bool:
+    first = posixpath.normpath(path).partition("/")[0]
+    return bool(path) and path.isprintable() and first not in {"", "..", "~"}
+
+
+def followed_ref(spec: GitSourceSpec) -> str:
+    """Return "branch main", "tags v1.*" or "the default branch"."""
+    if spec.tag:
+        return f"tags {spec.tag}"
+    return f"branch {spec.branch}" if spec.branch else "the default branch"
+
+
+def short_id(commit: GitCommit) -> str:
+    return commit.id[:7]
+
+
+def title(commit: GitCommit) -> str:
+    """Return "commit 1a2b3c4 (Fix the cart)"."""
+    return f"commit {short_id(commit)}" + (f" ({commit.subject})" if commit.subject else "")
+
+
+def is_named_in(commit: GitCommit, image: str) -> bool:
+    """Return whether an image is tagged with the commit's id or its Git tag."""
+    return short_id(commit) in image or commit.ref.removeprefix("refs/tags/") in image
+
+
+def state_name(commit: GitCommit) -> str:
+    return CommitState.Name(commit.state).removeprefix("COMMIT_STATE_").replace("_", " ").lower()
+
+
+def last_deployed(source: GitSource) -> GitCommit | None:
+    return next((commit for commit in reversed(source.commits) if commit.deployed_at_ms), None)
+
+
+def approval(source: GitSource) -> str:
+    """Return the command that deploys the newest commit as it is."""
+    return f"swarmpy stack follow {source.name} --approve {short_id(source.commits[-1])}"

@@ -1,0 +1,198 @@
+"""Loads the files of a commit, and deploys them with the SDK code that the CLI uses."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager
+from contextvars import copy_context
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, Protocol, TypeVar, cast
+
+from swarmpy.client.client import Client
+from swarmpy.client.connection import Connection
+from swarmpy.core.stack.git_source import short_id, title
+from swarmpy.errors import InvalidInput, InvalidManifest
+from swarmpy.gitops.manifests import load_manifests
+from swarmpy.kubernetes.update.resource import fetch_kinds
+from swarmpy.manager.context import Executor
+from swarmpy.manager.git.interface import ControlCalls, LoadedCommit
+from swarmpy.manifest import DEFAULT_FILES
+from swarmpy.manifest.checkout import CHECKOUT, Checkout
+from swarmpy.manifest.compose.sources import is_file
+from swarmpy.manifest.dotenv import load_dotenv
+from swarmpy.manifest.limits import ExpansionBudget
+from swarmpy.manifest.load import LoadedStack, load_stack
+from swarmpy.manifest.problems import REMEDY, Problems
+from swarmpy.manifest.text_file import name_of, system_path
+from swarmpy.manifest.traefik.routers import deployed_labels
+from swarmpy.pb.control_pb2 import DeployStackResponse
+from swarmpy.pb.git_pb2 import GitCommit, GitSource
+
+T = TypeVar("T")
+
+NOMINAL_DIRECTORY: Final = Path("/var/lib/swarmpy-git")
+
+
+class Repositories(Protocol):
+    """Reads Git repositories. Arguments and errors are those of GitBackend."""
+
+    async def head(self, source: GitSource, managers: Collection[str] | None, /) -> GitCommit: ...
+
+    def checkout(
+        self, source: GitSource, commit: GitCommit, managers: Collection[str] | None, /
+    ) -> AbstractAsyncContextManager[tuple[Path, list[str]]]:
+        """Yield a temporary directory with a commit's files, and the paths of its submodules."""
+
+
+class GitDeployer:
+    """Implements GitBackend."""
+
+    def __init__(self, repositories: Repositories, executor: Executor) -> None:
+        self._repositories = repositories
+        self._executor = executor
+
+    async def head(self, source: GitSource, managers: Collection[str] | None) -> GitCommit:
+        return await self._repositories.head(source, managers)
+
+    async def load(
+        self,
+        source: GitSource,
+        commit: GitCommit,
+        managers: Collection[str] | None,
+        calls: ControlCalls,
+    ) -> LoadedCommit:
+        client = Client(cast("Connection", _LocalConnection(calls)))
+        async with self._repositories.checkout(source, commit, managers) as (root, submodules):
+            checkout = Checkout(
+                root,
+                NOMINAL_DIRECTORY / source.name,
+                frozenset(root / path for path in submodules),
+                source.secrets.sops_key,
+            )
+            confined = partial(self._confined, checkout)
+            paths = await confined(partial(_prepare, source, checkout))
+            variables = await confined(partial(_variables, source, commit))
+            if not await confined(partial(is_file, paths[0])):
+                kinds = await fetch_kinds(client)
+                return await confined(
+                    partial(load_manifests, client, source, commit, paths[0], variables, kinds)
+                )
+            stacks = [row.stack for row in await client.stacks()]
+            labels = partial(deployed_labels, (await client.services()).services, stacks)
+            loaded = await confined(
+                partial(
+                    load_stack, paths, name=source.name, environment=variables,
+                    profiles=source.spec.profiles, elsewhere=labels,
+                )
+            )  # fmt: skip
+            ignored = await confined(lambda: list(_ignored_overrides(paths)))
+        return _ComposeCommit(client, loaded, title(commit), [*ignored, *loaded.important_warnings])
+
+    async def _confined(self, checkout: Checkout, work: Callable[[], T]) -> T:
+        context = copy_context()
+        context.run(CHECKOUT.set, checkout)
+        try:
+            return await self._executor(partial(context.run, work))
+        except InvalidInput as error:
+            error.message = error.message.replace(f"{checkout.root}/", "")
+            error.remedy = "" if error.remedy == REMEDY else error.remedy
+            raise
+
+
+def _prepare(source: GitSource, checkout: Checkout) -> list[Path]:
+    """Add the stored files. Return the Compose files, or else a directory of manifests."""
+    for name, data in sorted(source.secrets.files.items()):
+        path = checkout.root / system_path(name)
+        try:
+            if refusal := checkout.refusal(path):
+                raise InvalidInput(f"the stored file {name} {refusal}", remedy="remove that link")
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(data)
+            path.chmod(0o644)  # as Git would; the checkout's parent is private
+        except (FileExistsError, IsADirectoryError, NotADirectoryError) as error:
+            raise InvalidInput(f"cannot add the stored file {name}: {error.strerror}") from None
+    paths = [checkout.root / system_path(path) for path in source.spec.paths or ["."]]
+    found = list(filter(is_file, (paths[0] / name for name in DEFAULT_FILES)))
+    if len(paths) == 1 and not is_file(paths[0]) and paths[0].is_dir():
+        paths = found[:1] or (paths if source.spec.paths else [paths[0] / DEFAULT_FILES[0]])
+    if len(paths) > 1 or not paths[0].is_dir():
+        for path in (path for path in paths if not is_file(path)):
+            remedy = "pass --path with each Compose file, or with one directory of manifests"
+            raise InvalidManifest(f"{name_of(path)}: the commit has no such file", remedy=remedy)
+    return paths
+
+
+def _variables(source: GitSource, commit: GitCommit) -> dict[str, str]:
+    """Return the stored variables and those of the commit. None comes from this host."""
+    fixed = {
+        "GIT_COMMIT": commit.id,
+        "GIT_COMMIT_SHORT": short_id(commit),
+        "GIT_REF": re.sub("^refs/(heads|tags)/", "", commit.ref),
+        "PWD": ".",
+    }
+    values: dict[str, str] = {}
+    text, problems = source.secrets.variables, Problems(is_strict=True)
+    load_dotenv(text, "--env-file", values, fixed, problems=problems, budget=ExpansionBudget())
+    problems.raise_if_any()
+    return values | fixed
+
+
+def _ignored_overrides(paths: Sequence[Path]) -> Iterator[str]:
+    override = paths[0].with_suffix(f".override{paths[0].suffix}")
+    if len(paths) == 1 and is_file(override):
+        yield f"{name_of(override)} is not read, unlike in Compose; pass each file with --path"
+
+
+@dataclass(frozen=True, slots=True)
+class _ComposeCommit:
+    """Implements LoadedCommit. An image that the stack already runs keeps its digest."""
+
+    client: Client
+    loaded: LoadedStack
+    reason: str
+    warnings: Sequence[str]
+
+    @property
+    def risks(self) -> list[str]:
+        """Without their positions, so that moving a line does not make a risk a new one."""
+        unset = self.loaded.unset_variables - self.loaded.harmless
+        return sorted({re.sub(r"^.*?:\d+:\d+ ", "", text) for text in unset})
+
+    async def missing_images(self) -> list[str]:
+        found = await self.client.resolve_stack_images(self.loaded.spec, only_changed=True)
+        return [f"image {name}: {error}" for name, error in sorted(found.errors.items())]
+
+    async def deploy(self, *, dry_run: bool) -> DeployStackResponse:
+        return await self.client.deploy_loaded(
+            self.loaded,
+            dry_run=dry_run,
+            reason=self.reason,
+            resolve_image="changed",
+            allow_empty_secrets=True,  # the warning holds the commit
+            migration_timeout_s=0,
+        )
+
+
+class _LocalConnection:
+    """The part of `Connection` that deployments use, served in this process."""
+
+    def __init__(self, calls: ControlCalls) -> None:
+        self._calls = calls
+
+    async def read(self, pick: Callable[[Any], str], request: Any, **_options: Any) -> Any:
+        return await self._calls.call(pick(_MethodNames()), request)
+
+    write = read
+
+    def stream(self, pick: Callable[[Any], str], request: Any) -> AsyncGenerator[Any, None]:
+        return self._calls.first_response(pick(_MethodNames()), request)
+
+
+class _MethodNames:
+    """Takes the place of a gRPC stub."""
+
+    def __getattr__(self, name: str) -> str:
+        return name

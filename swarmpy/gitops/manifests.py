@@ -1,0 +1,119 @@
+"""Loads a commit's directory of Kubernetes manifests, and applies it as `swarmpy apply` does."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from swarmpy.client.client import Client
+from swarmpy.core.stack.git_source import is_named_in, title
+from swarmpy.errors import InvalidManifest
+from swarmpy.kubernetes.decode.load import MANIFEST_EXTENSIONS
+from swarmpy.kubernetes.encode.kind import ResourceType
+from swarmpy.kubernetes.update.batch import apply_documents
+from swarmpy.kubernetes.update.manifest import Document, read_manifests
+from swarmpy.kubernetes.update.prepare import WriteOptions
+from swarmpy.manifest.checkout import is_refused
+from swarmpy.manifest.limits import INPUT_MAX_BYTES
+from swarmpy.manifest.problems import Problems
+from swarmpy.manifest.sops import plaintext
+from swarmpy.manifest.text_file import decode_text, name_of, read_bytes
+from swarmpy.pb.control_pb2 import APPLY_MODE_ANY, DeployStackResponse
+from swarmpy.pb.git_pb2 import GitCommit, GitSource
+from swarmpy.rpc.call_warnings import warn
+
+
+def load_manifests(
+    client: Client,
+    source: GitSource,
+    commit: GitCommit,
+    directory: Path,
+    variables: Mapping[str, str],
+    kinds: Sequence[ResourceType],
+) -> KubernetesCommit:
+    """Raises InvalidManifest, also for an object of another namespace than the stack's."""
+    values = {name: value for name, value in variables.items() if name != "PWD"}
+    loaded = read_manifests(
+        _texts(directory), namespace=source.name, values=values, stored_kinds=lambda: kinds
+    )
+    problems = Problems()
+    for one in loaded.documents:
+        namespace = one.resource.name if one.kind.name == "Namespace" else one.resource.namespace
+        if namespace and namespace != source.name:
+            what = f"belongs to namespace {namespace}, but the stack is {source.name}"
+            problems.add(one.tree.place, one.name, what, remedy="follow each namespace separately")
+    problems.raise_if_any()
+    return KubernetesCommit(client, source.name, commit, loaded.documents, loaded.warnings)
+
+
+def _texts(directory: Path) -> Iterator[tuple[str, str]]:
+    """Yield the name and the decrypted text of each manifest below a directory, unless hidden."""
+    size_bytes = 0
+    for parent, directories, files in os.walk(directory):
+        directories[:] = sorted(name for name in directories if not name.startswith("."))
+        names = [name for name in sorted(files) if Path(name).suffix in MANIFEST_EXTENSIONS]
+        names += (name for name in directories if is_refused(Path(parent, name)))  # to report it
+        for path in (Path(parent, name) for name in names if not name.startswith(".")):
+            name = name_of(path)
+            data = plaintext(read_bytes(path), name)
+            if (size_bytes := size_bytes + len(data)) > INPUT_MAX_BYTES:
+                what = f"the manifests together are larger than {INPUT_MAX_BYTES >> 20} MiB"
+                raise InvalidManifest(f"{name}: {what}", remedy="split the stack")
+            yield name, decode_text(data, name, strict=True)
+
+
+@dataclass(frozen=True, slots=True)
+class KubernetesCommit:
+    """Implements LoadedCommit."""
+
+    client: Client
+    stack: str
+    commit: GitCommit
+    documents: Sequence[Document]
+    warnings: Sequence[str]
+
+    @property
+    def risks(self) -> list[str]:
+        secrets = (one for one in self.documents if one.kind.name == "Secret")
+        return [
+            f"key {key} of {one.name} is empty"
+            for one in secrets
+            for key, value in (one.object.get("data") or {}).items()
+            if not value
+        ]
+
+    async def missing_images(self) -> list[str]:
+        """Only images that are named after the commit count. Others are pulled until they exist."""
+        images = {image for one in self.documents for image in _images(one.object)}
+        wanted = [image for image in images if is_named_in(self.commit, image)]
+        found = await self.client.resolve_images(wanted, namespace=self.stack)
+        return [f"image {name}: {error}" for name, error in sorted(found.errors.items())]
+
+    async def deploy(self, *, dry_run: bool) -> DeployStackResponse:
+        options = WriteOptions(dry_run, reason=title(self.commit), lenient=True)
+        now_s = self.commit.seen_at_ms / 1000
+        applied = await apply_documents(self.client, self.documents, APPLY_MODE_ANY, options, now_s)
+        for text in applied.warnings:
+            warn(text)
+        if dry_run:
+            return DeployStackResponse(changes=applied.changes)
+        stack = await self.client.stack(self.stack) if applied.services else None
+        services = (
+            [row for row in stack.services if row.spec.name in applied.services] if stack else []
+        )
+        return DeployStackResponse(
+            stack=stack and stack.stack, changes=applied.changes, services=services
+        )
+
+
+def _images(value: Any) -> Iterator[str]:
+    """Yield the images of pod templates, unless only the pod's pull secret can look them up."""
+    if isinstance(value, dict) and not value.get("imagePullSecrets"):
+        for key in ("containers", "initContainers"):
+            items = value[key] if isinstance(value.get(key), list) else ()
+            yield from (str(x["image"]) for x in items if isinstance(x, dict) and x.get("image"))
+        for inner in value.values():
+            yield from _images(inner)

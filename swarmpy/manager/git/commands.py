@@ -1,0 +1,155 @@
+"""Handles FollowStack: sets up a source, changes its settings, and runs a user's commands."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+
+from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, parse_url, title, validate
+from swarmpy.core.validation.stack import validate_stack
+from swarmpy.errors import InvalidInput, NotFound, StateConflict
+from swarmpy.manager.api.lookup import caller_may
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.git.attempt import Attempt, SourceChanged, save
+from swarmpy.manager.git.owner import calling_user
+from swarmpy.manager.git.poller import Poller, is_newest
+from swarmpy.manager.git.status import for_response
+from swarmpy.pb.control_pb2 import (
+    FOLLOW_ACTION_CHECK,
+    FOLLOW_ACTION_DEPLOY,
+    FOLLOW_ACTION_PAUSE,
+    FOLLOW_ACTION_RESUME,
+    FOLLOW_ACTION_STOP,
+    FollowStackRequest,
+    FollowStackResponse,
+)
+from swarmpy.pb.git_pb2 import GitCommit, GitSource
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.transaction import Transaction
+
+
+async def follow_stack(
+    ctx: ManagerContext, poller: Poller, request: FollowStackRequest
+) -> FollowStackResponse:
+    """Raises as `Client.follow_stack`."""
+    validate_stack(StackSpec(name=request.stack))
+    has_settings = request.HasField("spec") or request.HasField("secrets")
+    response = FollowStackResponse()
+    if request.action in {FOLLOW_ACTION_PAUSE, FOLLOW_ACTION_STOP}:
+        if has_settings:
+            raise InvalidInput("settings were given with pause or stop", remedy="use two commands")
+        await ctx.write(lambda tx: _pause_or_stop(tx, request))
+    elif request.action in {FOLLOW_ACTION_CHECK, FOLLOW_ACTION_DEPLOY, FOLLOW_ACTION_RESUME}:
+        async with poller.turn(request.stack) as stored:
+            if not (stored.version or request.HasField("spec")):
+                raise _not_followed(request.stack)
+            source = _with_settings(ctx, stored, request) if has_settings else deepcopy(stored)
+            source.paused &= request.action != FOLLOW_ACTION_RESUME
+            source.generation += 1
+            try:
+                await _poll(ctx, poller, stored, source, request, response)
+            except SourceChanged as error:
+                raise StateConflict(error.message, remedy=error.remedy) from None
+    else:
+        raise InvalidInput(f"unknown action {request.action}", remedy="upgrade the managers")
+    if (stored := poller.stored(request.stack)).version:
+        response.source.CopyFrom(for_response(ctx.store.view, stored, ctx.now_ms))
+    return response
+
+
+def _not_followed(name: str) -> NotFound:
+    remedy = f"swarmpy stack follow {name} URL"
+    return NotFound(f"stack {name!r} does not follow a repository", remedy=remedy)
+
+
+def _pause_or_stop(tx: Transaction, request: FollowStackRequest) -> None:
+    if not (rows := tx.view.git_sources.by("name", request.stack)):
+        raise _not_followed(request.stack)
+    if request.action == FOLLOW_ACTION_STOP:
+        tx.git_sources.delete(rows[0].id)
+        return
+    with tx.git_sources.edit(rows[0].id) as edited:
+        edited.paused = True
+        edited.generation += 1
+
+
+def _with_settings(
+    ctx: ManagerContext, stored: GitSource, request: FollowStackRequest
+) -> GitSource:
+    """Return the source with the caller as its owner. Raises InvalidInput.
+
+    A member does not inherit another user's secrets, nor a new URL the old credentials.
+    """
+    source, owner = deepcopy(stored), calling_user()
+    if not stored.version:
+        source = GitSource(id=ctx.ids.new_id(), format=FORMAT, name=request.stack)
+    if request.HasField("spec"):
+        source.spec.CopyFrom(request.spec)
+    if (
+        owner != stored.owner
+        and stored.secrets.ByteSize()
+        and not caller_may(ctx.store.view, EVERYTHING)
+    ):
+        source.ClearField("secrets")
+        warn(f"the credentials, variables and files that {stored.owner.name} stored are removed")
+    for field in CREDENTIALS if source.spec.url != stored.spec.url else ():
+        source.secrets.ClearField(field)
+    source.secrets.MergeFrom(request.secrets)
+    for path in [path for path, data in source.secrets.files.items() if not data]:
+        del source.secrets.files[path]
+    source.owner.CopyFrom(owner)
+    validate(source.spec, source.secrets)
+    if request.secrets.token and parse_url(source.spec.url).scheme == "http":
+        warn("the token is sent without encryption; use an https:// URL")
+    if stored.version and owner != stored.owner:
+        warn(f"commits now have the permissions of {owner.name}, not of {stored.owner.name}")
+    return source
+
+
+def _inputs(source: GitSource) -> tuple[object, ...]:
+    """Return what a commit's deployment depends on, besides the commit."""
+    spec, secrets = source.spec, source.secrets
+    return [*spec.paths], [*spec.profiles], secrets.variables, dict(secrets.files)
+
+
+async def _poll(
+    ctx: ManagerContext,
+    poller: Poller,
+    stored: GitSource,
+    source: GitSource,
+    request: FollowStackRequest,
+    response: FollowStackResponse,
+) -> None:
+    """Poll once for a user, and store `source`, which is `stored` with the request's changes."""
+    head = await poller.head(source)
+    known = source.commits[-1] if is_newest(source, head) else GitCommit()
+    if request.approve and not (len(request.approve) >= 4 and known.id.startswith(request.approve)):
+        raise StateConflict(
+            f"cannot approve {request.approve!r}: the newest is {title(head)}",
+            remedy=f"see its plan first: swarmpy stack follow {source.name} --now",
+        )
+    is_forced = request.action == FOLLOW_ACTION_DEPLOY or _inputs(source) != _inputs(stored)
+    is_setting = request.HasField("spec") or request.HasField("secrets")
+    if not is_forced and (known.deployed_at_ms or (source.paused and is_setting)):
+        await ctx.write(lambda tx: save(ctx, tx, source))
+        return
+    # As with stack deploy, the user reads the warnings of a new stack, which has nothing to lose.
+    stacks = ctx.store.view.stacks.by("name", source.name)
+    is_new = not (
+        stored.version or any(ctx.store.view.services.by("stack_id", x.id) for x in stacks)
+    )
+    accepted = [*source.accepted_risks, *(known.risks if request.approve else ())]
+    attempt = Attempt(ctx, source, head)
+    needs_images = not (request.approve and known.waits_for_image)
+    await attempt.run(None if is_new else accepted, needs_images=needs_images)
+    response.warnings.extend(attempt.warnings)
+    if attempt.deployment is not None:
+        response.deployment.CopyFrom(attempt.deployment)
+        return
+    if attempt.rejection is None or not (is_setting or known.deployed_at_ms):
+        await attempt.record()
+    if error := attempt.rejection:
+        error.message = f"{title(head)} was not deployed: {error.message}"
+        error.args = (error.message,)
+        raise error

@@ -1,0 +1,59 @@
+"""What a manager needs to deploy from a repository. `swarmpy.gitops` implements it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Collection, Sequence
+from typing import Any, Protocol
+
+from swarmpy.errors import WrongState
+from swarmpy.pb.control_pb2 import DeployStackResponse
+from swarmpy.pb.git_pb2 import GitCommit, GitSource
+
+
+class ControlCalls(Protocol):
+    """The control API in this process, with the permissions of a source's owner."""
+
+    async def call(self, name: str, request: Any) -> Any: ...
+
+    def first_response(self, name: str, request: Any) -> AsyncGenerator[Any, None]:
+        """Yield only the first response of a streaming call."""
+
+
+class LoadedCommit(Protocol):
+    @property
+    def warnings(self) -> Sequence[str]: ...
+
+    @property
+    def risks(self) -> Sequence[str]:
+        """The warnings that hold the commit back."""
+
+    async def missing_images(self) -> Sequence[str]:
+        """Return a message for each new image that its registry does not have."""
+
+    async def deploy(self, *, dry_run: bool) -> DeployStackResponse:
+        """Deploy it in one write, without waiting. Raises as `Client.deploy`."""
+
+
+class GitBackend(Protocol):
+    """`managers` is None if the owner is a cluster administrator. Otherwise it has the managers'
+    addresses, and the repository must be neither on one of them nor local to this host.
+
+    Both methods raise WrongState if the repository cannot be read, and PermissionDenied if it may
+    not be.
+    """
+
+    async def head(self, source: GitSource, managers: Collection[str] | None) -> GitCommit:
+        """Return the id and the ref of the commit to deploy."""
+
+    async def load(
+        self,
+        source: GitSource,
+        commit: GitCommit,
+        managers: Collection[str] | None,
+        calls: ControlCalls,
+    ) -> LoadedCommit:
+        """Fetch and load a commit, and set its subject. Raises InvalidInput if it is invalid."""
+
+
+def no_git_backend() -> GitBackend:
+    raise WrongState("this manager was started without Git support")

@@ -1,0 +1,121 @@
+"""Polls each followed repository on the leader, and passes every new commit to an Attempt."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from copy import deepcopy
+from typing import Final
+from weakref import WeakValueDictionary
+
+import structlog
+
+from swarmpy.core.stack.git_source import INTERVAL_S, last_deployed
+from swarmpy.errors import NotLeader, OutcomeUnknown, SwarmPyError
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.git.attempt import Attempt, SourceChanged, deletion_of, save
+from swarmpy.manager.git.owner import OwnerCalls
+from swarmpy.manager.git.status import drift, stored_objects, with_outcomes
+from swarmpy.pb.control_pb2 import WriteKubernetesObjectsRequest
+from swarmpy.pb.git_pb2 import (
+    COMMIT_STATE_IN_PROGRESS,
+    COMMIT_STATE_SUCCEEDED,
+    COMMIT_STATE_WAITING,
+    GitCommit,
+    GitSource,
+)
+from swarmpy.rpc.call_warnings import handled_by
+
+log = structlog.get_logger()
+
+RETRY_S: Final = 60.0
+"""The longest interval after a failed poll, and while a commit waits."""
+OUTCOME_CHECK_S: Final = 5.0
+
+
+def is_newest(source: GitSource, head: GitCommit) -> bool:
+    return any((one.id, one.ref) == (head.id, head.ref) for one in source.commits[-1:])
+
+
+class Poller:
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    def stored(self, name: str) -> GitSource:
+        """Return a copy of a stack's source; an empty one if it has none."""
+        return deepcopy(next(iter(self._ctx.store.view.git_sources.by("name", name)), GitSource()))
+
+    @asynccontextmanager
+    async def turn(self, name: str) -> AsyncIterator[GitSource]:
+        """Yield `stored` once nothing else is polling or deploying this stack."""
+        async with self._locks.setdefault(name, asyncio.Lock()):
+            await self._ctx.read()
+            yield self.stored(name)
+
+    async def head(self, source: GitSource) -> GitCommit:
+        """Return the commit to deploy, and clear the copy's error. Raises as `GitBackend.head`."""
+        hosts = OwnerCalls(self._ctx, source).excluded_hosts()
+        head = await self._ctx.git_backend().head(source, hosts)
+        head.seen_at_ms = self._ctx.now_ms
+        source.error, source.remedy, source.failing_since_ms = "", "", 0
+        return head
+
+    async def run(self, name: str) -> None:
+        """Poll until cancelled. No error ends this, and each is recorded in the source."""
+        clock, due_s = self._ctx.clock, 0.0
+        while True:
+            is_due = clock.monotonic() >= due_s
+            with suppress(SwarmPyError), handled_by(lambda _text: None):  # a write has failed
+                async with self.turn(name) as source:
+                    if source.version:
+                        await self._step(source, polls=is_due and not source.paused)
+            source = self.stored(name)
+            states = {commit.state for commit in source.commits}
+            if is_due:
+                interval_s = source.spec.interval_s or INTERVAL_S
+                is_retry = source.error or COMMIT_STATE_WAITING in states
+                due_s = clock.monotonic() + (min(interval_s, RETRY_S) if is_retry else interval_s)
+            delay_s = max(0.0, due_s - clock.monotonic())
+            is_open = COMMIT_STATE_IN_PROGRESS in states
+            await clock.sleep(min(delay_s, OUTCOME_CHECK_S) if is_open else delay_s)
+
+    async def _step(self, stored: GitSource, *, polls: bool) -> None:
+        ctx = self._ctx
+        source = with_outcomes(ctx.store.view, stored, ctx.now_ms)
+        try:
+            if polls:
+                head = await self.head(source)
+                if not is_newest(source, head) or source.commits[-1].state == COMMIT_STATE_WAITING:
+                    attempt = Attempt(ctx, source, head)
+                    await attempt.run(source.accepted_risks, needs_images=True)
+                    if attempt.deployment is None:
+                        await attempt.record()
+                    return
+            await self._prune(source)
+        except (SourceChanged, NotLeader, OutcomeUnknown):
+            raise
+        except SwarmPyError as error:
+            source.error, source.remedy = error.message, error.remedy
+        except Exception:
+            if (task := asyncio.current_task()) is not None and task.cancelling():
+                raise
+            log.exception("git_poll_failed", stack=source.name)
+            source.error, source.remedy = "internal error", "see the leader's log"
+        if source.error:
+            source.failing_since_ms = stored.failing_since_ms or ctx.now_ms
+        if source != stored:
+            await ctx.write(lambda tx: save(ctx, tx, source))
+
+    async def _prune(self, source: GitSource) -> None:
+        """Delete the Kubernetes objects that a successful commit no longer has."""
+        commit, view = last_deployed(source), self._ctx.store.view
+        if not (source.dropped_objects and commit and commit.state == COMMIT_STATE_SUCCEEDED):
+            return
+        if source.paused or drift(view, source):  # a manual rollback may need them
+            return
+        if writes := list(map(deletion_of, stored_objects(view, source.dropped_objects))):
+            request = WriteKubernetesObjectsRequest(writes=writes)
+            await OwnerCalls(self._ctx, source).call("WriteKubernetesObjects", request)
+        source.ClearField("dropped_objects")

@@ -1,0 +1,204 @@
+"""Derives the outcome of a deployed commit, a stack's drift from it, and the problems of both."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from copy import deepcopy
+from typing import Final
+
+from swarmpy.core.auth.resources import RESOURCES, is_built_in
+from swarmpy.core.model.kubernetes.kubernetes_object import display_name
+from swarmpy.core.stack.git_source import (
+    approval,
+    is_named_in,
+    last_deployed,
+    short_id,
+    state_name,
+    title,
+)
+from swarmpy.core.stack.manual_changes import undone_scales
+from swarmpy.core.stack.outcome import evaluate_outcome
+from swarmpy.core.status.problem import Problem
+from swarmpy.manager.queries.stack_revisions import revisions_of, state_of
+from swarmpy.pb.git_pb2 import (
+    COMMIT_STATE_FAILED,
+    COMMIT_STATE_HELD,
+    COMMIT_STATE_IN_PROGRESS,
+    COMMIT_STATE_REJECTED,
+    COMMIT_STATE_SUCCEEDED,
+    COMMIT_STATE_SUPERSEDED,
+    COMMIT_STATE_WAITING,
+    GitCommit,
+    GitSource,
+)
+from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING, HealthProblem
+from swarmpy.pb.objects_pb2 import (
+    REVISION_OUTCOME_FAILED,
+    REVISION_OUTCOME_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED,
+    REVISION_OUTCOME_SUPERSEDED,
+    KubernetesObject,
+    StackRevision,
+)
+from swarmpy.store.view import View
+
+FAILURE_GRACE_MS: Final = 3 * 60_000
+"""How long polls may fail, or a commit may wait, before that is a problem."""
+IMAGE_GRACE_MS: Final = 30 * 60_000
+"""The same for a commit that waits for an image named after it, which CI may be building."""
+
+_STATE_OF: Final = {
+    REVISION_OUTCOME_IN_PROGRESS: COMMIT_STATE_IN_PROGRESS,
+    REVISION_OUTCOME_SUCCEEDED: COMMIT_STATE_SUCCEEDED,
+    REVISION_OUTCOME_FAILED: COMMIT_STATE_FAILED,
+    REVISION_OUTCOME_SUPERSEDED: COMMIT_STATE_SUPERSEDED,
+}
+
+
+def stored_objects(view: View, keys: Iterable[str]) -> list[KubernetesObject]:
+    rows = (row for key in keys for row in view.kubernetes_objects.by("key", key))
+    return [row for row in rows if not row.tombstone]
+
+
+def services_of(row: KubernetesObject) -> list[str]:
+    return [part.name for part in row.derived if part.kind == "service"]
+
+
+def with_outcomes(view: View, stored: GitSource, now_ms: int) -> GitSource:
+    """Return a copy in which each deployed commit has its current outcome."""
+    source = deepcopy(stored)
+    revisions = {row.number: row for row in revisions_of(view, source.stack_id)}
+    for commit in source.commits:
+        if (revision := revisions.get(commit.revision)) is not None:
+            commit.state, commit.message = _STATE_OF[revision.outcome], revision.outcome_message
+    if (newest := last_deployed(source)) is not None and not newest.revision:
+        _assess_objects(view, source, newest, now_ms)
+    return source
+
+
+def _assess_objects(view: View, source: GitSource, commit: GitCommit, now_ms: int) -> None:
+    """Kubernetes objects have no stack revision, so judge their services as one would."""
+    if commit.state not in {COMMIT_STATE_IN_PROGRESS, COMMIT_STATE_FAILED}:
+        return
+    state, rows = state_of(view, source.stack_id), stored_objects(view, source.objects)
+    for name in (name for row in rows for name in services_of(row) if name in state.services):
+        commit.spec_versions.setdefault(name, state.services[name].spec_version)
+    for row in rows:
+        if (
+            row.waiting
+            and is_built_in(row.group, row.resource)
+            and RESOURCES[row.resource].is_workload
+        ):
+            commit.message = f"{display_name(row)}: {row.waiting}"
+            return
+    has_failed = commit.state == COMMIT_STATE_FAILED
+    revision = StackRevision(
+        created_at_ms=commit.deployed_at_ms,
+        spec_versions=commit.spec_versions,
+        outcome=REVISION_OUTCOME_FAILED if has_failed else REVISION_OUTCOME_IN_PROGRESS,
+        outcome_message=commit.message,
+    )
+    found = evaluate_outcome(revision, state, now_ms)
+    commit.state, commit.message = _STATE_OF[found.outcome], found.message
+
+
+def _replacement(view: View, source: GitSource, commit: GitCommit) -> str:
+    """Describe the manual deployment or rollback that has replaced a commit, if any."""
+    for row in revisions_of(view, source.stack_id)[-1:]:
+        if commit.revision and row.number != commit.revision:
+            return f"revision {row.number} by {row.deployed_by} replaced it"
+    return ""
+
+
+def cause_suffix(view: View, source: GitSource) -> str:
+    commit = last_deployed(source)
+    return (
+        "" if commit is None or _replacement(view, source, commit) else f"; after {title(commit)}"
+    )
+
+
+def drift(view: View, source: GitSource) -> str:
+    """Return how a stack differs from the commit that was deployed last, or ""."""
+    if (commit := last_deployed(source)) is None:
+        return ""
+    if replacement := _replacement(view, source, commit):
+        return replacement
+    services = view.services.by("stack_id", source.stack_id)
+    versions, has_scale = commit.spec_versions, False
+    for row in revisions_of(view, source.stack_id)[-1:] if commit.revision else ():
+        versions, has_scale = row.spec_versions, any(undone_scales(row.spec, row.spec, services))
+    current = {row.spec.name: row.spec_version for row in services if not row.removing}
+    if names := sorted(name for name in versions if current.get(name) != versions[name]):
+        return f"changed, rolled back or removed since: {', '.join(names)}"
+    if len(stored_objects(view, source.objects)) < len(source.objects):
+        return "an object was deleted"
+    return "a service was scaled" if has_scale else ""
+
+
+def for_response(view: View, stored: GitSource, now_ms: int) -> GitSource:
+    """Return a copy with outcomes and drift, and without secrets."""
+    source = with_outcomes(view, stored, now_ms)
+    source.ClearField("secrets")
+    source.drift = drift(view, source)
+    return source
+
+
+def summary_of(view: View, source: GitSource) -> str:
+    """Return a few words for a list of stacks."""
+    words = ["Git paused" if source.paused else "Git unreachable" if source.error else ""]
+    words += (f"commit {state_name(x)}" for x in source.commits[-1:] if not x.deployed_at_ms)
+    words.append("differs from Git" if drift(view, source) else "")
+    return ", ".join(filter(None, words)) or "follows Git"
+
+
+def add_problems(view: View, stored: GitSource, now_ms: int, problems: list[HealthProblem]) -> None:
+    """Add a source's problems to those of the services, so that a commit is only one problem."""
+    if stored.paused:
+        return
+    source = with_outcomes(view, stored, now_ms)
+    commit = source.commits[-1] if source.commits else GitCommit()
+    is_failed = commit.state == COMMIT_STATE_FAILED and not _replacement(view, source, commit)
+    own = [x for x in problems if is_failed and (x.kind, x.namespace) == ("service", source.name)]
+    for problem in own:
+        problem.cause += cause_suffix(view, source)
+    found = [(source.id, problem) for problem in _poll_problems(source, now_ms)]
+    if not own and (is_failed or not commit.deployed_at_ms):
+        key = f"{source.id}-{short_id(commit)}"  # so that each commit gets its own notification
+        found += ((key, problem) for problem in _commit_problems(source, commit, now_ms))
+    problems += (
+        HealthProblem(
+            kind="stack", id=key, name=source.name, namespace=source.name, **one._asdict()
+        )
+        for key, one in found
+    )
+
+
+def _poll_problems(source: GitSource, now_ms: int) -> Iterator[Problem]:
+    if source.error and now_ms - source.failing_since_ms >= FAILURE_GRACE_MS:
+        cause = f"no new commit is deployed: {source.error}"
+        yield Problem(SEVERITY_WARNING, "GitPollFailing", cause, source.remedy)
+
+
+def _commit_problems(source: GitSource, commit: GitCommit, now_ms: int) -> Iterator[Problem]:
+    name, retry = title(commit), f"swarmpy stack follow {source.name} --now"
+    if commit.state == COMMIT_STATE_HELD:
+        plan = ", ".join(commit.plan) or "no changes"
+        cause = f"{name} needs an approval: {'; '.join(commit.risks)}; plan: {plan}"
+        remedy = f"correct it, or deploy it as it is: {approval(source)}"
+        yield Problem(SEVERITY_WARNING, "CommitHeld", cause, remedy)
+    elif commit.state == COMMIT_STATE_REJECTED:
+        cause = f"{name} was not deployed: {'; '.join(commit.message.splitlines())}"
+        remedy = "; ".join(
+            filter(None, (commit.remedy, f"push a correction, or try again: {retry}"))
+        )
+        yield Problem(SEVERITY_WARNING, "CommitRejected", cause, remedy)
+    elif commit.state == COMMIT_STATE_FAILED:
+        remedy = f"push a correction, or try again: {approval(source)}"
+        yield Problem(SEVERITY_WARNING, "CommitFailed", f"{name}: {commit.message}", remedy)
+    elif commit.state == COMMIT_STATE_WAITING and now_ms - commit.seen_at_ms >= (
+        IMAGE_GRACE_MS
+        if commit.waits_for_image and is_named_in(commit, commit.message)
+        else FAILURE_GRACE_MS
+    ):
+        cause = f"{name} is waiting: {commit.message}"
+        yield Problem(SEVERITY_WARNING, "CommitWaiting", cause, commit.remedy)

@@ -1,0 +1,60 @@
+"""Confines loading to the checkout of a Git commit, whose author may not read this host's files.
+
+While `CHECKOUT` is set, `text_file.read_bytes` and the readers of bind sources ask it about every
+path. A context variable is used so that no reader can forget to pass it on.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from pathlib import Path
+
+BUILD_REMEDY = (
+    "let CI build and push it as NAME:COMMIT, write image: NAME:${GIT_COMMIT}, and move build to "
+    "a file for development; the commit then waits for its image"
+)
+_LFS_POINTER = b"version https://git-lfs."
+
+
+@dataclass(frozen=True, slots=True)
+class Checkout:
+    root: Path
+    """Absolute, and without links."""
+    nominal_root: Path
+    """Stands for `root` in bind sources. It is the same for every commit, and no node has it."""
+    submodules: frozenset[Path] = frozenset()
+    sops_key: str = field(default="", repr=False)
+    remedy = "commit it, or store it with the stack: swarmpy stack follow --file PATH=FILE"
+
+    def refusal(self, path: Path) -> str:
+        """Return why a path may not be read, as the end of the sentence "it ...", or ""."""
+        try:
+            real = Path(os.path.realpath(path))
+        except (OSError, ValueError):
+            return "is not a valid path"
+        if not real.is_relative_to(self.root):
+            return "is outside the repository"
+        if not self.submodules.isdisjoint((real, *real.parents)):
+            return "is in a submodule, and those are not fetched"
+        with suppress(OSError), real.open("rb") as file:
+            if file.read(len(_LFS_POINTER)) == _LFS_POINTER:
+                return "is stored with Git LFS, which is not supported"
+        return ""
+
+    def relative(self, path: Path) -> Path:
+        """Return a path in the checkout from the repository's root, and any other as it is."""
+        return path.relative_to(self.root) if path.is_relative_to(self.root) else path
+
+    def actual(self, nominal: Path) -> Path:
+        return self.root / nominal.relative_to(self.nominal_root)
+
+
+CHECKOUT: ContextVar[Checkout | None] = ContextVar("checkout", default=None)
+
+
+def is_refused(path: Path) -> bool:
+    checkout = CHECKOUT.get()
+    return checkout is not None and bool(checkout.refusal(path))

@@ -1,0 +1,184 @@
+"""The git program against real servers, and what a commit may read on a manager."""
+
+import asyncio
+import os
+import socket
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+
+from swarmpy.core.stack.git_source import validate
+from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.gitops import git as git_module
+from swarmpy.gitops.deployer import GitDeployer
+from swarmpy.gitops.git import GitProgram
+from swarmpy.pb.control_pb2 import ListServicesResponse, ListStacksResponse
+from swarmpy.pb.git_pb2 import GitSecrets, GitSource, GitSourceSpec
+from tests.gitops.servers import TOKEN, Repository, git_daemon, http_server, new_key, ssh_server
+
+WEB = "services: {web: {image: web, %s}}\n"
+
+
+class EmptySwarm:
+    async def call(self, name, _request):
+        return {"ListStacks": ListStacksResponse, "ListServices": ListServicesResponse}[name]()
+
+
+@pytest.fixture
+def repository(tmp_path):
+    return Repository(tmp_path)
+
+
+@pytest.fixture
+def git(tmp_path):
+    return GitProgram(tmp_path / "state")
+
+
+def source_of(url, secrets=None, **spec):
+    source = GitSource(name="shop", spec={"url": str(url), **spec}, secrets=secrets or {})
+    validate(source.spec, source.secrets)
+    return source
+
+
+async def load(git, source):
+    commit = await git.head(source, None)
+    return await GitDeployer(git, asyncio.to_thread).load(source, commit, None, EmptySwarm())
+
+
+@pytest.mark.parametrize("server", [git_daemon, http_server, ssh_server])
+async def test_a_commit_is_read_also_after_a_forced_push(git, repository, server, tmp_path):
+    with server(repository) as (url, secrets):
+        repository.commit("First", {"compose.yaml": WEB % "labels: {c: $GIT_COMMIT}"})
+        for subject in ("Second", "Rewritten \x1b[31m"):
+            repository.git("commit", "-q", "--amend", "-m", subject)
+            loaded = await load(git, source_of(url, secrets))
+            commit = repository.git("rev-parse", "HEAD")
+            assert loaded.loaded.spec.services[0].task.containers[0].labels["c"] == commit
+    assert loaded.reason == rf"commit {commit[:7]} (Rewritten \x1b[31m)"
+    assert os.listdir(tmp_path / "state") == []  # noqa: PTH208
+
+
+async def test_wrong_credentials_are_named_but_not_shown(git, repository, tmp_path):
+    repository.commit("First", {})
+    private, public = new_key(tmp_path / "other")
+    with http_server(repository) as (http, _), ssh_server(repository) as (ssh, keys):
+        for url, secrets, cause in (
+            (http, {}, "requires a token"),
+            (http, {"token": TOKEN + "x"}, "refuses the token"),
+            (ssh, keys | {"ssh_key": private}, "refuses the deploy key"),
+            (ssh, keys | {"host_keys": public}, "not the pinned one"),
+        ):
+            with pytest.raises(WrongState, match=cause) as raised:
+                await git.head(source_of(url, secrets), None)
+            assert TOKEN not in raised.value.message
+
+
+async def test_the_highest_version_among_the_matching_tags_is_followed(git, repository):
+    commits = {}
+    for tag in ("v1.10.0", "v1.9.0", "v1.10.0-rc1", "v2.0.0", "old/v1.11"):
+        commits[tag] = repository.commit(tag, {})
+        repository.git("tag", "-a", "-m", tag, tag)
+    head = await git.head(source_of(repository.path, tag="v1.*"), None)
+    assert (head.id, head.ref) == (commits["v1.10.0"], "refs/tags/v1.10.0")
+    with pytest.raises(WrongState, match=r"has no commit on branch mai$"):
+        await git.head(source_of(repository.path, branch="mai"), None)
+
+
+@pytest.mark.parametrize(
+    "url",
+    ["/srv/x", "file:///srv/x", "git://localhost:{}/x", "http://127.0.0.2:{}/x", "http://0:{}/x",
+     "http://2130706433:{}/x", "https://[::ffff:127.0.0.1]:{}/x"],
+)  # fmt: skip
+async def test_a_member_cannot_make_a_manager_connect_to_itself(git, url):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        with pytest.raises(PermissionDenied):
+            await git.head(source_of(url.format(listener.getsockname()[1])), [])
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+
+
+@pytest.mark.parametrize(
+    "url",
+    ["ext::sh -c id", "-oProxyCommand=id:x", "ssh://-oX=y/x", "host:-x", "fd::3", "../x", "",
+     "https://user:secret@host/x", "https://secret@host/x", "https://host/x?secret", "ftp://host/x"],
+)  # fmt: skip
+def test_other_urls_are_refused_without_being_quoted(url):
+    with pytest.raises(InvalidInput, match="URL") as raised:
+        validate(GitSourceSpec(url=url), GitSecrets())
+    assert "secret" not in raised.value.message
+
+
+async def test_limits_of_time_and_size(git, repository, monkeypatch):
+    monkeypatch.setattr(git_module, "COMMIT_MAX_BYTES", 20_000)
+    for content in ("0" * 30_000, os.urandom(30_000).hex()):  # as files, and as a download
+        repository.commit("Large", {"file": content})
+        with pytest.raises(InvalidInput, match="has more than"):
+            await load(git, source_of(repository.path))
+    monkeypatch.setattr(git_module, "POLL_TIMEOUT_S", 0.3)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        pytest.raises(WrongState, match="no result within"),
+    ):
+        await git.head(source_of(f"git://127.0.0.1:{silent.getsockname()[1]}/x"), None)
+
+
+READERS = (
+    WEB % "env_file: '@'",
+    WEB % "env_file: [{path: '@', required: false}]",
+    WEB % "label_file: '@'",
+    WEB % "extends: {file: '@', service: web}",
+    WEB % "security_opt: ['seccomp=@']",
+    WEB % "secrets: [s]" + "secrets: {s: {file: '@'}}",
+    WEB % "configs: [c]" + "configs: {c: {file: '@'}}",
+    WEB % "init: true" + "include: ['@']",
+    WEB % "init: true" + "include: [{path: other.yaml, env_file: '@'}]",
+)
+
+
+async def test_a_commit_reads_nothing_outside_its_checkout(git, repository, tmp_path, monkeypatch):
+    private = tmp_path / "private"
+    private.write_text("A=private\n")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    paths = (private, "../" * 20 + str(private), "./link", "./links/private", "./sub/x", "./large")
+    files = {"link": private, "links": tmp_path, "large": "version https://git-lfs.github.com/"}
+    texts = [text.replace("@", str(path)) for text in READERS for path in paths]
+    texts += [WEB % f"volumes: ['{path}:/x:ro']" for path in (*paths[1:], "~/private")]
+    texts += [WEB % "env_file: ~/private", WEB % "init: true" + "include: [with-env/a.yaml]"]
+    files |= {f"{number}.yaml": text for number, text in enumerate(texts)}
+    files |= {"other.yaml": "", "with-env/.env": private, "with-env/a.yaml": WEB % "user: $A"}
+    repository.git("update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},sub")
+    (repository.path / "sub").mkdir()
+    repository.commit("Try", files)
+    source = source_of(repository.path)
+    commit = await git.head(source, None)
+    async with git.checkout(source, commit, None) as checkout:
+
+        class Fetched:
+            def checkout(self, *_arguments):
+                return nullcontext(checkout)
+
+        deployer = GitDeployer(Fetched(), asyncio.to_thread)
+        for number, text in enumerate(texts):
+            source.spec.paths[:] = [f"{number}.yaml"]
+            with pytest.raises(InvalidInput, match=r"outside the repo|submodule|LFS") as raised:
+                await deployer.load(source, commit, None, EmptySwarm())
+            assert str(checkout[0]) not in raised.value.message, text
+
+
+async def test_only_the_repository_supplies_files_and_variables(git, repository, monkeypatch):
+    monkeypatch.setenv("A", "private")
+    compose = WEB % "user: '${A:-none}', volumes: [/etc/passwd:/a:ro, ./link:/b:ro, ./conf:/c:ro]"
+    files = {"app/link": Path("../shared"), "shared": "text", "app/conf/link": Path("/etc/passwd")}
+    repository.commit("Add", {"app/compose.yaml": compose, ".gitattributes": "* filter=x", **files})
+    loaded = (await load(git, source_of(repository.path, paths=["app"]))).loaded
+    assert loaded.spec.services[0].task.containers[0].user == "none"
+    assert [
+        (one.path, [x.data for x in one.content.entries], bool(one.error), one.compose_file)
+        for one in loaded.bind_sources
+    ] == [
+        ("/etc/passwd", [], False, ""),
+        ("/var/lib/swarmpy-git/shop/app/link", [b"text"], False, ""),
+        ("/var/lib/swarmpy-git/shop/app/conf", [], True, ""),
+    ]
