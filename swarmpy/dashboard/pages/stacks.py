@@ -189,7 +189,7 @@ async def commits(ctx: ViewContext) -> Json:
     name = ctx.state.stack(ctx.params.text("id")).name
     for source in await ctx.client.git_sources(name):
         notes = (
-            source.paused and "Polling is paused.",
+            "Polling is paused." if source.paused else "",
             source.drift and f"The stack differs from Git: {source.drift}.",
             source.error and f"The last poll failed: {source.error}.",
         )
