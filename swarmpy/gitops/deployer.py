@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -105,7 +106,7 @@ class GitDeployer:
 def _prepare(source: GitSource, checkout: Checkout) -> list[Path]:
     """Add the stored files. Return the Compose files, or else a directory of manifests."""
     for name, data in sorted(source.secrets.files.items()):
-        path = checkout.root / system_path(name)
+        path = checkout.root / system_path(posixpath.normpath(name))
         try:
             if refusal := checkout.refusal(path):
                 raise InvalidInput(f"the stored file {name} {refusal}", remedy="remove that link")

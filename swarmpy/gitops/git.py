@@ -10,6 +10,7 @@ import asyncio
 import base64
 import ipaddress
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -23,7 +24,7 @@ from subprocess import DEVNULL, PIPE
 from typing import Final
 
 from swarmpy.core.auth.audit import printable
-from swarmpy.core.stack.git_source import Remote, followed_ref, host_keys, parse_url
+from swarmpy.core.stack.git_source import PATH_MAX_BYTES, Remote, followed_ref, host_keys, parse_url
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.rpc.address import join_address, source_address
@@ -75,11 +76,14 @@ class GitProgram:
             else "HEAD"
         )
         async with self._session(source, managers, POLL_TIMEOUT_S) as git:
-            kinds = ["--tags"] if spec.tag else ["--heads"] if spec.branch else []
+            kinds = ["--tags"] if spec.tag else ["--heads"] if spec.branch else ["--symref"]
             output = await git.run(
                 "ls-remote", *kinds, "--sort=-v:refname", "--", git.url, pattern, pattern + "^{}"
             )
         ids = dict(line.split("\t")[::-1] for line in output.decode(errors="replace").splitlines())
+        if default := re.match(rb"ref: (refs/heads/[!-~]+)\tHEAD\n", output):
+            pattern = default[1].decode()
+            ids = {pattern: ids["HEAD"]}
         for ref, commit_id in ids.items():
             if fnmatchcase(ref, pattern) and not ref.endswith("^{}"):
                 return GitCommit(id=ids.get(ref + "^{}", commit_id), ref=ref)
@@ -132,6 +136,8 @@ async def _fetch(git: _Session, commit: GitCommit) -> list[str]:
     size_bytes = sum(int(size) for _, _, _, size, _ in entries if size.isdigit())
     if len(entries) > FILES_MAX or size_bytes > COMMIT_MAX_BYTES:
         raise _too_large()
+    if any(len(entry[-1]) > PATH_MAX_BYTES for entry in entries):
+        raise InvalidInput(f"it has a path of more than {PATH_MAX_BYTES} bytes", remedy="rename it")
     (git.directory / "tree").mkdir()
     try:
         await git.run(f"--work-tree={git.directory}/tree", "read-tree", "-u", "--reset", commit.id)

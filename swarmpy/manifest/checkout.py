@@ -32,9 +32,11 @@ class Checkout:
     def refusal(self, path: Path) -> str:
         """Return why a path may not be read, as the end of the sentence "it ...", or ""."""
         try:
-            real = Path(os.path.realpath(path))
-        except (OSError, ValueError):
-            return "is not a valid path"
+            real = _resolved(path)
+        except ValueError:
+            return ""  # it cannot be opened either
+        except (OSError, RecursionError):
+            return "is too long, or has too many links"
         if not real.is_relative_to(self.root):
             return "is outside the repository"
         if not self.submodules.isdisjoint((real, *real.parents)):
@@ -50,6 +52,14 @@ class Checkout:
 
     def actual(self, nominal: Path) -> Path:
         return self.root / nominal.relative_to(self.nominal_root)
+
+
+def _resolved(path: Path) -> Path:
+    """Without `strict`, `realpath` would skip a link whose own path is too long."""
+    try:
+        return Path(os.path.realpath(path, strict=True))
+    except (FileNotFoundError, NotADirectoryError):
+        return Path(os.path.realpath(path))
 
 
 CHECKOUT: ContextVar[Checkout | None] = ContextVar("checkout", default=None)

@@ -2419,7 +2419,7 @@ class FollowStackRequest(_message.Message):
     @_builtins.property
     def spec(self) -> _git_pb2.GitSourceSpec:
         """With either of these, the caller becomes the owner. Nothing is stored if the repository cannot
-        be read or the commit is rejected.
+        be read, or if the settings change what is deployed and that is rejected.
         """
 
     @_builtins.property

@@ -64,6 +64,18 @@ async def test_nothing_is_stored_if_the_repository_or_its_commit_is_unusable(tea
 
 
 @simulated()
+async def test_an_invalid_commit_refuses_new_variables_but_not_a_new_token(team):
+    team.push("Add web", WEB % 1)
+    await team.run(FOLLOW)
+    team.push("Break it", "services: [")
+    (file := team.directory / "file").write_text("A=b")
+    await team.run(f"stack follow shop --env-file {file}", 2)
+    assert "settings were stored" in await team.run(f"stack follow shop --token-file {file}", 2)
+    [source] = team.view.git_sources
+    assert (source.secrets.token, source.secrets.variables) == ("A=b", "")
+
+
+@simulated()
 async def test_a_risk_to_data_holds_a_commit_until_it_is_approved(team):
     team.push("Add db", DB % "old")
     await team.run(FOLLOW)

@@ -13,6 +13,7 @@ from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.gitops import git as git_module
 from swarmpy.gitops.deployer import GitDeployer
 from swarmpy.gitops.git import GitProgram
+from swarmpy.manifest.checkout import Checkout
 from swarmpy.pb.control_pb2 import ListServicesResponse, ListStacksResponse
 from swarmpy.pb.git_pb2 import GitSecrets, GitSource, GitSourceSpec
 from tests.gitops.servers import TOKEN, Repository, git_daemon, http_server, new_key, ssh_server
@@ -79,6 +80,8 @@ async def test_the_highest_version_among_the_matching_tags_is_followed(git, repo
     for tag in ("v1.10.0", "v1.9.0", "v1.10.0-rc1", "v2.0.0", "old/v1.11"):
         commits[tag] = repository.commit(tag, {})
         repository.git("tag", "-a", "-m", tag, tag)
+    head = await git.head(source_of(repository.path), None)
+    assert (head.id, head.ref) == (commits["old/v1.11"], "refs/heads/main")
     head = await git.head(source_of(repository.path, tag="v1.*"), None)
     assert (head.id, head.ref) == (commits["v1.10.0"], "refs/tags/v1.10.0")
     with pytest.raises(WrongState, match=r"has no commit on branch mai$"):
@@ -165,6 +168,18 @@ async def test_a_commit_reads_nothing_outside_its_checkout(git, repository, tmp_
             with pytest.raises(InvalidInput, match=r"outside the repo|submodule|LFS") as raised:
                 await deployer.load(source, commit, None, EmptySwarm())
             assert str(checkout[0]) not in raised.value.message, text
+
+
+def test_a_link_is_seen_although_its_own_path_is_too_long(tmp_path, monkeypatch):
+    (root := tmp_path / "tree").mkdir()
+    deep = "/".join(["d" * 250] * 16)
+    monkeypatch.chdir(root)
+    Path(deep).mkdir(parents=True)
+    Path("deep").symlink_to(deep)
+    Path("deep", "x" * 250).symlink_to(tmp_path)
+    path = root / "deep" / ("x" * 250)
+    assert path.samefile(tmp_path)
+    assert Checkout(root, Path("/none")).refusal(path)
 
 
 async def test_only_the_repository_supplies_files_and_variables(git, repository, monkeypatch):

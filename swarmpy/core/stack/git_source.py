@@ -13,6 +13,7 @@ FORMAT: Final = 1
 INTERVAL_S: Final = 60
 INTERVAL_MIN_S: Final = 5
 INTERVAL_MAX_S: Final = 24 * 3600
+PATH_MAX_BYTES: Final = 1000
 SETTINGS_MAX_BYTES: Final = 512 << 10
 CREDENTIALS: Final = ("token", "username", "ssh_key", "host_keys")
 """The fields of GitSecrets that belong to the URL, and not to what is deployed."""
@@ -126,7 +127,7 @@ def validate(spec: GitSourceSpec, secrets: GitSecrets) -> None:
 
 def _is_inside(path: str) -> bool:
     first = posixpath.normpath(path).partition("/")[0]
-    return bool(path) and path.isprintable() and first not in {"", "..", "~"}
+    return 0 < len(path) <= PATH_MAX_BYTES and path.isprintable() and first not in {"", "..", "~"}
 
 
 def followed_ref(spec: GitSourceSpec) -> str:

@@ -15,7 +15,6 @@ from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.git_source import approval, last_deployed
 from swarmpy.errors import (
     Conflict,
-    InUse,
     InvalidInput,
     NotFound,
     NotLeader,
@@ -55,6 +54,7 @@ NEVER_PRUNED: Final = frozenset(
     {"Namespace", "PersistentVolume", "PersistentVolumeClaim", "CustomResourceDefinition"}
 )
 """Deleting one of these deletes data, which needs a command that says so."""
+_FINAL_ERRORS: Final = (InvalidInput, PermissionDenied, NotFound, StateConflict)
 _SIGNS: Final = {"created": "+", "updated": "~", "removed": "-"}
 
 
@@ -100,7 +100,8 @@ class Attempt:
         self._risks: list[str] = []
         self.warnings: list[str] = []
         self.deployment: DeployStackResponse | None = None
-        self.rejection: SwarmPyError | None = None
+        self.error: SwarmPyError | None = None
+        """What `stack deploy` would have failed with."""
 
     async def run(self, accepted: Collection[str] | None, *, needs_images: bool) -> None:
         """Deploy and record the commit, or else set its state; `record` then stores that.
@@ -112,12 +113,14 @@ class Attempt:
             SourceChanged, NotLeader, OutcomeUnknown: the result could not be recorded.
         """
         commit, hosts = self._commit, self._owner.excluded_hosts()
-        self._accepted = accepted
+        self._accepted, expected_id = accepted, commit.id
         try:
             loaded = await self._ctx.git_backend().load(self._source, commit, hosts, self)
         except InvalidInput as error:
             self._refuse(error)
             return
+        if commit.id != expected_id:  # the branch has moved, and an approval is for one commit
+            self._accepted, needs_images = accepted and self._source.accepted_risks, True
         try:
             plan = await self._deploy(loaded, dry_run=True)
             changes = [
@@ -149,13 +152,10 @@ class Attempt:
         await self._ctx.write(lambda tx: save(self._ctx, tx, self._with_commit(tx, self._commit)))
 
     def _refuse(self, error: SwarmPyError) -> None:
-        """Reject the commit, unless the cause can pass without a change to it."""
-        is_busy = isinstance(error, Conflict) or "migration" in error.fields
-        is_final = isinstance(
-            error, InvalidInput | PermissionDenied | NotFound | InUse | StateConflict
-        )
-        self.rejection = error if is_final and not is_busy else None
-        self._commit.state = COMMIT_STATE_REJECTED if self.rejection else COMMIT_STATE_WAITING
+        """Reject the commit, or let it wait if the cause can pass without a change to it."""
+        self.error = None if "migration" in error.fields else error
+        is_final = isinstance(self.error, _FINAL_ERRORS) and not isinstance(error, Conflict)
+        self._commit.state = COMMIT_STATE_REJECTED if is_final else COMMIT_STATE_WAITING
         self._commit.message, self._commit.remedy = error.message[:MESSAGE_MAX_CHARS], error.remedy
 
     async def _deploy(self, loaded: LoadedCommit, *, dry_run: bool) -> DeployStackResponse:

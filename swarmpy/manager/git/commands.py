@@ -110,7 +110,8 @@ def _with_settings(
 def _inputs(source: GitSource) -> tuple[object, ...]:
     """Return what a commit's deployment depends on, besides the commit."""
     spec, secrets = source.spec, source.secrets
-    return [*spec.paths], [*spec.profiles], secrets.variables, dict(secrets.files)
+    files = [*spec.paths], [*spec.profiles], dict(secrets.files)
+    return spec.url, spec.branch, spec.tag, secrets.variables, files
 
 
 async def _poll(
@@ -147,9 +148,12 @@ async def _poll(
     if attempt.deployment is not None:
         response.deployment.CopyFrom(attempt.deployment)
         return
-    if attempt.rejection is None or not (is_setting or known.deployed_at_ms):
+    # A token can be replaced although the newest commit is invalid.
+    is_stored = attempt.error is None or not (is_forced and (is_setting or known.deployed_at_ms))
+    if is_stored:
         await attempt.record()
-    if error := attempt.rejection:
-        error.message = f"{title(head)} was not deployed: {error.message}"
+    if error := attempt.error:
+        prefix = "the settings were stored, but " if is_stored and is_setting else ""
+        error.message = f"{prefix}{title(head)} was not deployed: {error.message}"
         error.args = (error.message,)
         raise error
