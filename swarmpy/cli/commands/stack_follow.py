@@ -31,6 +31,7 @@ from swarmpy.core.stack.git_source import (
 )
 from swarmpy.errors import InvalidInput, NotFound, StateConflict, TimedOut, Unhealthy
 from swarmpy.manifest.sops import read_env_text
+from swarmpy.manifest.text_file import decode_text
 from swarmpy.pb.control_pb2 import FollowStackResponse
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_FAILED,
@@ -213,7 +214,8 @@ def _secrets(flags: FollowFlags) -> GitSecrets | None:
     }
     for field, file in files.items():
         if file is not None:
-            setattr(secrets, field, read_input_file(file).decode("utf-8-sig", "replace").strip())
+            text = decode_text(read_input_file(file), file, strict=True)
+            setattr(secrets, field, text.removeprefix("\ufeff").strip())
     if flags.env_files:
         text = "\n".join(read_env_text(path).removeprefix("\ufeff") for path in flags.env_files)
         try:
