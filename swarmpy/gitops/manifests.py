@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -17,10 +18,11 @@ from swarmpy.kubernetes.update.batch import apply_documents
 from swarmpy.kubernetes.update.manifest import Document, read_manifests
 from swarmpy.kubernetes.update.prepare import WriteOptions
 from swarmpy.manifest.checkout import is_refused
-from swarmpy.manifest.limits import INPUT_MAX_BYTES
+from swarmpy.manifest.limits import INPUT_MAX_BYTES, ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.sops import plaintext
 from swarmpy.manifest.text_file import decode_text, name_of, read_bytes
+from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, Value
 from swarmpy.pb.control_pb2 import APPLY_MODE_ANY, DeployStackResponse
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.rpc.call_warnings import warn
@@ -35,9 +37,12 @@ def load_manifests(
     kinds: Sequence[ResourceType],
 ) -> KubernetesCommit:
     """Raises InvalidManifest, also for an object of another namespace than the stack's."""
-    values = {name: value for name, value in variables.items() if name != "PWD"}
+    values = _Variables({name: value for name, value in variables.items() if name != "PWD"})
     loaded = read_manifests(
-        _texts(directory), namespace=source.name, values=values, stored_kinds=lambda: kinds
+        _texts(directory),
+        namespace=source.name,
+        rewrite=values.substitute,
+        stored_kinds=lambda: kinds,
     )
     problems = Problems()
     for one in loaded.documents:
@@ -46,7 +51,45 @@ def load_manifests(
             what = f"belongs to namespace {namespace}, but the stack is {source.name}"
             problems.add(one.tree.place, one.name, what, remedy="follow each namespace separately")
     problems.raise_if_any()
-    return KubernetesCommit(client, source.name, commit, loaded.documents, loaded.warnings)
+    return KubernetesCommit(
+        client,
+        source.name,
+        commit,
+        loaded.documents,
+        [*loaded.warnings, *values.unset],
+        list(values.unset),
+    )
+
+
+class _Variables:
+    """Replaces ${NAME} in parsed values, so that a variable's text is never read as YAML."""
+
+    def __init__(self, values: Mapping[str, str]) -> None:
+        self._values = values
+        self._budget = ExpansionBudget()
+        self.unset: dict[str, None] = {}
+        """A warning for each name that is left as it is. It may belong to a shell script."""
+
+    def substitute(self, tree: Value) -> Value:
+        self._budget.charge(tree.place, values=1)
+        if isinstance(tree, SequenceNode):
+            return SequenceNode(tree.place, tuple(map(self.substitute, tree)))
+        if isinstance(tree, MappingNode):
+            entries = tree.entries.items()
+            return MappingNode(
+                tree.place, {key: replace(x, value=self.substitute(x.value)) for key, x in entries}
+            )
+
+        def value_of(match: re.Match[str]) -> str:
+            if match[1] not in self._values:
+                self.unset[
+                    f"{tree.place.file}: variable {match[1]} is not set, so {match[0]} stays"
+                ] = None
+            self._budget.charge(tree.place, characters=len(self._values.get(match[1], "")))
+            return self._values.get(match[1], match[0])
+
+        text = re.sub(r"\$\{([A-Za-z_]\w*)\}", value_of, tree.text)
+        return tree if text == tree.text else Scalar(tree.place, text, plain=False)
 
 
 def _texts(directory: Path) -> Iterator[tuple[str, str]]:
@@ -74,11 +117,12 @@ class KubernetesCommit:
     commit: GitCommit
     documents: Sequence[Document]
     warnings: Sequence[str]
+    unset: Sequence[str]
 
     @property
     def risks(self) -> list[str]:
         secrets = (one for one in self.documents if one.kind.name == "Secret")
-        return [
+        return [*self.unset] + [
             f"key {key} of {one.name} is empty"
             for one in secrets
             for key, value in (one.object.get("data") or {}).items()

@@ -45,9 +45,21 @@ T = TypeVar("T")
 COMMIT_GUARD: ContextVar[Callable[[Transaction, Any], None] | None] = ContextVar(
     "commit_guard", default=None
 )
-"""Set while a Git commit is deployed. It gets each write and its result, and may add to the write
-or refuse it.
+"""Set while a Git commit is deployed. It gets each write or dry run with its result, and may add to
+it or refuse it.
 """
+
+
+def _guarded(decide: Callable[[Transaction], T]) -> Callable[[Transaction], T]:
+    if (guard := COMMIT_GUARD.get()) is None:
+        return decide
+
+    def guarded(tx: Transaction) -> T:
+        result = decide(tx)
+        guard(tx, result)
+        return result
+
+    return guarded
 
 
 class Executor(Protocol):
@@ -202,7 +214,7 @@ class ManagerContext:
     async def dry_run(self, decide: Callable[[Transaction], T]) -> T:
         """Return or raise what `write` would, without committing anything."""
         tx = Transaction(await self.read())
-        result = admit(tx, decide, self.kubernetes)
+        result = admit(tx, _guarded(decide), self.kubernetes)
         self.store.check(tx)
         warn_of_ignored_fields(tx, self.store.view.nodes)
         warn_of_service_changes(tx)
@@ -229,13 +241,7 @@ class ManagerContext:
         """
         review = None if self.kubernetes is None else NativeReview(self.kubernetes)
 
-        guard = COMMIT_GUARD.get()
-
-        def guarded(tx: Transaction) -> T:
-            result = decide(tx)
-            if guard is not None:
-                guard(tx, result)
-            return result
+        guarded = _guarded(decide)
 
         def decide_as_leader(tx: Transaction) -> T:
             self.require_leader()

@@ -102,6 +102,8 @@ def _run(arguments: list[str], name: str) -> bytes:
     command, environment = ["sops", *arguments], None
     if checkout := CHECKOUT.get():
         remedy = "install sops on all managers, and pass an age key: stack follow --sops-key FILE"
+        if not checkout.sops_key:
+            raise InvalidManifest(f"{name}: is encrypted with sops", remedy=remedy)
         # A file names the key servers to call, so sops gets no network.
         command[:0] = ["unshare", "--net", *(["--user"] if os.geteuid() else [])]
         environment = dict.fromkeys(("HOME", "GNUPGHOME"), str(Path(arguments[-1]).parent))

@@ -321,6 +321,26 @@ class GitSource(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ObjectsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -374,8 +394,8 @@ class GitSource(_message.Message):
         """Warnings that also apply to what is deployed. They hold no further commit."""
 
     @_builtins.property
-    def objects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Kubernetes: "group/kind/namespace/name" of each applied object"""
+    def objects(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """Kubernetes: "group/kind/namespace/name" -> applied generation"""
 
     @_builtins.property
     def dropped_objects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -401,7 +421,7 @@ class GitSource(_message.Message):
         remedy: _builtins.str = ...,
         failing_since_ms: _builtins.int = ...,
         accepted_risks: _abc.Iterable[_builtins.str] | None = ...,
-        objects: _abc.Iterable[_builtins.str] | None = ...,
+        objects: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         dropped_objects: _abc.Iterable[_builtins.str] | None = ...,
         drift: _builtins.str = ...,
     ) -> None: ...

@@ -25,7 +25,7 @@ SOURCE = GitSource(
     },
     commits=[{**_COMMIT, "state": name} for name in CommitState.keys()[:8]],
     error="e", remedy="r", failing_since_ms=3, accepted_risks=["risk"],
-    objects=["apps/Deployment/shop/web"], dropped_objects=["/Service/shop/old"],
+    objects={"apps/Deployment/shop/web": 2}, dropped_objects=["/Service/shop/old"],
 )  # fmt: skip
 
 if __name__ == "__main__" and not GOLDEN.exists():

@@ -1,6 +1,7 @@
 """What becomes of each commit of a repository that a stack follows."""
 
 import asyncio
+import json
 
 from swarmpy.errors import ImageMissing
 from swarmpy.interfaces.registry import RegistryImage
@@ -139,7 +140,10 @@ async def test_a_manual_change_holds_until_the_next_commit(team):
     team.push("Release 3", WEB % 3)
     await team.sleep(60)
     assert team.tasks() == []
+    team.push("Rename", WEB.replace("{web", "{site") % 3)
+    assert "after: swarmpy stack start shop" in await team.run("stack follow shop --now")
     await team.run("stack start shop")
+    await team.sleep(30)
     assert (team.images(), len(team.tasks())) == (["web:3"], 2)
 
 
@@ -331,4 +335,40 @@ async def test_manifests_are_applied_and_pruned_after_a_success_but_claims_stay(
     team.push("Release 4", k8s__other_yaml=None, k8s__web_yaml=deployment("site", "web:4"))
     await team.run(f"{FOLLOW} --path k8s", 0, "alice")
     await team.run("kubectl rollout restart -n shop deployment/site")
+    assert "differs from Git" in await team.run("stack ls")
+
+
+@simulated()
+async def test_manifests_are_held_for_other_data_and_unset_variables(team):
+    config = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: cfg}\ndata:\n  A: ${%s}\n"
+
+    def db(claim):
+        text = deployment("db", "db:1", claim).replace("name: c,", "name: c, envFrom: [%s],")
+        return text % "{configMapRef: {name: cfg}}" + "  replicas: ${N}\n"
+
+    def stored(kind):
+        rows = team.view.kubernetes_objects
+        return [json.loads(row.json) for row in rows if row.kind == kind and not row.tombstone]
+
+    (env := team.directory / "env").write_text("A='a: b #c'\nN=1")
+    team.push("Add", db_yaml=db("data"), claim_yaml=CLAIM, config_yaml=config % "A")
+    await team.run(f"{FOLLOW} --path . --env-file {env}")
+    assert stored("ConfigMap")[0]["data"] == {"A": "a: b #c"}
+    assert "follows Git" in await team.run("stack ls")
+    team.push("Mistype", config_yaml=config % "B")
+    assert "variable B is not set" in await team.run("stack follow shop --now", 6)
+    team.push(
+        "Rename",
+        db_yaml=db("new"),
+        claim_yaml=CLAIM.replace("data}", "new}"),
+        config_yaml=config % "A",
+    )
+    assert "no longer writes to shop_data" in await team.run("stack follow shop --now", 6)
+    team.push("Drop what is in use", db_yaml=db("data"), claim_yaml=CLAIM, config_yaml=None)
+    await team.sleep(100)
+    assert ((await team.states())[-1], len(stored("ConfigMap"))) == ("succeeded", 1)
+    team.push("Stop using it", db_yaml=deployment("db", "db:1", "data"))
+    await team.sleep(100)
+    assert stored("ConfigMap") == []
+    await team.run("kubectl scale -n shop deployment/db --replicas 0")
     assert "differs from Git" in await team.run("stack ls")

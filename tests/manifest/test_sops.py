@@ -179,7 +179,7 @@ def test_a_checkout_is_decrypted_only_with_its_own_key_and_without_a_network(mon
             }
         ]
         with pytest.raises(InvalidManifest, match="cannot be decrypted"):
-            decrypt("")
+            decrypt(subprocess.check_output(["age-keygen"], text=True))
         vault.setblocking(False)
         with pytest.raises(BlockingIOError):
             vault.accept()

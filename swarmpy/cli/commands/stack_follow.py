@@ -285,6 +285,12 @@ def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> N
         )
         if commit.state != COMMIT_STATE_IN_PROGRESS:
             break
+        if any(row.stopped for row in client.services(stack=source.name).services):
+            render.echo(
+                f"{title(commit)} is deployed, and gets its outcome after: "
+                f"swarmpy stack start {source.name}"
+            )
+            return
         client.run(asyncio.sleep(OUTCOME_POLL_S))
     outcome = ": ".join(filter(None, (title(commit), state_name(commit), commit.message)))
     if commit.state != COMMIT_STATE_SUCCEEDED:

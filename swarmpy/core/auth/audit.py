@@ -135,11 +135,12 @@ def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator
         case WatchRequest():
             yield from (f"{_singular(table)}/*" for table in request.tables or ["*"])
         case _:
+            is_named = hasattr(request, "service") or hasattr(request, "stack")
             for field, value in request.ListFields():
                 if field.name in NAME_FIELDS and isinstance(value, str):
                     own = kind if field.name == "id" else field.name.replace("_", "-")
                     yield f"{own}/{name_of(value)}"
-                elif field.name in {"spec", "specs"} and not hasattr(request, "service"):
+                elif field.name in {"spec", "specs"} and not is_named:
                     yield from (
                         f"{kind}/{item.name}" for item in (value if field.is_repeated else [value])
                     )

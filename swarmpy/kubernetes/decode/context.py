@@ -62,7 +62,7 @@ class DecodeContext:
         """Return the object's own namespace, or else the default one."""
         named = metadata.text("namespace")
         if named and self.requested_namespace and named != self.requested_namespace:
-            message = f"is {named!r} but the command line has {self.requested_namespace!r}"
+            message = f"is {named!r} but {self.requested_namespace!r} was selected"
             metadata.error("namespace", message, remedy="remove one of them")
         return named or self.namespace
 

@@ -92,17 +92,20 @@ def read_manifests(
     values: Mapping[str, str] | None = None,
     generate_suffix: Callable[[], str] | None = None,
     stored_kinds: Callable[[], Sequence[ResourceType]] = tuple,
+    rewrite: Callable[[Value], Value] = lambda tree: tree,
 ) -> Manifests:
     """Read manifests, given as (file name, text) pairs. See `load_objects` for the arguments.
 
     `stored_kinds` returns the swarm's custom resource types. It is called only if one is needed.
+    `rewrite` is applied to each parsed document.
 
     Raises:
         InvalidManifest: lists every error with its position, or there is no object.
     """
     problems = Problems()
     context = DecodeContext(problems, namespace, generate_suffix)
-    trees = list(deduplicate(_items(parse_documents(texts, values or {}, problems)), context))
+    parsed = map(rewrite, parse_documents(texts, values or {}, problems))
+    trees = list(deduplicate(_items(parsed), context))
     kinds = [kind for kind in KINDS if kind.is_stored and kind.name not in MANIFEST_KINDS]
     stored_kinds = cache(stored_kinds)
     found: dict[int, Document] = {}

@@ -13,6 +13,7 @@ from typing import Any, Final
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.git_source import approval, last_deployed
+from swarmpy.core.storage.model import data_of
 from swarmpy.errors import (
     Conflict,
     InvalidInput,
@@ -27,7 +28,7 @@ from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.context import COMMIT_GUARD, ManagerContext
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.git.owner import OwnerCalls
-from swarmpy.manager.git.status import services_of, stored_objects, with_outcomes
+from swarmpy.manager.git.status import DATA_KINDS, services_of, stored_objects, with_outcomes
 from swarmpy.pb.control_pb2 import (
     DeployStackResponse,
     KubernetesWrite,
@@ -43,17 +44,13 @@ from swarmpy.pb.git_pb2 import (
     GitCommit,
     GitSource,
 )
-from swarmpy.pb.objects_pb2 import KubernetesObject
+from swarmpy.pb.objects_pb2 import KubernetesObject, Service
 from swarmpy.rpc.call_warnings import Risk, handled_by, warn
 from swarmpy.store.transaction import Transaction
 
 COMMITS_KEPT: Final = 10
 MESSAGE_MAX_CHARS: Final = 2000
 PLAN_LINES: Final = 20
-NEVER_PRUNED: Final = frozenset(
-    {"Namespace", "PersistentVolume", "PersistentVolumeClaim", "CustomResourceDefinition"}
-)
-"""Deleting one of these deletes data, which needs a command that says so."""
 _FINAL_ERRORS: Final = (InvalidInput, PermissionDenied, NotFound, StateConflict)
 _SIGNS: Final = {"created": "+", "updated": "~", "removed": "-"}
 
@@ -85,6 +82,11 @@ def deletion_of(row: KubernetesObject) -> KubernetesWrite:
     return KubernetesWrite(
         group=row.group, kind=row.kind, namespace=row.namespace, name=row.name, delete=True
     )
+
+
+def _data_places(service: Service) -> set[tuple[str, str, str]]:
+    written = (one for one in data_of(service.spec.task) if one.is_written and one.key)
+    return {(one.key, one.mount.target, one.mount.sub_path) for one in written}
 
 
 class Attempt:
@@ -161,7 +163,7 @@ class Attempt:
     async def _deploy(self, loaded: LoadedCommit, *, dry_run: bool) -> DeployStackResponse:
         self._risks = list(loaded.risks)
         self.warnings = list(loaded.warnings)
-        token = COMMIT_GUARD.set(self._guard)
+        token = COMMIT_GUARD.set(self._check if dry_run else self._guard)
         try:
             with handled_by(self._add_warning):
                 return await loaded.deploy(dry_run=dry_run)
@@ -177,10 +179,19 @@ class Attempt:
         if self._accepted is not None and not set(self._risks) <= set(self._accepted):
             raise _Held("the commit needs an approval")
 
+    def _check(self, tx: Transaction, result: Any) -> None:
+        """Unlike a Compose file, Kubernetes objects get no warnings about data when applied."""
+        if isinstance(result, WriteKubernetesObjectsResponse):
+            for old, new in tx.services.written():
+                lost = _data_places(old) - _data_places(new) if old else set()
+                for key, target, _ in sorted(lost):
+                    warn(Risk(f"{new.spec.name} no longer writes to {key} at {target}"))
+
     def _guard(self, tx: Transaction, result: Any) -> None:
         """Check the risks again, now that the state is certain, and add the commit's record."""
         if not isinstance(result, DeployStackResponse | WriteKubernetesObjectsResponse):
             return
+        self._check(tx, result)
         self._require_accepted()
         commit = deepcopy(self._commit)
         commit.state, commit.deployed_at_ms = COMMIT_STATE_IN_PROGRESS, self._ctx.now_ms
@@ -192,7 +203,9 @@ class Attempt:
             commit.spec_versions.update({row.spec.name: row.spec_version for row in rows})
         source = self._with_commit(tx, commit)
         source.dropped_objects[:] = [key_of(row) for row in self._dropped()]
-        source.objects[:] = self._objects
+        source.objects.clear()
+        for one in getattr(result, "results", [])[: len(self._objects)]:
+            source.objects[key_of(one.object)] = one.object.generation
         source.accepted_risks[:] = [text for text in source.accepted_risks if text in self._risks]
         save(self._ctx, tx, source)
 
@@ -241,7 +254,7 @@ class Attempt:
         """Return the Kubernetes objects that earlier commits had, and this one does not."""
         keys = {*self._source.objects, *self._source.dropped_objects} - set(self._objects)
         rows = stored_objects(self._ctx.store.view, sorted(keys))
-        return [row for row in rows if row.kind not in NEVER_PRUNED]
+        return [row for row in rows if row.kind not in DATA_KINDS]
 
     # ControlCalls
 

@@ -11,8 +11,10 @@ from weakref import WeakValueDictionary
 
 import structlog
 
+from swarmpy.core.model.kubernetes.kubernetes_object import key_of
 from swarmpy.core.stack.git_source import INTERVAL_S, last_deployed
-from swarmpy.errors import NotLeader, OutcomeUnknown, SwarmPyError
+from swarmpy.errors import InUse, NotLeader, OutcomeUnknown, SwarmPyError
+from swarmpy.manager.api.lookup import reject_if_file_used
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.attempt import Attempt, SourceChanged, deletion_of, save
 from swarmpy.manager.git.owner import OwnerCalls
@@ -25,7 +27,9 @@ from swarmpy.pb.git_pb2 import (
     GitCommit,
     GitSource,
 )
+from swarmpy.pb.objects_pb2 import KubernetesObject
 from swarmpy.rpc.call_warnings import handled_by
+from swarmpy.store.view import View
 
 log = structlog.get_logger()
 
@@ -36,6 +40,18 @@ OUTCOME_CHECK_S: Final = 5.0
 
 def is_newest(source: GitSource, head: GitCommit) -> bool:
     return any((one.id, one.ref) == (head.id, head.ref) for one in source.commits[-1:])
+
+
+def _is_in_use(view: View, row: KubernetesObject) -> bool:
+    """Return whether a workload needs this ConfigMap or Secret to start its next pod."""
+    try:
+        for part in (part for part in row.derived if part.kind in {"config", "secret"}):
+            reject_if_file_used(
+                view, part.kind, view.table(f"{part.kind}s").by("family", part.name)
+            )
+    except InUse:
+        return True
+    return False
 
 
 class Poller:
@@ -115,7 +131,9 @@ class Poller:
             return
         if source.paused or drift(view, source):  # a manual rollback may need them
             return
-        if writes := list(map(deletion_of, stored_objects(view, source.dropped_objects))):
+        rows = stored_objects(view, source.dropped_objects)
+        used = [key_of(row) for row in rows if _is_in_use(view, row)]
+        if writes := [deletion_of(row) for row in rows if key_of(row) not in used]:
             request = WriteKubernetesObjectsRequest(writes=writes)
             await OwnerCalls(self._ctx, source).call("WriteKubernetesObjects", request)
-        source.ClearField("dropped_objects")
+        source.dropped_objects[:] = used

@@ -7,7 +7,7 @@ from copy import deepcopy
 from typing import Final
 
 from swarmpy.core.auth.resources import RESOURCES, is_built_in
-from swarmpy.core.model.kubernetes.kubernetes_object import display_name
+from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
 from swarmpy.core.stack.git_source import (
     approval,
     is_named_in,
@@ -46,6 +46,11 @@ FAILURE_GRACE_MS: Final = 3 * 60_000
 """How long polls may fail, or a commit may wait, before that is a problem."""
 IMAGE_GRACE_MS: Final = 30 * 60_000
 """The same for a commit that waits for an image named after it, which CI may be building."""
+
+DATA_KINDS: Final = frozenset(
+    {"Namespace", "PersistentVolume", "PersistentVolumeClaim", "CustomResourceDefinition"}
+)
+"""No commit deletes one of these, because deleting data needs a command that says so."""
 
 _STATE_OF: Final = {
     REVISION_OUTCOME_IN_PROGRESS: COMMIT_STATE_IN_PROGRESS,
@@ -130,8 +135,13 @@ def drift(view: View, source: GitSource) -> str:
     current = {row.spec.name: row.spec_version for row in services if not row.removing}
     if names := sorted(name for name in versions if current.get(name) != versions[name]):
         return f"changed, rolled back or removed since: {', '.join(names)}"
-    if len(stored_objects(view, source.objects)) < len(source.objects):
+    if len(rows := stored_objects(view, source.objects)) < len(source.objects):
         return "an object was deleted"
+    autoscaled = {row.spec.name for row in services if row.spec.HasField("autoscale")}
+    for one in rows:
+        is_managed = one.kind in DATA_KINDS or autoscaled.intersection(services_of(one))
+        if one.generation != source.objects[key_of(one)] and not is_managed:
+            return f"{display_name(one)} was changed"
     return "a service was scaled" if has_scale else ""
 
 

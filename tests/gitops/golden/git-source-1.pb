@@ -1,4 +1,4 @@
-âD…	
+âD‰	
 g1(2s1:shopB
 ubt"p*f0J
 tuk"h*A=b2s:
@@ -19,4 +19,5 @@
 (1111111111111111111111111111111111111111refs/heads/mainAdd web (2m:rBriskJ+ service shop_webPXb
 shop_webhj|
 (1111111111111111111111111111111111111111refs/heads/mainAdd web (2m:rBriskJ+ service shop_webPXb
-shop_webhrezr€Šrisk’apps/Deployment/shop/webš/Service/shop/old
+shop_webhrezr€Šrisk’
+apps/Deployment/shop/webš/Service/shop/old

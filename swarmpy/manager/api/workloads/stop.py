@@ -55,7 +55,9 @@ class Stops:
                     f"{volume.spec.name} is not backed up until the start, because its backup "
                     "command needs a running container; the writes since its last backup have none"
                 )
-        services = [*filter(None, (view.services.find(row.id) for row in rows))]
+        found = filter(None, (view.services.find(row.id) for row in rows))
+        # A service that a deployment has dropped is removed as soon as the others run.
+        services = [row for row in found if request.stopped or not row.HasField("retirement")]
         runs = (run for row in rows for run in view.services.by("cron_job_id", row.id))
         return SetStoppedResponse(
             services=[*services, *(run for run in runs if run.stopped and request.stopped)],

@@ -1,0 +1,20 @@
+"""Simulations keep no audit log, so this checks that every audited call can be described."""
+
+from google.protobuf.message_factory import GetMessageClass
+
+from swarmpy.core.auth import audit
+from swarmpy.pb import control_pb2
+from swarmpy.pb.audit_pb2 import AuditEntry
+
+
+def test_a_request_with_any_of_its_messages_is_described():
+    methods = control_pb2.DESCRIPTOR.services_by_name["Control"].methods
+    for method in (one for one in methods if audit.is_always_audited(one.name)):
+        for field in (one for one in method.input_type.fields if one.message_type):
+            request, entry = GetMessageClass(method.input_type)(), AuditEntry()
+            if not field.is_repeated:
+                getattr(request, field.name).SetInParent()
+            elif not field.message_type.GetOptions().map_entry:
+                getattr(request, field.name).add()
+            audit.describe(entry, method.name, request, str)
+            assert entry.verb, field.full_name
