@@ -1,10 +1,13 @@
-"""The syntax tree of a manifest. Every node records its position in the source file."""
+"""The syntax tree of a manifest. Every node records its position in the source file.
+
+Aliases share nodes, so their fields are `Final`. Frozen dataclasses would be slower to create.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 RESET = "!reset"
 OVERRIDE = "!override"
@@ -12,59 +15,59 @@ MERGE_TAGS = (RESET, OVERRIDE)
 """Compose's merge tags: `!reset` removes a key, `!override` replaces its value without merging."""
 
 
-@dataclass(frozen=True, slots=True, order=True)
+@dataclass(slots=True, order=True, unsafe_hash=True)
 class SourcePosition:
     """A source position. Lines and columns count from 1."""
 
-    file: str
-    line: int
-    column: int
+    file: Final[str]
+    line: Final[int]
+    column: Final[int]
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line}:{self.column}"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Scalar:
-    place: SourcePosition
-    text: str
-    plain: bool
+    place: Final[SourcePosition]
+    text: Final[str]
+    plain: Final[bool]
     """True if written without quotes, so that it can be a number, a boolean or null."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class TypedScalar(Scalar):
     """An unquoted number, boolean or date in a Compose file, in a non-canonical spelling."""
 
-    canonical: str
+    canonical: Final[str]
     """The value as Compose prints it: "8" for 010, "1.1" for 1.10, "true" for True."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class SequenceNode:
     """A YAML sequence."""
 
-    place: SourcePosition
-    items: tuple[Value, ...]
+    place: Final[SourcePosition]
+    items: Final[tuple[Value, ...]]
 
     def __iter__(self) -> Iterator[Value]:
         return iter(self.items)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Entry:
-    key_position: SourcePosition
-    value: Value
-    merge_tag: str = ""
+    key_position: Final[SourcePosition]
+    value: Final[Value]
+    merge_tag: Final[str] = ""
     """The merge tag of the value: one of MARKS, or "" for a normal merge."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class MappingNode:
     """A YAML mapping."""
 
-    place: SourcePosition
-    entries: Mapping[str, Entry]
+    place: Final[SourcePosition]
+    entries: Final[Mapping[str, Entry]]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.entries)
@@ -127,10 +130,11 @@ class TreeSizes:
             return 1, len(value.text)
         if id(value) not in self._cache:
             if isinstance(value, SequenceNode):
-                sizes = [self.measure(item) for item in value.items]
+                values, characters, children = 1, 0, [*value.items]
             else:
-                sizes = [self.measure(entry.value) for entry in value.entries.values()]
-                sizes.append((len(sizes), sum(map(len, value.entries))))
-            total = 1 + sum(size[0] for size in sizes), sum(size[1] for size in sizes)
-            self._cache[id(value)] = value, total  # the reference keeps the id unique
+                values, characters = 1 + len(value.entries), sum(map(len, value.entries))
+                children = [entry.value for entry in value.entries.values()]
+            for size in map(self.measure, children):
+                values, characters = values + size[0], characters + size[1]
+            self._cache[id(value)] = value, (values, characters)  # the reference pins the id
         return self._cache[id(value)][1]

@@ -160,29 +160,38 @@ class _Builder:
 
     def _value(self, event: Any, depth: int) -> tuple[Value, str]:
         """Return the value that starts with `event`, and its merge tag."""
-        if isinstance(event, yaml.AliasEvent):
-            return self._alias(event, depth)
-        budget, place = self._budget, self._place(event)
-        values, characters, deepest = budget.values, budget.characters, self._deepest
         if event.anchor:
-            self._deepest = depth
+            is_alias = type(event) is yaml.AliasEvent
+            return self._alias(event, depth) if is_alias else self._anchored(event, depth)
         if depth > self._deepest:
             self._reach(event, depth)
-        mark = event.tag if event.tag in MERGE_TAGS else ""
-        value: Value
-        if isinstance(event, yaml.ScalarEvent):
-            value = self._scalar(event, place)
-            budget.charge(place, 1, len(value.text))
-        else:
-            budget.charge(place, 1)
-            if not mark and event.tag not in _COLLECTION_TAGS:
-                self._unknown_tag(event)
-            is_sequence = isinstance(event, yaml.SequenceStartEvent)
-            value = self._sequence(place, depth) if is_sequence else self._mapping(event, depth)
-        if event.anchor:
-            size = budget.values - values, budget.characters - characters, self._deepest - depth
-            self._anchors[event.anchor] = (value, mark, *size)
-            self._deepest = max(deepest, self._deepest)
+        start, tag = event.start_mark, event.tag
+        place = SourcePosition(self._file, start.line + 1, start.column + 1)
+        mark = tag if tag and tag in MERGE_TAGS else ""
+        if type(event) is yaml.ScalarEvent:
+            text = restore_indicators(event.value) if self._has_placeholders else event.value
+            if tag and not mark:
+                scalar = self._tagged_scalar(event, place, text)
+            else:
+                scalar = Scalar(place, text, not event.style)
+            self._budget.charge(place, 1, len(scalar.text))
+            return scalar, mark
+        self._budget.charge(place, 1)
+        if not mark and tag not in _COLLECTION_TAGS:
+            self._unknown_tag(event)
+        if type(event) is yaml.SequenceStartEvent:
+            return self._sequence(place, depth), mark
+        return self._mapping(event, place, depth), mark
+
+    def _anchored(self, event: Any, depth: int) -> tuple[Value, str]:
+        """Like `_value`, and record the value and its size for later aliases."""
+        name, event.anchor, budget = event.anchor, None, self._budget
+        values, characters, deepest = budget.values, budget.characters, self._deepest
+        self._deepest = depth
+        value, mark = self._value(event, depth)
+        size = budget.values - values, budget.characters - characters, self._deepest - depth
+        self._anchors[name] = (value, mark, *size)
+        self._deepest = max(deepest, self._deepest)
         return value, mark
 
     def _alias(self, event: Any, depth: int) -> tuple[Value, str]:
@@ -203,10 +212,7 @@ class _Builder:
             raise self._error(event, f"tag {event.tag} is not supported here, remove it")
         self._lenient.warn(self._place(event), "tag", f"{event.tag} is unknown and has no effect")
 
-    def _scalar(self, event: Any, place: SourcePosition) -> Scalar:
-        text = restore_indicators(event.value) if self._has_placeholders else event.value
-        if event.tag is None or event.tag in MERGE_TAGS:
-            return Scalar(place, text, not event.style)
+    def _tagged_scalar(self, event: Any, place: SourcePosition, text: str) -> Scalar:
         if event.tag == f"{_CORE}binary":
             try:
                 text = base64.b64decode("".join(text.split()), validate=True).decode()
@@ -218,21 +224,21 @@ class _Builder:
 
     def _sequence(self, place: SourcePosition, depth: int) -> SequenceNode:
         items = []
-        while not isinstance(event := self._next_event(), yaml.SequenceEndEvent):
+        while type(event := self._next_event()) is not yaml.SequenceEndEvent:
             item, mark = self._value(event, depth + 1)
             if mark != RESET:
                 items.append(item)
         return SequenceNode(place, tuple(items))
 
-    def _mapping(self, event: Any, depth: int) -> MappingNode:
+    def _mapping(self, event: Any, place: SourcePosition, depth: int) -> MappingNode:
         entries: dict[str, Entry] = {}
         merged: list[Value] = []
-        while not isinstance(key_event := self._next_event(), yaml.MappingEndEvent):
+        while type(key_event := self._next_event()) is not yaml.MappingEndEvent:
             key, _ = self._value(key_event, depth + 1)
             if not isinstance(key, Scalar):
                 raise self._error(key_event, "a key must be text")
             value, mark = self._value(self._next_event(), depth + 1)
-            if key.plain and key.text == "<<":
+            if key.text == "<<" and key.plain:
                 merged.extend(value.items if isinstance(value, SequenceNode) else (value,))
             elif key.text in entries:
                 first = entries[key.text].key_position
@@ -244,7 +250,7 @@ class _Builder:
                 raise self._error(event, "<< needs a mapping, or a list of mappings")
             for name, entry in source.entries.items():
                 entries.setdefault(name, entry)
-        return MappingNode(self._place(event), entries)
+        return MappingNode(place, entries)
 
     def _place(self, event: Any) -> SourcePosition:
         start = event.start_mark
