@@ -40,7 +40,8 @@ def printable(message: str) -> str:
 
 
 def _line(place: SourcePosition, path: str, message: str) -> str:
-    return name_characters(printable(f"{place} {path}: {message}"))
+    line = printable(f"{place} {path}: {message}")
+    return line if line.isascii() and "\\" not in line else name_characters(line)
 
 
 class Problems:

@@ -5,7 +5,7 @@ Each accessor marks its key as known, and `done` reports all other keys.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import TypeVar
 
 from swarmpy.core.model import durations
@@ -39,7 +39,7 @@ class Reader:
         self.path = path
         self.problems = problems
         self.place = value.place
-        self._fields = as_fields(value, path, problems)
+        self._entries = as_fields(value, path, problems).entries
         self._known_keys: set[str] = set()
 
     # Keys and positions
@@ -48,20 +48,27 @@ class Reader:
         return f"{self.path}.{key}" if self.path else key
 
     def position_of(self, key: str) -> SourcePosition:
-        entry = self._fields.entries.get(key)
+        entry = self._entries.get(key)
         return entry.value.place if entry else self.place
 
     def has(self, key: str) -> bool:
         """Return whether the key is present and not null."""
         return self.value(key) is not None
 
+    def present(self, keys: Collection[str]) -> list[str]:
+        """Return those of `keys` that are present and not null."""
+        self._known_keys.update(keys)
+        if self._entries.keys().isdisjoint(keys):
+            return []
+        return [key for key in keys if self.has(key)]
+
     def value(self, key: str) -> Value | None:
         """Return the raw value, or None if it is absent or null."""
         self._known_keys.add(key)
-        entry = self._fields.entries.get(key)
-        if entry is None or is_null_node(entry.value):
+        if key not in self._entries:
             return None
-        return entry.value
+        value = self._entries[key].value
+        return None if is_null_node(value) else value
 
     def error(self, key: str, what: str, expected: str = "", remedy: str = "") -> None:
         self.problems.add(self.position_of(key), self.path_of(key), what, expected, remedy)
@@ -70,9 +77,9 @@ class Reader:
 
     def text(self, key: str, default: str = "") -> str:
         value = self.value(key)
-        if isinstance(value, Scalar):
-            return value.text
-        return self.scalar(key, "text", str, default)
+        if value is None:
+            return default
+        return value.text if isinstance(value, Scalar) else self.scalar(key, "text", str, default)
 
     def integer(
         self, key: str, default: int = 0, *, least: int = 0, most: int = INTEGER_MAX
@@ -99,6 +106,8 @@ class Reader:
     def boolean(self, key: str, *, default: bool = False) -> bool:
         """Return a boolean. YAML 1.1 forms such as `yes` are accepted with a warning."""
         value = self.value(key)
+        if value is None:
+            return default
         legacy = scalars.OLD_BOOLEANS.get(value.text.lower()) if isinstance(value, Scalar) else None
         if legacy is None or not isinstance(value, Scalar):
             return self.scalar(
@@ -130,7 +139,10 @@ class Reader:
         refused: Mapping[str, str] | None = None,
     ) -> T:
         """Return the choice that the value names. `refused` maps unsupported ones to a remedy."""
-        if refused and isinstance(value := self.value(key), Scalar) and value.text in refused:
+        value = self.value(key)
+        if value is None:
+            return default
+        if refused and isinstance(value, Scalar) and value.text in refused:
             self.error(key, f"{value.text!r} is not supported", remedy=refused[value.text])
             return default
         return self.scalar(key, "one of " + ", ".join(filter(None, choices)), choices.get, default)
@@ -169,6 +181,8 @@ class Reader:
 
     def texts(self, key: str) -> list[str]:
         """Return a list of strings."""
+        if self.value(key) is None:
+            return []
         return [
             text
             for path, item in self.items(key)
@@ -184,22 +198,23 @@ class Reader:
     def pairs(self, key: str) -> dict[str, str | None]:
         """Return NAME -> value from a mapping or a list of NAME=value; None for a bare NAME."""
         value = self.value(key)
+        if value is None:
+            return {}
         if isinstance(value, SequenceNode):
             pairs: dict[str, str | None] = {}
             for text in self.texts(key):
                 name, equals, item_value = text.partition("=")
                 pairs[name] = item_value if equals else None
             return pairs
-        section = self.section(key)
-        return section.texts_by_key() if section else {}
+        return Reader(value, self.path_of(key), self.problems).texts_by_key()
 
     def entries(self) -> Mapping[str, Entry]:
         """Return the raw entries, without marking any key as known."""
-        return self._fields.entries
+        return self._entries
 
     def names(self) -> list[str]:
         """Return every key of the mapping."""
-        return list(self._fields.entries)
+        return list(self._entries)
 
     def section(self, key: str) -> Reader | None:
         """Return the mapping under `key`, or None when it is absent."""
@@ -211,7 +226,7 @@ class Reader:
         outer = self.section(key)
         if outer is None:
             return
-        for name, entry in outer._fields.entries.items():
+        for name, entry in outer.entries().items():
             empty = MappingNode(entry.key_position, {})
             value = empty if is_null_node(entry.value) else entry.value
             reader = Reader(value, outer.path_of(name), self.problems)
@@ -221,7 +236,7 @@ class Reader:
     def texts_by_key(self) -> dict[str, str | None]:
         """Return the whole mapping with string values; null becomes None."""
         found: dict[str, str | None] = {}
-        for key, entry in self._fields.entries.items():
+        for key, entry in self._entries.items():
             if is_null_node(entry.value):
                 found[key] = None
             elif isinstance(entry.value, TypedScalar):
@@ -232,10 +247,9 @@ class Reader:
 
     def warn_ignored(self, reasons: Mapping[str, str], *, harmless: bool = False) -> None:
         """Warn about each of these keys that is present, with the reason why it has no effect."""
-        for key, reason in reasons.items():
-            if self.has(key):
-                place, path = self._fields.entries[key].key_position, self.path_of(key)
-                self.problems.warn(place, path, f"has no effect: {reason}", harmless=harmless)
+        for key in self.present(reasons):
+            place, path = self._entries[key].key_position, self.path_of(key)
+            self.problems.warn(place, path, f"has no effect: {reasons[key]}", harmless=harmless)
 
     def string_map(self, key: str) -> dict[str, str]:
         """Like `pairs`, but a name without a value gets an empty string."""
@@ -243,7 +257,7 @@ class Reader:
 
     def done(self, refused: Mapping[str, str] | None = None) -> None:
         """Report every key that was not read. `refused` maps unsupported keys to their remedy."""
-        for key, entry in self._fields.entries.items():
+        for key, entry in self._entries.items():
             if refused and key in refused:
                 what = f"{key!r} is not supported"
                 self.problems.add(entry.key_position, self.path_of(key), what, remedy=refused[key])
@@ -256,7 +270,7 @@ class Reader:
 
 
 def is_null_node(value: Value) -> bool:
-    return isinstance(value, Scalar) and value.plain and scalars.is_null(value.text)
+    return isinstance(value, Scalar) and value.plain and value.text in scalars.NULLS
 
 
 def as_fields(value: Value, path: str, problems: Problems) -> MappingNode:

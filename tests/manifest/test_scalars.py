@@ -23,7 +23,7 @@ def test_yaml_1_1_integers_are_strings(text: str) -> None:
 @pytest.mark.parametrize("text", ["no", "off", "y", "YES", "On"])
 def test_yaml_1_1_booleans_are_strings(text: str) -> None:
     assert scalars.as_boolean(text) is None
-    assert not scalars.is_null(text)
+    assert text not in scalars.NULLS
 
 
 @pytest.mark.parametrize(

@@ -72,9 +72,9 @@ class DecodeContext:
 
         False, empty and default values cause no warning.
         """
-        for key, reason in keys.items():
+        for key in section.present(keys):
             if _is_set(section.value(key), DEFAULTS.get(key, "")):
-                self.ignore_value(section, key, reason)
+                self.ignore_value(section, key, keys[key])
 
     def ignore_value(self, section: Reader, key: str, reason: str) -> None:
         """Record a warning for a key whose value has no effect, even if it is false or empty."""

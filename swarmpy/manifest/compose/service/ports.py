@@ -63,7 +63,8 @@ def read_ports(service: Reader, context: Context) -> EndpointSpec:
         if entry is None:
             continue
         context.budget.charge(item.place, 5 * len(entry.pairs))
-        address = loopback_address("127.0.0.1" if entry.host == "localhost" else entry.bare_host)
+        host = "127.0.0.1" if entry.host == "localhost" else entry.bare_host
+        address = host and loopback_address(host)
         if not address:
             _bind(entry, path, service)
         elif entry.settings.mode == PUBLISH_MODE_ROUTED:
