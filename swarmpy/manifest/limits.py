@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from swarmpy.errors import InvalidManifest
 
 INPUT_MAX_BYTES = 32 << 20
@@ -13,6 +17,18 @@ WRITTEN_VALUES_MAX = 700_000
 EXPANDED_VALUES_MAX = 2_000_000
 EXPANDED_TEXT_MAX = 64 << 20
 """Values and characters after aliases, variables, `extends` and env files are expanded."""
+
+
+@contextmanager
+def gc_paused() -> Iterator[None]:
+    """Pause the cyclic GC, which would scan a large tree again and again without freeing any."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 class ExpansionBudget:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -23,6 +22,7 @@ from swarmpy.manifest.compose.service.build import link_bases
 from swarmpy.manifest.compose.sources import Scope, Sources
 from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
+from swarmpy.manifest.limits import gc_paused
 from swarmpy.manifest.problems import Problems, printable
 from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.sops import reject_encrypted
@@ -62,18 +62,6 @@ class LoadedStack:
 
 
 @contextmanager
-def _gc_paused() -> Iterator[None]:
-    """Pause the cyclic GC, which would scan a large tree again and again without freeing any."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
-
-
-@contextmanager
 def _naming_characters(sources: Sources) -> Iterator[None]:
     """Add the invisible and look-alike characters of the project's files to its errors."""
     try:
@@ -107,7 +95,7 @@ def load_stack(
     if not paths:
         raise InvalidInput("no Compose file was given", remedy="-c FILE")
     sources = Sources(Problems())
-    with _gc_paused(), _naming_characters(sources):
+    with gc_paused(), _naming_characters(sources):
         variables = _variables(paths, environment, env_files, sources)
         declared = name or _declared_name(paths, variables, sources)
         stack = declared or _directory_name(paths)

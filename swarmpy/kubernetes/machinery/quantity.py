@@ -23,7 +23,7 @@ def parse_quantity(value: Any) -> Fraction:
     Raises:
         InvalidInput: the value is not a quantity.
     """
-    sign, whole, fraction, suffix = _split(value)
+    sign, whole, fraction, suffix = split_quantity(value)
     number = Fraction(int(whole + fraction), 10 ** len(fraction))
     if suffix.endswith("i"):
         number = min(number * 1024 ** _BINARY.index(suffix), Fraction(2**63 - 1))
@@ -34,7 +34,7 @@ def parse_quantity(value: Any) -> Fraction:
 
 def format_quantity(number: Fraction, like: Any = "0") -> str:
     """Format a number in the notation (binary, decimal or exponent) of the quantity `like`."""
-    suffix = _split(like)[3]
+    suffix = split_quantity(like)[3]
     if number == 0:
         return "0"
     if suffix.endswith("i") and number.denominator == 1 and abs(number) >= 1024:
@@ -58,7 +58,8 @@ def add_quantities(left: Any, right: Any, *, sign: int = 1) -> str:
     return format_quantity(first + sign * parse_quantity(right), left if first else right)
 
 
-def _split(value: Any) -> tuple[str, ...]:
+def split_quantity(value: Any) -> tuple[str, ...]:
+    """Return the sign, the digits before and after the point, and the suffix, or raise."""
     if isinstance(value, float) and 1e-6 <= abs(value) < 1e21:
         value = f"{value:.9f}"  # Go writes these without an exponent
     match = _PATTERN.fullmatch(str(value).strip())

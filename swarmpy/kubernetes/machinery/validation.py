@@ -20,7 +20,7 @@ from swarmpy.kubernetes.machinery.errors import (
     required,
     unsupported,
 )
-from swarmpy.kubernetes.machinery.quantity import parse_quantity
+from swarmpy.kubernetes.machinery.quantity import split_quantity
 from swarmpy.kubernetes.machinery.schema import ANY, Object, Schema, schema_of
 
 _PYTHON_TYPES: Mapping[str, tuple[str, tuple[type, ...]]] = {
@@ -33,6 +33,8 @@ _PYTHON_TYPES: Mapping[str, tuple[str, tuple[type, ...]]] = {
     **dict.fromkeys(("int32", "int64"), ("integer", (int,))),
     **dict.fromkeys(("string", "byte", "date-time", "micro-time"), ("string", (str,))),
 }
+_PLAIN_TYPES = {"object": dict, "array": list, "boolean": bool, "string": str}
+"""Schema types that accept every value of one Python type."""
 _JSON_TYPES = {dict: "object", list: "array", bool: "boolean", int: "integer", float: "number"}
 _INTEGER_BITS = {"int32": 31, "int-or-string": 31, "int64": 63}
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)")
@@ -58,7 +60,7 @@ def prune(obj: Object, schema: Schema | None = None) -> Object:
 
 def check_types(obj: Object, schema: Schema | None = None) -> list[Cause]:
     """Return the values that have the wrong type. Nulls and unknown fields are accepted."""
-    return list(_check(obj, schema_of(obj, schema), "", constraints=False))
+    return _check(obj, schema_of(obj, schema), "", [], constraints=False)
 
 
 def require_types(obj: Object, schema: Schema | None = None) -> None:
@@ -69,7 +71,7 @@ def require_types(obj: Object, schema: Schema | None = None) -> None:
 
 def validate(obj: Object, schema: Schema | None = None) -> list[Cause]:
     """Check types and, for a defaulted custom resource, the constraints of its schema."""
-    return list(_check(obj, schema_of(obj, schema), "", constraints=True))
+    return _check(obj, schema_of(obj, schema), "", [], constraints=True)
 
 
 def decode_base64(text: str) -> bytes:
@@ -96,23 +98,27 @@ def _prune(value: Any, schema: Schema, path: str, unknown: list[str]) -> Any:
     return pruned
 
 
-def _check(value: Any, schema: Schema, path: str, *, constraints: bool) -> Iterator[Cause]:
+def _check(
+    value: Any, schema: Schema, path: str, causes: list[Cause], *, constraints: bool
+) -> list[Cause]:
+    """Add the errors of a value and of its children to `causes`, and return that list."""
     if value is None and (not constraints or not schema.openapi or schema.openapi.get("nullable")):
-        return
-    if error := _type_error(value, schema, path):
-        yield error
-        return
+        return causes
+    if type(value) is not _PLAIN_TYPES.get(schema.type) and (
+        error := _type_error(value, schema, path)
+    ):
+        causes.append(error)
+        return causes
     if constraints and schema.openapi:
-        yield from _check_rules(value, schema.openapi, path)
-        yield from _check_duplicates(value, schema, path)
+        causes += _check_rules(value, schema.openapi, path)
+        causes += _check_duplicates(value, schema, path)
     if isinstance(value, dict):
         for name, child in value.items():
-            yield from _check(child, schema.child(name), _join(path, name), constraints=constraints)
+            _check(child, schema.child(name), _join(path, name), causes, constraints=constraints)
     elif isinstance(value, list):
         for index, item in enumerate(value):
-            yield from _check(
-                item, schema.items or ANY, f"{path}[{index}]", constraints=constraints
-            )
+            _check(item, schema.items or ANY, f"{path}[{index}]", causes, constraints=constraints)
+    return causes
 
 
 def _type_error(value: Any, schema: Schema, path: str) -> Cause | None:
@@ -134,7 +140,7 @@ def _type_error(value: Any, schema: Schema, path: str) -> Cause | None:
 def _format_error(value: Any, form: str, path: str) -> Cause | None:
     try:
         if form == "quantity":
-            parse_quantity(value)
+            split_quantity(value)
         elif form == "byte":
             decode_base64(value)
         elif form in {"date-time", "micro-time"}:

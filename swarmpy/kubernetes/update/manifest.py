@@ -29,6 +29,7 @@ from swarmpy.kubernetes.machinery.schema import ANY, Schema
 from swarmpy.kubernetes.machinery.validation import check_types
 from swarmpy.kubernetes.update.resource import ResourcePath, schema_for, versions_of
 from swarmpy.manifest import scalars
+from swarmpy.manifest.limits import gc_paused
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.tree import (
@@ -47,6 +48,7 @@ _OCTAL = re.compile(r"0[0-7]{1,11}")
 """Kubernetes reads YAML 1.1, in which 0644 is octal."""
 _PATH_STEP = re.compile(r"\[(\d+)\]|([^.\[]+)")
 _MANAGED_METADATA = frozenset({"finalizers", "ownerReferences"})
+_KINDS_BY_NAME = {kind.name.lower(): kind for kind in reversed(KINDS)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +87,7 @@ class Manifests:
     """Non-fatal problems, formatted as `file:line:col path: message`."""
 
 
+@gc_paused()
 def read_manifests(
     texts: Iterable[tuple[str, str]],
     *,
@@ -174,8 +177,7 @@ def _by_decoder(tree: Value, context: DecodeContext) -> Document | None:
     if not builder.objects:
         return None
     [decoded] = builder.objects
-    name = decoded.kind.partition(".")[0]
-    kind = next(kind for kind in KINDS if kind.name.lower() == name)
+    kind = _KINDS_BY_NAME[decoded.kind.partition(".")[0]]
     if context.problems.is_clean:
         check_stacks(builder, context.problems)
     # The decoder has explained any error better than the schema could.
@@ -252,16 +254,17 @@ def to_json(value: Value, schema: Schema, path: str, problems: Problems) -> Any:
 
 def _scalar(scalar: Scalar, form: str) -> Any:
     text = scalar.text
+    if form in {"string", "byte", "quantity", "date-time", "micro-time"}:
+        return text
     integer = int(text, 8) if _OCTAL.fullmatch(text) else scalars.as_integer(text)
-    boolean = scalars.OLD_BOOLEANS.get(text.lower(), scalars.as_boolean(text.lower()))
     candidates: Sequence[object] = ()
     if form in {"int32", "int64"} or (form == "int-or-string" and scalar.plain):
         candidates = (integer,)
     elif form == "boolean":
-        candidates = (boolean,)
+        candidates = (scalars.OLD_BOOLEANS.get(text.lower(), scalars.as_boolean(text.lower())),)
     elif form == "double":
         candidates = (integer, scalars.as_number(text))
-    elif scalar.plain and form not in {"string", "byte", "quantity", "date-time", "micro-time"}:
+    elif scalar.plain:
         candidates = (scalars.as_boolean(text), integer, scalars.as_number(text))
     return next((value for value in candidates if value is not None), text)
 
