@@ -164,7 +164,8 @@ def stack_errors(spec: StackSpec) -> ErrorList:
         ("routes", spec.routes),
         ("accounts", spec.accounts),
     ):
-        errors.check_unique(kind, (item.name for item in specs))
+        if len(specs) > 1:  # a Kubernetes object is validated as a stack of its own
+            errors.check_unique(kind, (item.name for item in specs))
     bound = bound_volume_names(spec.volumes)
     for service in spec.services:
         at = errors.under(f"services[{service.name}]")

@@ -61,8 +61,9 @@ def check_rebalance(policy: RebalancePolicy, errors: ErrorList) -> None:
 
 def check_updates(spec: ServiceSpec, errors: ErrorList) -> None:
     """Validate a service's update and rollback settings."""
-    _check_config(spec.update, errors.under("update"))
-    _check_config(spec.rollback, errors.under("rollback"))
+    for field in ("update", "rollback"):
+        if spec.HasField(field):
+            _check_config(getattr(spec, field), errors.under(field))
     if spec.rollback.failure_action == FAILURE_ACTION_ROLLBACK:
         errors.reject(
             "rollback.failure_action",
