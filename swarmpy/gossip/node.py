@@ -111,7 +111,7 @@ class GossipNode:
         except DecodeError:
             self.codec.count_drop(DropReason.MEANINGLESS)
             return 1
-        if not self._handle_diagnostic_ack(packet):
+        if not (self._probes and self._handle_diagnostic_ack(packet)):
             self.core.receive(packet, now)
             self.flush()
         return 1 + len(packet.rumours) + len(packet.endpoints)

@@ -59,6 +59,11 @@ class AntiEntropy:
         """Return the digest of the member list and the endpoint table."""
         return GossipDigest(members=self._member_list.checksum, endpoints=self._table.checksum)
 
+    def add_digest(self, packet: GossipPacket) -> None:
+        """Write the digest into a packet."""
+        digest = packet.digest
+        digest.members, digest.endpoints = self._member_list.checksum, self._table.checksum
+
     def send_digest(self) -> None:
         """Send the digest to one random member."""
         for member in self._member_list.pick(1, lambda member: member.is_up):
@@ -70,9 +75,12 @@ class AntiEntropy:
 
     def handle_digest(self, digest: GossipDigest, sender: Member, now: float) -> None:
         """If a member's digest differs, send it the fingerprints of recent changes."""
-        local = self.digest()
-        if digest == local:
+        if (
+            digest.members == self._member_list.checksum
+            and digest.endpoints == self._table.checksum
+        ):
             return
+        local = self.digest()
         self._ctx.changed_at = now
         if not self._take_token(now):
             return

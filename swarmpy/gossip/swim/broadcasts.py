@@ -23,34 +23,34 @@ class BroadcastQueue(Generic[MessageT]):
         self._burst_threshold = burst_threshold
         self._burst_retransmits = burst_retransmits
         self._serial = 0
-        self._queued: dict[Hashable, list[int]] = {}
-        """Subject -> [transmissions, negated serial number, size in bytes]."""
+        self.queued: dict[Hashable, list[int]] = {}
+        """Subject -> [transmissions, negated serial number, size in bytes]. Do not modify it."""
         self._messages: dict[Hashable, MessageT] = {}
 
     def __len__(self) -> int:
-        return len(self._queued)
+        return len(self.queued)
 
     @property
     def in_burst(self) -> bool:
         """Whether so many messages are queued that dissemination relies on anti-entropy."""
-        return len(self._queued) > self._burst_threshold
+        return len(self.queued) > self._burst_threshold
 
     def add(self, subject: Hashable, message: MessageT) -> None:
         """Queue a message. If the queue is full, the oldest message is dropped."""
         self._serial += 1
-        self._queued.pop(subject, None)
+        self.queued.pop(subject, None)
         size = message.ByteSize()
-        self._queued[subject] = [0, -self._serial, size + (2 if size < 128 else 3)]
+        self.queued[subject] = [0, -self._serial, size + (2 if size < 128 else 3)]
         self._messages[subject] = message
-        if len(self._queued) > self._capacity:
-            self._drop(next(iter(self._queued)))
+        if len(self.queued) > self._capacity:
+            self._drop(next(iter(self.queued)))
 
     def take(self, space: int, retransmit_limit: int) -> tuple[list[MessageT], int]:
         """Return messages for one packet and their total size, which is at most `space` bytes.
 
         `retransmit_limit` applies outside a burst.
         """
-        queued = self._queued
+        queued = self.queued
         if not queued:
             return [], 0
         if len(queued) > self._burst_threshold:
@@ -72,11 +72,11 @@ class BroadcastQueue(Generic[MessageT]):
 
     def drop(self, subject: Hashable) -> None:
         """Remove the message about this subject, if there is one."""
-        if subject in self._queued:
+        if subject in self.queued:
             self._drop(subject)
 
     def _drop(self, subject: Hashable) -> None:
-        del self._queued[subject]
+        del self.queued[subject]
         del self._messages[subject]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import MutableSequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from swarmpy.core.cluster.gossip_profile import Profile
 from swarmpy.gossip.swim.broadcasts import BroadcastQueue
@@ -31,12 +31,12 @@ class Rng(Protocol):
         """Shuffle `x` in place."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Datagram:
     """A packet to send over UDP. It may be lost."""
 
-    address: str
-    packet: GossipPacket
+    address: Final[str]
+    packet: Final[GossipPacket]
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,12 +51,12 @@ class StreamRequest:
     frame: GossipFrame
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Outbox:
     """The messages to send now, in order."""
 
-    datagrams: tuple[Datagram, ...]
-    streams: tuple[StreamRequest, ...]
+    datagrams: Final[tuple[Datagram, ...]]
+    streams: Final[tuple[StreamRequest, ...]]
 
 
 OVERHEAD_BYTES = 29 + 28
@@ -98,7 +98,7 @@ class SwimContext:
 
     def has_broadcasts(self) -> bool:
         """Return whether any broadcast is queued."""
-        return len(self.member_broadcasts) > 0 or len(self.endpoint_broadcasts) > 0
+        return bool(self.member_broadcasts.queued or self.endpoint_broadcasts.queued)
 
     def piggyback(self, packet: GossipPacket, alive: int) -> bool:
         """Piggyback queued broadcasts on a packet, and return whether any were added.

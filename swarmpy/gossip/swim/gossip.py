@@ -142,7 +142,7 @@ class Gossip:
         if self._local_member.is_leaving:
             self._gossip(now)
             return
-        if self._prober.tick(now, self._anti_entropy.digest):
+        if self._prober.tick(now, self._anti_entropy.add_digest):
             self._digested_at = now
         self._gossip(now)
         if now >= self._digest_at:

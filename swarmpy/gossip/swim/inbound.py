@@ -52,24 +52,25 @@ class MessageHandler:
 
     def receive(self, packet: GossipPacket, now: float) -> None:
         """Handle a datagram."""
-        if len(packet.rumours) + len(packet.endpoints) > MAX_PACKET_ENTRIES:
+        sender_id, rumours, endpoints = packet.sender_id, packet.rumours, packet.endpoints
+        entries = len(rumours) + len(endpoints)
+        if entries > MAX_PACKET_ENTRIES:
             self._parts.ctx.malformed += 1
             return
-        if self._parts.member_list.is_forgotten(packet.sender_id):
+        if self._parts.member_list.is_forgotten(sender_id):
             return
-        # Apply the updates first: a new member introduces itself in them.
-        synced_from = packet.sender_id if packet.pulled else ""
-        self._apply_entries(packet.rumours, packet.endpoints, synced_from, now)
-        if not packet.sender_id:
+        if entries:  # first, because a new member introduces itself in them
+            self._apply_entries(rumours, endpoints, sender_id if packet.pulled else "", now)
+        if not sender_id:
             if packet.HasField("ack"):
                 self._handle_ack(packet.ack.number, now)
             return
-        for rumour in packet.rumours:
-            if rumour.member.node_id == packet.sender_id and (record := self._rival(rumour.member)):
+        for rumour in rumours[:]:  # iterating over the container itself ends in a slow IndexError
+            if rumour.member.node_id == sender_id and (record := self._rival(rumour.member)):
                 reply = GossipPacket(sender_id=self._parts.ctx.me.node_id, rumours=[record])
                 self._parts.ctx.send(rumour.member.address, reply)
                 break
-        self._record_contact(packet.sender_id, now)
+        self._record_contact(sender_id, now)
         self._handle_body(packet, now)
 
     def receive_stream(self, frame: GossipFrame, now: float) -> Iterator[GossipFrame]:

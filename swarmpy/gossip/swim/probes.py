@@ -20,7 +20,6 @@ from swarmpy.gossip.swim.membership import NEVER, MemberList, MemberStateMachine
 from swarmpy.pb.gossip_pb2 import (
     GOSSIP_STATE_ALIVE,
     GossipAck,
-    GossipDigest,
     GossipFrame,
     GossipNack,
     GossipPacket,
@@ -33,6 +32,8 @@ MAX_RELAYS = 256
 """Limit on concurrent pings on behalf of other members. Further requests are ignored."""
 MAX_TCP_PINGS = 8
 """Limit on tracked TCP pings. A refusal may arrive after its probe has ended."""
+
+AddDigest = Callable[[GossipPacket], None]
 
 
 @dataclass(slots=True)
@@ -90,7 +91,7 @@ class Prober:
             wake_at = min(wake_at, self._retry_at)
         return wake_at
 
-    def tick(self, now: float, digest: Callable[[], GossipDigest]) -> bool:
+    def tick(self, now: float, add_digest: AddDigest) -> bool:
         """Run the timers that are due. Return whether a ping, which carries the digest,
         was sent.
         """
@@ -105,9 +106,9 @@ class Prober:
             self._fail(probe, now)
         pinged = False
         if now >= self._next_at:
-            pinged = self._start_probe(now, digest())
+            pinged = self._start_probe(now, add_digest)
         if self._member_list.dead and now >= self._retry_at:
-            self._ping_dead_member(now, digest())
+            self._ping_dead_member(now, add_digest)
         return pinged
 
     # --- incoming messages
@@ -121,7 +122,8 @@ class Prober:
         sender = self._member_list.members.get(sender_id)
         if sender is None:
             return
-        packet = GossipPacket(ack=GossipAck(number=ping.number))
+        packet = GossipPacket()
+        packet.ack.number = ping.number
         if sender.state != GOSSIP_STATE_ALIVE and self._ctx.profile.notify_suspects:
             packet.rumours.append(sender.to_update(self._ctx.me.node_id))
         self._ctx.piggyback(packet, self._member_list.alive)
@@ -178,7 +180,7 @@ class Prober:
 
     # --- timers
 
-    def _start_probe(self, now: float, digest: GossipDigest) -> bool:
+    def _start_probe(self, now: float, add_digest: AddDigest) -> bool:
         self._next_at = now + self._ctx.profile.probe_interval_s * self._ctx.health.factor
         member = self._next_member()
         if member is None:
@@ -186,14 +188,15 @@ class Prober:
         number = self._new_number()
         indirect_at = now + self._ctx.profile.ack_timeout_s
         self._probe = _Probe(number, member, indirect_at, self._next_at)
-        self._ping(member, number, digest)
+        self._ping(member, number, add_digest)
         return True
 
-    def _ping(self, member: Member, number: int, digest: GossipDigest) -> None:
+    def _ping(self, member: Member, number: int, add_digest: AddDigest) -> None:
         me = self._ctx.me.node_id
-        packet = GossipPacket(
-            sender_id=me, ping=GossipPing(number=number, target=member.tag), digest=digest
-        )
+        packet = GossipPacket(sender_id=me)
+        ping = packet.ping  # filled in place: the constructor would copy a submessage
+        ping.number, ping.target = number, member.tag
+        add_digest(packet)
         if member.state != GOSSIP_STATE_ALIVE and self._ctx.profile.notify_suspects:
             packet.rumours.append(member.to_update(me))
             # It may have restarted with an empty member list, and needs our address for the ack.
@@ -277,7 +280,7 @@ class Prober:
             )
             self._ctx.send(relay.address, packet)
 
-    def _ping_dead_member(self, now: float, digest: GossipDigest) -> None:
+    def _ping_dead_member(self, now: float, add_digest: AddDigest) -> None:
         """Ping a random dead member, so that partitions heal and hosts rejoin automatically."""
         member_list = self._member_list
         dead = list(member_list.dead.values())
@@ -286,7 +289,7 @@ class Prober:
         member = dead[int(self._ctx.rng.random() * len(dead))]
         number = self._new_number()
         self._retried = (number, member)
-        self._ping(member, number, digest)
+        self._ping(member, number, add_digest)
 
     def _new_number(self) -> int:
         self._number = (self._number + 1) % SEQUENCE_LIMIT
