@@ -1,0 +1,56 @@
+"""The budget of executed lines for an idle gossip round: one member's ping and its ack.
+
+The budget has about 10 % of headroom. Raising it takes a reason in the commit.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+
+import pytest
+
+from swarmpy.core.cluster.gossip_profile import DEFAULT
+from swarmpy.gossip.swim.gossip import Gossip
+from tests.gossip.swim.helpers import member_info
+from tests.operation_count import counting_lines
+
+ROUND_LINES = 380
+SETTLE_S = 5.0
+ROUNDS = 10
+
+
+def run_until(members: dict[str, Gossip], end: float) -> Counter[str | None]:
+    """Drive the members as `GossipNode` does, without delays. Count the packets by their body."""
+    sent: Counter[str | None] = Counter()
+    wake_at = {name: member.wake_at for name, member in members.items()}
+
+    def flush(name: str, now: float) -> None:
+        outbox = members[name].outbox()
+        assert not outbox.streams
+        assert not members[name].events()
+        wake_at[name] = max(members[name].wake_at, now)
+        for datagram in outbox.datagrams:
+            sent[datagram.packet.WhichOneof("body")] += 1
+            members[datagram.address].receive(datagram.packet, now)
+            flush(datagram.address, now)
+
+    while (now := min(wake_at.values())) < end:
+        name = min(wake_at, key=wake_at.__getitem__)
+        members[name].tick(now)
+        flush(name, now)
+    return sent
+
+
+@pytest.mark.parametrize("size", [5, 50])
+def test_an_idle_round_stays_within_its_budget(size: int) -> None:
+    infos = [member_info(f"n{number}") for number in range(size)]
+    members = {one.node_id: Gossip(one, DEFAULT, random.Random(one.node_id), 0.0) for one in infos}
+    for member in members.values():
+        member.join(infos, 0.0, sync=False)
+        member.events()
+    run_until(members, SETTLE_S)
+    with counting_lines() as lines:
+        sent = run_until(members, SETTLE_S + ROUNDS * DEFAULT.probe_interval_s)
+    assert sent == {"ping": size * ROUNDS, "ack": size * ROUNDS}
+    assert lines.total() / (size * ROUNDS) <= ROUND_LINES, lines.most_common(8)
