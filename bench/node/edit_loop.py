@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
+from bench.node import timeline
 from bench.node.slow_ssh import ADDRESS, ROUND_TRIP_S, Relay, slow_ssh
 from bench.node.systems import DOCKER, IMAGE, SWARMPY, swarmpy_node, until
 from bench.report import row, title
@@ -31,6 +32,8 @@ CMD ["sh", "-c", "trap exit TERM; httpd -f -h /www & wait"]
 HOST = "10.95.0.2"
 """The address of scripts/sandbox."""
 SERVICES = 5
+MONITOR = "500ms"
+"""`docker-compose up --wait` looks at a container once, this long after its start."""
 PAUSE_S = 1.0
 """Separates two runs, so that one does not pay for the clean-up after the other."""
 
@@ -66,13 +69,27 @@ class Project:
         self._context = _write_context(root / name / "web")
         self._file = root / name / "compose.yaml"
 
-    def _write(self, **keys: str) -> None:
+    def _write(self, **keys: object) -> None:
         web = {**keys, "ports": [f"{self._port}:80"]}
         self._file.write_text(json.dumps({"services": {"web": web}}))
 
+    def _deployment(self) -> list[str | Path]:
+        self._write(build="web", deploy={"update_config": {"monitor": MONITOR}})
+        return ["stack", "deploy", "-c", self._file, self._name]
+
     def swarmpy(self) -> None:
-        self._write(build="web")
-        _run(self._environment, SWARMPY, "stack", "deploy", "-c", self._file, self._name)
+        _run(self._environment, SWARMPY, *self._deployment())
+
+    def show_timeline(self, log: Path) -> None:
+        """Deploy one edit and print its steps. `log` is the daemon's."""
+        steps: list[timeline.Step] = []
+        edit = self.edit(
+            lambda _: steps.extend(timeline.cli_steps(self._deployment(), self._environment)),
+            Relay(),
+        )
+        began_s = steps[0][0]
+        steps += (*timeline.node_steps(log), *timeline.engine_steps(began_s, self._environment))
+        timeline.show([*steps, (began_s + edit.answered_s, "the new version answers")], began_s)
 
     def compose(self) -> None:
         self._write(image=self._name)
@@ -119,7 +136,7 @@ def _compare_edits(ours: Project, theirs: Project, rounds: int, relay: Relay) ->
         row(what, f"{own:,.0f}, {peer:,.0f}, {own / peer:.2f}", target)
 
     show("ms until the new version answers", lambda edit: edit.answered_s * 1000, "<= 1.5")
-    show("ms until the command returns", lambda edit: edit.returned_s * 1000)
+    show("ms until the command returns", lambda edit: edit.returned_s * 1000, "<= 1.5")
     if relay.connections:
         show("SSH connections", lambda edit: edit.connections)
         show("round trips", lambda edit: edit.round_trips)
@@ -189,6 +206,9 @@ def edit(*, quick: bool) -> None:
         title("One changed file: swarmpy stack deploy, docker build and docker-compose up, ratio")
         ours, theirs = Project(root, "local", 8001, local), Project(root, "peer", 8002, local)
         _compare_edits(ours, theirs, rounds, Relay())
+
+        title("The timeline of one such deployment, and the time since the step before")
+        ours.show_timeline(Path(socket.removeprefix("unix://")).with_name("daemon.log"))
 
         title(f"The same over SSH, with a round-trip time of {ROUND_TRIP_S * 1000:.0f} ms")
         server = {name: local[name] for name in ("PATH", "DOCKER_HOST")}
