@@ -85,7 +85,7 @@ image)
     [ -e "$here/archive" ] || { echo "No such image: $4" >&2; exit 1; }
     case $3 in
     *.Os*) echo linux/amd64 "sha256:$(sha256sum <"$here/archive" | cut -c-64)" a-name ;;
-    *) echo sha256:$(printf 0123456789abcdef%048d 0) ;;
+    *) shift 3; for _; do echo sha256:$(printf 0123456789abcdef%048d 0); done ;;
     esac ;;
 save) cat "$here/archive" ;;
 esac

@@ -6,6 +6,7 @@ import pytest
 
 from swarmpy.client.image_upload import exported
 from swarmpy.core.container.images import ImageBuild
+from swarmpy.errors import ImageMissing
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.runtime.docker.build import build_images, inspect_builder, registry_digest
 from tests.buildx import buildx_config
@@ -50,3 +51,26 @@ async def test_of_several_platforms_that_of_the_nodes_is_exported(engine, buildx
         node = Node(description={"engine": "docker", "platform": platform})
         async with exported("shop-web", [node]) as (archive, _):
             assert archive.config.platform.architecture == expected
+
+
+def test_simple_builds_share_one_command_that_gives_the_same_images(
+    engine, buildx, tmp_path, capfd
+):
+    (tmp_path / "steps").write_text(
+        "FROM scratch AS wanted\nARG A\nENV A=$A\nCOPY steps /\nFROM scratch\nCOPY nowhere /\n"
+    )
+    options = {"file": (str(tmp_path / "steps"),), "target": ("wanted",), "label": ("a.b=c=d",)}
+
+    def build(name, value):
+        own = options | {"build-arg": (f"A={value}",)}
+        return ImageBuild(f"shop-{name}", False, str(tmp_path), own, service=name)
+
+    jobs, builder = [job(build("a", "${B} %{c}, d")), job(build("b", ""))], inspect_builder()
+    references = build_images(jobs, builder)
+    assert "bake" in capfd.readouterr().err
+    assert references == build_images(jobs[:1], builder) | build_images(jobs[1:], builder)
+    config = engine.inspect_image(references["shop-a"])["Config"]
+    assert (config["Env"][-1], config["Labels"]) == ("A=${B} %{c}, d", {"a.b": "c=d"})
+    del options["target"]
+    with pytest.raises(ImageMissing, match="image shop-a or shop-c: `docker build` failed"):
+        build_images([jobs[0], job(build("c", ""))], builder)

@@ -49,6 +49,8 @@ class Builder:
     platforms: frozenset[str] = frozenset()
     """Those whose programs it can run, natively or emulated."""
     driver: str = ""
+    name: str = ""
+    """Set only for the engine's own builder."""
 
 
 @dataclass(slots=True)

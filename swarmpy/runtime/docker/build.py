@@ -2,11 +2,15 @@
 
 It uses the CLI instead of the engine's API because most Dockerfiles need BuildKit, which only the
 CLI provides. The CLI gets no temporary files, because as a snap it has a private /tmp.
+
+Starting buildx costs more than a cached build, so a few simple builds share one `buildx bake`.
+Source: https://docs.docker.com/build/bake/reference/
 """
 
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import re
 import subprocess
@@ -23,6 +27,10 @@ from swarmpy.errors import EngineUnavailable, ImageMissing, SwarmPyError
 
 TAG_LENGTH = 12
 MAX_PARALLEL_BUILDS = 4
+MAX_BAKED_BUILDS = 8
+"""Bake runs all its builds at once."""
+BAKE_KEYS = {"file": "dockerfile=", "target": "target=", "build-arg": "args.", "label": "labels."}
+"""An option of `docker build` -> what precedes its value in `bake --set`."""
 SECRET_VARIABLE = "SWARMPY_BUILD_SECRET_{}"  # noqa: S105
 STDERR = 2
 SEE_OUTPUT = "see its output above"
@@ -60,10 +68,14 @@ def parse_builder(native: str, inspection: str) -> Builder:
     """Parse the output of `docker builder inspect`."""
     listed = " ".join(re.findall(r"^Platforms:(.*)$", inspection, re.MULTILINE))
     platforms = [platform_name(parse_platform(one)) for one in re.findall(r"[\w/]+", listed)]
-    driver = next(iter(re.findall(r"^Driver:\s*(\S+)", inspection, re.MULTILINE)), "")
+    driver, name = (
+        next(iter(re.findall(rf"^{key}:\s*(\S+)", inspection, re.MULTILINE)), "")
+        for key in ("Driver", "Name")
+    )
     if driver not in {"", LOCAL_DRIVER}:
-        native = ""  # it may run on another machine than the engine
-    return Builder(native and platform_name(parse_platform(native)), frozenset(platforms), driver)
+        native = name = ""  # it may run on another machine than the engine
+    native = native and platform_name(parse_platform(native))
+    return Builder(native, frozenset(platforms), driver, name)
 
 
 def read_dockerfile(build: ImageBuild) -> str | None:
@@ -96,11 +108,20 @@ def build_images(jobs: Sequence[BuildJob], builder: Builder) -> dict[str, str]:
         EngineUnavailable: the docker CLI is not installed.
         ImageMissing: a build failed.
     """
-    return _Builds(builder, labels_output=len(jobs) > 1).run(jobs)
+    if builder.name and 1 < len(jobs) <= MAX_BAKED_BUILDS and all(map(_can_bake, jobs)):
+        return _Builds(builder, labels_output=False).run([jobs])
+    return _Builds(builder, labels_output=len(jobs) > 1).run([[job] for job in jobs])
+
+
+def _can_bake(job: BuildJob) -> bool:
+    build = job.builds[0]
+    is_simple = build.options.keys() <= BAKE_KEYS.keys() and Path(build.context).is_absolute()
+    has_target_name = bool(re.fullmatch(r"(?!default$)\w[\w-]*", build.service, re.ASCII))
+    return is_simple and has_target_name and not (job.after or build.secrets or build.dockerfile)
 
 
 class _Builds:
-    """Runs each job in a thread, as soon as the jobs that it needs have succeeded."""
+    """Runs each group of jobs as one command, as soon as the jobs that it needs have succeeded."""
 
     def __init__(self, builder: Builder, *, labels_output: bool) -> None:
         self._builder = builder
@@ -111,12 +132,13 @@ class _Builds:
         self._failure: BaseException | None = None
         self._references: dict[str, str] = {}
 
-    def run(self, jobs: Sequence[BuildJob]) -> dict[str, str]:
+    def run(self, groups: Sequence[Sequence[BuildJob]]) -> dict[str, str]:
         futures: list[Future[None]] = []
-        with ThreadPoolExecutor(len(jobs) or 1, "build") as pool:
+        with ThreadPoolExecutor(len(groups) or 1, "build") as pool:
             try:
-                for job in jobs:
-                    futures.append(pool.submit(self._run, job, [futures[i] for i in job.after]))
+                for jobs in groups:
+                    needed = [futures[index] for index in jobs[0].after]
+                    futures.append(pool.submit(self._run, jobs, needed))
                 wait(futures)
             except BaseException as error:  # noqa: BLE001  such as Ctrl-C; raised below
                 self._stop(error)
@@ -130,18 +152,22 @@ class _Builds:
             for process in self._processes:
                 process.terminate()
 
-    def _run(self, job: BuildJob, needed: Sequence[Future[None]]) -> None:
+    def _run(self, jobs: Sequence[BuildJob], needed: Sequence[Future[None]]) -> None:
         wait(needed)
         with self._slots:
             try:
                 if self._failure is None:
-                    self._build(job)
+                    self._build(jobs)
             except Exception as error:  # noqa: BLE001  raised again in the caller's thread
                 self._stop(error)
 
-    def _build(self, job: BuildJob) -> None:
-        build = job.builds[0]
-        argv = build_argv(job, self._builder, self._references)
+    def _build(self, jobs: Sequence[BuildJob]) -> None:
+        build, builds = jobs[0].builds[0], [one for job in jobs for one in job.builds]
+        if len(jobs) > 1:
+            argv = bake_argv(jobs, self._builder)
+            text = json.dumps({"target": {job.builds[0].service: {} for job in jobs}})
+        else:
+            argv, text = build_argv(jobs[0], self._builder, self._references), build.dockerfile
         is_piped = self._labels_output or not os.isatty(STDERR)
         with self._lock:
             if self._failure is not None:
@@ -158,19 +184,39 @@ class _Builds:
         with process:
             assert process.stdin is not None, "it is a pipe"
             with contextlib.suppress(BrokenPipeError), process.stdin:
-                process.stdin.write(build.dockerfile.encode())
+                process.stdin.write(text.encode())
             label = f"{build.service} | ".encode() if self._labels_output else b""
             for line in process.stdout or ():
                 os.write(STDERR, label + line)
         if process.returncode:
-            raise _failed(build, argv, process.returncode, _remedy(job, self._builder))
-        for one in job.builds:
-            self._references[one.image] = one.image if one.is_named else _tag_by_content(one)
+            images = " or ".join(job.builds[0].image for job in jobs)
+            raise _failed(images, "build", process.returncode, _remedy(jobs, self._builder))
+        self._references |= {one.image: one.image for one in builds if one.is_named}
+        if unnamed := [one for one in builds if not one.is_named]:
+            self._references |= _tag_by_content(unnamed)
+
+
+def bake_argv(jobs: Sequence[BuildJob], builder: Builder) -> list[str]:
+    """Return the command for several jobs. Its stdin must declare a target for each service.
+
+    The values are flags, because bake would expand `${...}` in a file.
+    """
+    argv = ["docker", "buildx", "bake", f"--builder={builder.name}", "--file=-"]
+    for job in jobs:
+        build, default = job.builds[0], os.environ.get("DOCKER_DEFAULT_PLATFORM", "")
+        settings = [f"context={build.context}"]
+        settings += (f"tags={tag}" for one in job.builds for tag in (one.image, *one.tags))
+        settings += (f"platform={name}" for name in job.platforms or default.split())
+        settings += (BAKE_KEYS[key] + one for key, found in build.options.items() for one in found)
+        argv += (*(f"--set={build.service}.{one}" for one in settings), build.service)
+    return argv
 
 
 def build_argv(job: BuildJob, builder: Builder, references: Mapping[str, str]) -> list[str]:
     """Return the build command. `references` has the results of the job's bases."""
     build, argv = job.builds[0], ["docker", "build"]
+    if builder.name:  # the alias would start the plugin once more, only to find it
+        argv = ["docker", "buildx", "build", f"--builder={builder.name}"]
     argv += (f"--tag={tag}" for one in job.builds for tag in (one.image, *one.tags))
     if job.platforms:
         argv.append(f"--platform={','.join(job.platforms)}")
@@ -192,6 +238,7 @@ def build_argv(job: BuildJob, builder: Builder, references: Mapping[str, str]) -
 def _environment(build: ImageBuild) -> dict[str, str]:
     # The default attestation has a timestamp, so every build would have a new digest.
     environment = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", **os.environ}
+    environment["BUILDX_BAKE_ENTITLEMENTS_FS"] = "0"  # a context may be anywhere, as for `build`
     if build.secrets or "ssh" in build.options:  # older CLIs use BuildKit only on request
         environment.setdefault("DOCKER_BUILDKIT", "1")
     for number, secret in enumerate(build.secrets.values()):
@@ -200,23 +247,27 @@ def _environment(build: ImageBuild) -> dict[str, str]:
     return environment
 
 
-def _remedy(job: BuildJob, builder: Builder) -> str:
+def _remedy(jobs: Sequence[BuildJob], builder: Builder) -> str:
+    job = jobs[0]  # several jobs run together only with buildx
     needs_buildx = job.bases or len(job.platforms) > 1 or "build-context" in job.builds[0].options
     if needs_buildx and not builder.driver:
         return "install the docker CLI's buildx plugin, which this build needs"
-    for name in job.platforms:
+    for name in (name for one in jobs for name in one.platforms):
         if platform_name(parse_platform(name)) not in {builder.native, *builder.platforms}:
             return f"{SEE_OUTPUT}; for an 'exec format error', {emulation_remedy(name)}"
     return SEE_OUTPUT
 
 
-def _tag_by_content(build: ImageBuild) -> str:
+def _tag_by_content(builds: Sequence[ImageBuild]) -> dict[str, str]:
     template = "--format={{.Id}}{{range .RepoTags}} {{.}}{{end}}"
-    image_id, *tags = _docker(build, "image", "inspect", template, build.image).split()
-    reference = f"{build.image}:{image_id.removeprefix('sha256:')[:TAG_LENGTH]}"
-    if reference not in tags:
-        _docker(build, "tag", image_id, reference)
-    return reference
+    found = _docker(builds[0], "image", "inspect", template, *(one.image for one in builds))
+    references = {}
+    for build, line in zip(builds, found.splitlines(), strict=True):
+        image_id, *tags = line.split()
+        references[build.image] = f"{build.image}:{image_id.removeprefix('sha256:')[:TAG_LENGTH]}"
+        if references[build.image] not in tags:
+            _docker(build, "tag", image_id, references[build.image])
+    return references
 
 
 def push_to_registry(build: ImageBuild) -> None:
@@ -243,7 +294,7 @@ def _docker(build: ImageBuild, *arguments: str) -> str:
         output, errors = process.communicate()
     os.write(STDERR, errors)
     if process.returncode:
-        raise _failed(build, argv, process.returncode, SEE_OUTPUT)
+        raise _failed(build.image, arguments[0], process.returncode, SEE_OUTPUT)
     return output.decode(errors="replace")
 
 
@@ -259,8 +310,6 @@ def _start(build: ImageBuild, argv: list[str], **options: Any) -> subprocess.Pop
         ) from None
 
 
-def _failed(build: ImageBuild, argv: list[str], exit_code: int, remedy: str) -> SwarmPyError:
-    return ImageMissing(
-        f"image {build.image}: `{' '.join(argv[:2])}` failed with exit code {exit_code}",
-        remedy=remedy,
-    )
+def _failed(image: str, command: str, exit_code: int, remedy: str) -> SwarmPyError:
+    message = f"image {image}: `docker {command}` failed with exit code {exit_code}"
+    return ImageMissing(message, remedy=remedy)
