@@ -96,6 +96,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         error's `fields["task"]` is the id of the failing task, if there is one. The tasks of a
         global service on down nodes are not awaited. After a deployment that changed nothing, the
         time for which the tasks had already been running without a restart counts for `steady_s`.
+        So does the monitor period of an update's last task.
 
         A stopped service has converged when none of its tasks runs on a node that is up.
 
@@ -242,6 +243,9 @@ class _WaitTarget:
         self.revision: int = getattr(requested, "revision", 0) if is_deployment else 0
         """The stack revision whose outcome decides, or 0."""
         self.volume_versions: dict[str, int] = dict(getattr(requested, "awaited_volumes", {}))
+        self._asked_at_ms: int = max(
+            getattr(requested, "deployed_at_ms", 0), *(x.updated_at_ms for x in (*services, stack))
+        )
         self._unchanged_at_ms = 0
         """When a deployment changed nothing, on the leader's clock; otherwise 0."""
         if isinstance(requested, DeployStackResponse) and all(
@@ -295,6 +299,13 @@ class _WaitTarget:
         return all(row.updated_at_ms <= since_ms for row in rows) and not any(
             is_live(task) and task.previous.restarts for task in tasks
         )
+
+    def monitored_s(self, cache: ObjectCache) -> float:
+        """Return for how long no task had changed when the last update was completed."""
+        ends = (cache.services[key].rollout.completed_at_ms for key in self._services)
+        tasks = (task for task in cache.tasks.values() if task.service_id in self._services)
+        since_ms = max([self._asked_at_ms, *(task.updated_at_ms for task in tasks)])
+        return (max([since_ms, *ends]) - since_ms) / 1000
 
     def progress(self, cache: ObjectCache) -> Progress:
         """Return the current progress. Raises NotFound if one of the services was removed."""
@@ -383,7 +394,7 @@ async def _watch_progress(
         periods_ms = (max(one.monitor_ms, 2 * one.crashed_after_ms) for one in verdicts)
         hold_s = limits.steady_s + max((_VERDICT_S + ms / 1000 for ms in periods_ms), default=0)
         now = loop.time()
-        done_since = (done_since or now) if progress.done else None
+        done_since = (done_since or now - target.monitored_s(cache)) if progress.done else None
         unplaced_since = (unplaced_since or now) if progress.unplaced else None
         until = min(
             give_up_at,

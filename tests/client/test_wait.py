@@ -105,6 +105,18 @@ async def test_only_an_unchanged_and_stable_stack_is_not_watched_again(
         assert await anext(waiting, None) is None
 
 
+@pytest.mark.parametrize(("monitor_s", "more_s"), [(1, 0), (0.1, 0.4)])
+@simulated
+async def test_the_monitor_period_of_an_update_counts_as_steady(client, swarm, monitor_s, more_s):
+    spec = web(replicas=1)
+    await client.wait_done(await client.create_service(spec))
+    spec.update.monitor_s, spec.task.containers[0].image = monitor_s, "demo:2"
+    clock, done_s = asyncio.get_running_loop().time, []
+    async for progress in client.wait(await client.update_service("web", spec)):
+        done_s += [clock()] if progress.done else []
+    assert clock() - done_s[0] == pytest.approx(more_s, abs=0.1)
+
+
 @simulated
 async def test_an_unchanged_stack_must_still_converge(client, swarm):
     response = await redeploy(client, swarm, cpus=64)
