@@ -67,7 +67,8 @@ def test_simple_builds_share_one_command_that_gives_the_same_images(
 
     jobs, builder = [job(build("a", "${B} %{c}, d")), job(build("b", ""))], inspect_builder()
     references = build_images(jobs, builder)
-    assert "bake" in capfd.readouterr().err
+    output = capfd.readouterr().err
+    assert ("bake" in output, "--allow" in output) == (True, False)
     assert references == build_images(jobs[:1], builder) | build_images(jobs[1:], builder)
     config = engine.inspect_image(references["shop-a"])["Config"]
     assert (config["Env"][-1], config["Labels"]) == ("A=${B} %{c}, d", {"a.b": "c=d"})

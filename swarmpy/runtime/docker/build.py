@@ -179,6 +179,7 @@ class _Builds:
                 stdout=subprocess.PIPE if is_piped else STDERR,
                 stderr=subprocess.STDOUT,
                 env=_environment(build),
+                cwd=_bake_directory(builds) if len(jobs) > 1 else None,
             )
             self._processes.append(process)
         with process:
@@ -212,6 +213,12 @@ def bake_argv(jobs: Sequence[BuildJob], builder: Builder) -> list[str]:
     return argv
 
 
+def _bake_directory(builds: Sequence[ImageBuild]) -> str:
+    """Bake reads only below its working directory, and older versions lack `--allow` to add one."""
+    paths = (path for one in builds for path in (one.context, *one.options.get("file", ())))
+    return os.path.commonpath([os.path.realpath(path) for path in (os.curdir, *paths)])
+
+
 def build_argv(job: BuildJob, builder: Builder, references: Mapping[str, str]) -> list[str]:
     """Return the build command. `references` has the results of the job's bases."""
     build, argv = job.builds[0], ["docker", "build"]
@@ -238,7 +245,6 @@ def build_argv(job: BuildJob, builder: Builder, references: Mapping[str, str]) -
 def _environment(build: ImageBuild) -> dict[str, str]:
     # The default attestation has a timestamp, so every build would have a new digest.
     environment = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1", **os.environ}
-    environment["BUILDX_BAKE_ENTITLEMENTS_FS"] = "0"  # a context may be anywhere, as for `build`
     if build.secrets or "ssh" in build.options:  # older CLIs use BuildKit only on request
         environment.setdefault("DOCKER_BUILDKIT", "1")
     for number, secret in enumerate(build.secrets.values()):
