@@ -89,6 +89,23 @@ def test_a_long_drain_ends_at_its_timeout_and_the_new_task_waits_for_it():
     simulate(scenario)
 
 
+def test_batches_that_overlap_their_monitor_periods_leave_the_other_replicas_routed():
+    async def scenario(swarm, _old, planes):
+        await swarm.client().ScaleService(ScaleServiceRequest(service="web", replicas=10))
+        await swarm.run_for(3)
+        for plane in planes:
+            del plane.tables[:-1]
+        spec = web("demo:2")
+        spec.replicated.replicas = 10
+        await update(swarm, spec)
+        await swarm.run_for(15)
+        [rollout] = (service.rollout for service in swarm.newest_view().services)
+        assert 0 < rollout.completed_at_ms - rollout.started_at_ms < 10_000, "1 s for each replica"
+        assert min(len(one.endpoints[LISTENER]) for plane in planes for one in plane.tables) == 9
+
+    simulate(scenario)
+
+
 def test_a_service_that_is_scaled_to_zero_is_not_held():
     async def scenario(swarm, _old, planes):
         [service] = swarm.newest_view().services

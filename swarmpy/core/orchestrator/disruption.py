@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from swarmpy.core.model.service import is_deployment, is_job, resolve_budget
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import is_serving
-from swarmpy.core.update.strategies import batch_size, budgets, has_budgets
+from swarmpy.core.update.strategies import budgets, has_budgets
+from swarmpy.core.update.update import batch_size
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import UPDATE_ORDER_START_FIRST
 

@@ -8,7 +8,8 @@
              where only the old task is in the way (fit.py)
     images   nodes pull the new images before the first old task is stopped (image_pull.py)
     stable   the new task has been RUNNING for the `monitor` period (progress.py). A batch ends
-             when all its tasks are stable, and the next one starts `delay` later
+             when all its tasks are stable, and the next one starts `delay` later. By default, it
+             need not wait for the ready tasks of a version that is proven on their node (update.py)
     budgets  `max_surge` or `max_unavailable` replace batches (strategies.py)
     stateful highest ordinal first, and none below the partition; always stop-first, and the new
              task waits until the old one is known to have terminated (orchestrator/stop_first.py)

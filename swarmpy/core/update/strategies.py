@@ -31,7 +31,7 @@ from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, stop_dea
 from swarmpy.core.orchestrator.task_factory import near_data_of, new_task
 from swarmpy.core.scheduler.node_info import host_ports
 from swarmpy.core.update.progress import SlotProgress, UpdateStage
-from swarmpy.core.update.update import Update
+from swarmpy.core.update.update import Update, batch_size
 from swarmpy.pb.objects_pb2 import ImagePull, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, UPDATE_ORDER_START_FIRST, UpdateConfig
 
@@ -74,11 +74,6 @@ def starts_first(config: UpdateConfig, size: int) -> bool:
     if has_budgets(config):
         return bool(budgets(config, size)[0])
     return config.order == UPDATE_ORDER_START_FIRST
-
-
-def batch_size(config: UpdateConfig) -> int:
-    """Return how many slots are updated at a time."""
-    return config.parallelism or 1
 
 
 def start_first(update: Update, slot: Slot) -> tuple[Action, ...]:

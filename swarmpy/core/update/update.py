@@ -14,7 +14,15 @@ from swarmpy.core.model.service import (
     is_stateful,
 )
 from swarmpy.core.model.slots import Slot, slot_key
-from swarmpy.core.update.progress import ProgressCriteria, UpdateProgress, UpdateStage, progress_of
+from swarmpy.core.model.task import is_ready, readiness_since_ms
+from swarmpy.core.storage.writers import persistent_sources
+from swarmpy.core.update.progress import (
+    DEFAULT_MONITOR_MS,
+    ProgressCriteria,
+    UpdateProgress,
+    UpdateStage,
+    progress_of,
+)
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLING_BACK,
@@ -24,7 +32,12 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     Task,
 )
-from swarmpy.pb.types_pb2 import AVAILABILITY_PAUSE, FAILURE_ACTION_CONTINUE, UpdateConfig
+from swarmpy.pb.types_pb2 import (
+    AVAILABILITY_PAUSE,
+    FAILURE_ACTION_CONTINUE,
+    UPDATE_ORDER_START_FIRST,
+    UpdateConfig,
+)
 
 DEFAULT_PROGRESS_DEADLINE_S = 600.0
 """How long a new task may take to reach RUNNING.
@@ -84,9 +97,34 @@ class Update:
     def next_batch_ms(self) -> int | None:
         """When the next batch may start, or None if a batch is in progress or none is left."""
         if self.is_waiting or not self.outdated:
-            return None
+            return 0 if self.outdated and self._may_overlap() else None
         stable_at_ms = self.progress.stable_at_ms
         return stable_at_ms + int(self.config.delay_s * 1000) if stable_at_ms else 0
+
+    def _may_overlap(self) -> bool:
+        """Return whether a stop-first batch may start while earlier, ready tasks are monitored.
+
+        The wait keeps a version that crashes from taking further slots. Without data of its own, a
+        task differs from another one of its version mainly in its node. So the wait is unnecessary
+        once the version has outlasted the whole default period on that node, provided that most
+        slots would still serve if all monitored tasks crashed.
+        """
+        config, spec, slots = self.config, self.service.spec.task, self.progress.slots
+        is_paced = config.monitor_s or config.delay_s or config.order == UPDATE_ORDER_START_FIRST
+        has_data = is_stateful(self.service) or persistent_sources(spec)
+        if is_paced or has_data or spec.HasField("pod") or self.progress.at(UpdateStage.FAILED):
+            return False
+        done, monitored = (
+            [slot.holders[-1] for slot in self.progress.at(stage)]
+            for stage in (UpdateStage.DONE, UpdateStage.IN_PROGRESS)
+        )
+        since_ms = self.now_ms - DEFAULT_MONITOR_MS
+        proven = {x.node_id for x in done if is_ready(x) and readiness_since_ms(x) <= since_ms}
+        serving = sum(one.slot.is_available for one in slots) - len(monitored) - batch_size(config)
+        return 2 * serving > len(slots) and all(
+            is_ready(task) and task.node_id in proven and not task.status.has_anonymous_volumes
+            for task in monitored
+        )
 
 
 def current_update(
@@ -127,6 +165,11 @@ def waits_for_pods(service: Service, config: UpdateConfig) -> bool:
     """Return whether failing tasks only stall an update. Native settings take precedence."""
     is_native = config.failure_action or config.max_failure_ratio or config.HasField("canary")
     return follows_kubernetes_rules(service.spec.task) and not is_native
+
+
+def batch_size(config: UpdateConfig) -> int:
+    """Return how many slots are updated at a time."""
+    return config.parallelism or 1
 
 
 def deadline_ms(config: UpdateConfig) -> int:

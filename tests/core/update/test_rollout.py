@@ -20,6 +20,7 @@ from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_CONTINUE,
     FAILURE_ACTION_PAUSE,
     FAILURE_ACTION_ROLLBACK,
+    MOUNT_TYPE_BIND,
     NODE_STATE_UNKNOWN,
     RESTART_CONDITION_NONE,
     RESTART_CONDITION_ON_FAILURE,
@@ -81,6 +82,61 @@ def test_a_stop_first_update_takes_only_the_stop_and_monitor_time(
     assert rollout.completed_at_ms - started_ms == batches * (STOP_MS + MONITOR_MS) + FIRST_BATCH_MS
     assert lowest.running == replicas - parallelism
     assert cluster.event_reasons() == ["RolloutCompleted"]
+
+
+def update_time_ms(cluster: ToyCluster, spec: ServiceSpec) -> int:
+    cluster.deploy(spec)
+    cluster.settle()
+    rollout = cluster.service().rollout
+    assert rollout.state == ROLLOUT_STATE_COMPLETED
+    return rollout.completed_at_ms - rollout.started_at_ms
+
+
+def on_one_node(replicas: int, **update: object) -> tuple[ToyCluster, ServiceSpec]:
+    cluster, spec = deployed(replicas, **update)
+    spec.task.placement.constraints.append("node.id==n1")
+    return cluster, spec
+
+
+def test_later_batches_do_not_wait_for_a_version_that_is_proven_on_their_node() -> None:
+    cluster, spec = on_one_node(10)
+    cluster.on_commit = lowest = MinRunningTasks()
+    first_ms = STOP_MS + MONITOR_MS + FIRST_BATCH_MS
+    # Four of the ten slots may be unproven, so every fourth waits until an earlier one is stable.
+    assert update_time_ms(cluster, spec) == first_ms + 3 * (STOP_MS + MONITOR_MS)
+    assert lowest.running == 9
+
+
+@pytest.mark.parametrize("case", ["four replicas", "monitor", "delay", "data", "other nodes"])
+def test_batches_wait_if_the_first_task_proves_too_little_or_the_spec_says_so(case: str) -> None:
+    replicas = 4 if case == "four replicas" else 10
+    update = {"monitor": {"monitor_s": 1}, "delay": {"delay_s": 0.001}}.get(case, {})
+    cluster, spec = on_one_node(replicas, **update)
+    if case == "data":
+        spec.task.containers[0].mounts.add(type=MOUNT_TYPE_BIND, source="/srv", target="/srv")
+    if case == "other nodes":
+        cluster = ToyCluster(node_count=replicas)
+        cluster.deploy(spec := service_spec("web", replicas=replicas, task=task_spec("web:1")))
+        cluster.settle(10_000)
+        spec.task.containers[0].image = "web:2"
+    assert update_time_ms(cluster, spec) >= replicas * (STOP_MS + MONITOR_MS)
+
+
+@pytest.mark.parametrize("runs_ms", [1, 300, 900])
+def test_most_replicas_keep_serving_if_only_the_first_new_task_works(runs_ms: int) -> None:
+    cluster, spec = on_one_node(10)
+    cluster.on_commit = lowest = MinRunningTasks()
+    cluster.deploy(spec)
+    cluster.settle(STOP_MS + MONITOR_MS)
+    [first] = [task for task in cluster.running() if task.spec.containers[0].image == "web:2"]
+    for _ in range(80):
+        cluster.settle(100)
+        for task in cluster.running():
+            is_later = task.spec_version == first.spec_version and task.id != first.id
+            if is_later and cluster.clock.now_ms - task.status.started_at_ms >= runs_ms:
+                cluster.kill(task)
+    assert cluster.service().rollout.state == ROLLOUT_STATE_PAUSED
+    assert lowest.running > 5
 
 
 def test_without_an_update_config_one_slot_is_updated_at_a_time() -> None:
