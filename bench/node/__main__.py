@@ -1,6 +1,7 @@
 """Measures one node through its CLI, beside Docker on the same engine.
 
-    scripts/bench node [--quick] [--only cli|init|idle|stacks|logs|edit|waits] [--baseline DIR]
+    scripts/bench node [--quick] [--only cli|init|idle|stacks|logs|edit|waits|update]
+                       [--baseline DIR]
     python -m bench.node --only quickstart
 
 All parts need the private network and engine that scripts/bench sets up. quickstart sets up its own
@@ -17,6 +18,7 @@ from bench.node.edit_loop import edit
 from bench.node.logs import logs
 from bench.node.stacks import stacks
 from bench.node.startup import cli, idle, init, quickstart
+from bench.node.update import update
 from bench.node.waits import waits
 
 PARTS = {
@@ -27,6 +29,7 @@ PARTS = {
     "logs": logs,
     "edit": edit,
     "waits": waits,
+    "update": update,
 }
 
 
