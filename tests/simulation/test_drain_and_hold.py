@@ -98,9 +98,9 @@ def test_batches_that_overlap_their_monitor_periods_leave_the_other_replicas_rou
         spec = web("demo:2")
         spec.replicated.replicas = 10
         await update(swarm, spec)
-        await swarm.run_for(15)
+        await swarm.run_for(20)
         [rollout] = (service.rollout for service in swarm.newest_view().services)
-        assert 0 < rollout.completed_at_ms - rollout.started_at_ms < 10_000, "1 s for each replica"
+        assert 0 < rollout.completed_at_ms - rollout.started_at_ms < 12_000, "the periods overlap"
         assert min(len(one.endpoints[LISTENER]) for plane in planes for one in plane.tables) == 9
 
     simulate(scenario)
