@@ -15,6 +15,7 @@ from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE, Part, owners_of
+from swarmpy.manager.queries.stack_revisions import referenced_file_ids
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, ServiceSpec
 from swarmpy.store.view import View
 
@@ -54,7 +55,13 @@ def candidates(view: View, namespace: str) -> Iterator[tuple[str, list[Any]]]:
 
 def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
     """Return the rows that no stack file or `user add` defined and no stored object owns."""
-    revisions = view.stack_revisions.by("stack_id", stack_id)
+    rows = view.table(table).by("stack_id", stack_id)
+    revisions = view.stack_revisions.by("stack_id", stack_id) if rows else []
+    if table == "configs":  # they can be many, and their ids are cheaper to compare than names
+        deployed_ids = referenced_file_ids(view, stack_id)
+        rows = [row for row in rows if row.id not in deployed_ids]
+    if not rows:
+        return []
     stack = view.stacks.find(stack_id)
     is_deployed = bool(revisions or (stack and stack.source))
     deployed = {spec.name for revision in revisions for spec in getattr(revision.spec, table)}
@@ -76,12 +83,11 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
         is_downward_api = table == "configs" and row.spec.template  # it belongs to a workload
         return not (is_downward_api or getattr(row, "made_from", ""))
 
-    rows = view.table(table).by("stack_id", stack_id)
     if stack is not None:
         rows = [row for row in rows if not is_of_user(row, stack.name)]
     kind = KIND_OF_TABLE[table]
     return [
-        row for row in rows if not owners_of(view, Part(kind, name_of(row))) and is_applied(row)
+        row for row in rows if is_applied(row) and not owners_of(view, Part(kind, name_of(row)))
     ]
 
 

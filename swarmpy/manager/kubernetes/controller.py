@@ -115,7 +115,9 @@ class KubernetesController:
             if commit.resync:
                 self._add(rows)
                 self._to_migrate.update(["", *(stack.name for stack in view.stacks)])
-            for change in commit.changes:
+            for table in commit.by_table.keys() & KIND_OF_TABLE.keys():
+                self._note_migrations(view, commit.by_table[table])
+            for change in commit.changes if rows else ():  # otherwise nothing can be due
                 if change.table == TABLE:
                     self._add(self._affected_by_object(view, change))
                 else:
@@ -143,7 +145,6 @@ class KubernetesController:
                 yield from (row for row in view.kubernetes_objects if row.group == group)
 
     def _affected_by_native(self, view: View, change: RowChange) -> Iterator[KubernetesObject]:
-        """Also note the namespace for migration, if no stored object owns the native one."""
         old, new, rows = change.old, change.new, view.kubernetes_objects
         native = new or old
         is_removed = new is None or getattr(new, "removing", False)
@@ -158,20 +159,31 @@ class KubernetesController:
             return
         owners = owners_of(view, Part(KIND_OF_TABLE[change.table], name_of(native)))
         yield from owners
-        stack = view.stacks.find(native.stack_id)
-        namespace = "" if stack is None else stack.name
+        namespace = _namespace_of(view, native.stack_id)
         yield from (row for row in rows.by("waiting", "yes") if row.namespace == namespace)
-        may_migrate = change.table != "services" or self._backend.is_from_manifest(native)
-        if may_migrate and not owners and not is_removed:
-            self._to_migrate.add(namespace)
         if not owners and change.table == "services":
             yield from (row for row in rows.by("namespace", namespace) if row.kind in POLICIES)
+
+    def _note_migrations(self, view: View, changes: Iterable[RowChange]) -> None:
+        """Note the namespace of each new or changed native object that no stored object owns."""
+        noted: set[str] = set()
+        for table, _, old, new in changes:
+            if new is None or new.stack_id in noted or getattr(new, "removing", False):
+                continue
+            if (
+                (old is None or old.spec != new.spec)
+                and (table != "services" or self._backend.is_from_manifest(new))
+                and not owners_of(view, Part(KIND_OF_TABLE[table], name_of(new)))
+            ):
+                noted.add(new.stack_id)
+                self._to_migrate.add(_namespace_of(view, new.stack_id))
 
     async def _migrate(self, namespace: str) -> None:
         decide = partial(migrate, self._ctx, self._backend, namespace)
         try:
-            while await self._ctx.write(decide):
-                pass
+            has_work = any(self._backend.unmigrated(self._ctx.store.view, namespace))
+            while has_work:  # a transaction is much more expensive than this check
+                has_work = await self._ctx.write(decide) > 0
         except TRANSIENT:
             return
         except Exception:  # the objects keep running and are still shown; only the rows are missing
@@ -290,6 +302,11 @@ class KubernetesController:
 
 def _ignore(_warning: str) -> None:
     """Warnings are for the client that writes an object, and there is none here."""
+
+
+def _namespace_of(view: View, stack_id: str) -> str:
+    stack = view.stacks.find(stack_id)
+    return "" if stack is None else stack.name
 
 
 def _is_current(row: KubernetesObject) -> bool:
