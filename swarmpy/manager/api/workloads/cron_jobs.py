@@ -160,7 +160,8 @@ def _set_digests(cron_job: CronJob, digests: Mapping[str, str]) -> None:
 def pin_cron_jobs(tx: Transaction, planned: StackPlan, resolved: Mapping[str, str]) -> StackPlan:
     """Pin the cron jobs of a plan that `tx` holds, and return the plan with those changes."""
     ids = {row.spec.name: row.id for row in (*tx.view.cron_jobs, *planned.create_cron_jobs)}
-    updates, changes = dict(planned.update_cron_jobs), deepcopy(planned.changes)
+    updates = dict(planned.update_cron_jobs)
+    changes = tuple(deepcopy(one) if one.kind == "cron job" else one for one in planned.changes)
     for change in changes:
         if change.kind != "cron job" or change.action == "removed":
             continue
