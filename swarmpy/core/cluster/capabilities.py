@@ -88,7 +88,9 @@ def capabilities_for(spec: TaskSpec, pod_security: str = "") -> frozenset[Capabi
 
 
 def _has_long_name(row: Any) -> bool:
-    return len(family_of(row) if isinstance(row, Config | Secret) else row.spec.name) > 63
+    if len(row.spec.name) <= 63:  # a family's name is never longer than the stored one
+        return False
+    return not isinstance(row, Config | Secret) or len(family_of(row)) > 63
 
 
 BASE: Final = _register(

@@ -67,7 +67,8 @@ def next_number(family: str, newest: File | None, is_taken: Callable[[str], bool
 
 def new_version(file_type: type[R], file_id: str, spec: Any, number: int, stack_id: str = "") -> R:
     """Return the object to store for version `number` of `spec`."""
-    file = file_type(id=file_id, stack_id=stack_id, number=number)
+    file = file_type()  # keyword arguments take twice as long as assignments
+    file.id, file.stack_id, file.number = file_id, stack_id, number
     stored = file.spec
     stored.CopyFrom(spec)
     stored.name = f"{spec.name}.{number}"

@@ -9,8 +9,6 @@ import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from google.protobuf.message import Message
-
 from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_SUCCEEDED,
@@ -32,20 +30,23 @@ def new_stack_revision(
 ) -> StackRevision:
     """Return the revision for a spec. The mappings give the id of each file by name."""
     # Contents are never copied: protobuf would not free them when the fields are cleared.
-    revision = StackRevision(spec=_fields_except(spec, "configs", "secrets"))
+    others: Any = {
+        field.name: value
+        for field, value in spec.ListFields()
+        if field.name not in {"configs", "secrets"}
+    }
+    revision = StackRevision(spec=others)
     for files, kept, ids, stored_ids in (
         (spec.configs, revision.spec.configs, config_ids, revision.config_ids),
         (spec.secrets, revision.spec.secrets, secret_ids, revision.secret_ids),
     ):
         for file_spec in files:
-            kept.add(**_fields_except(file_spec, "data", "entries"))
+            stored = kept.add()
+            stored.name, stored.template = file_spec.name, file_spec.template
+            if file_spec.labels:
+                stored.labels.update(file_spec.labels)
             stored_ids.append(ids[file_spec.name])
     return revision
-
-
-def _fields_except(message: Message, *names: str) -> Any:
-    """Return the fields that are set, as keyword arguments for the message's constructor."""
-    return {field.name: value for field, value in message.ListFields() if field.name not in names}
 
 
 def restore_stack_spec(

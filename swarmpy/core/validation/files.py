@@ -23,7 +23,8 @@ _KEY = re.compile(r"(?!\.\.)[A-Za-z0-9._-]{1,253}")
 
 def data_size(spec: ConfigSpec | SecretSpec) -> int:
     """Return the size in bytes of a config's or secret's contents, over all keys."""
-    return len(spec.data) + sum(map(len, spec.entries.values()))
+    entries = spec.entries  # iterating an empty map is much slower than testing it
+    return len(spec.data) + (sum(map(len, entries.values())) if entries else 0)
 
 
 def check_data(spec: ConfigSpec | SecretSpec, errors: ErrorList) -> None:

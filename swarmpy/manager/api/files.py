@@ -90,10 +90,13 @@ class VersionedFiles(Generic[R]):
         def decide(tx: Transaction) -> None:
             table, editor = self._table(tx.view), self._editor(tx)
             reject_taken_names(table, [spec.name for spec in specs])
-            rows = [self._row_type(id=key, spec=spec) for key, spec in zip(ids, specs, strict=True)]
+            rows = [self._row_type() for _ in ids]
+            for row, row_id, spec in zip(rows, ids, specs, strict=True):
+                row.id = row_id  # keyword arguments take twice as long
+                row.spec.CopyFrom(spec)
             assign_namespace(tx.view, rows, always=in_stack)
-            for row in rows:
-                _check_if_secret(row.spec, None, refuse=False)
+            for row, spec in zip(rows, specs, strict=True):
+                _check_if_secret(spec, None, refuse=False)
                 if row.stack_id:  # in a stack, the first version has a number too
                     row.number = next_number(row.spec.name, None, partial(_is_taken, table))
                     row.spec.name += f".{row.number}"
