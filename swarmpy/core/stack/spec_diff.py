@@ -20,7 +20,8 @@ def differences(
     before: Message, after: Message, names: Mapping[str, str], path: str = ""
 ) -> Iterator[FieldChange]:
     """Yield the differing fields of two messages of one type. `names` maps ids to display names."""
-    for field in after.DESCRIPTOR.fields:
+    set_fields = {field for field, _ in (*before.ListFields(), *after.ListFields())}
+    for field in (one for one in after.DESCRIPTOR.fields if one in set_fields):
         old, new = getattr(before, field.name), getattr(after, field.name)
         if old == new and _is_set(before, field) == _is_set(after, field):
             continue
