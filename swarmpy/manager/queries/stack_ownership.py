@@ -7,7 +7,7 @@ a secret that a rollback may need. They can outlive every revision that named th
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, TypeAlias
 
 from swarmpy.core.container.template import STACK_LABEL
@@ -61,6 +61,12 @@ def declared_objects(view: View, stack: Stack) -> dict[Key, list[str]]:
 def is_from_kubernetes(view: View, key: Key) -> bool:
     """Return whether a stored Kubernetes object defines a native one."""
     return bool(view.kubernetes_objects.by("derived", "/".join(key)))
+
+
+def from_kubernetes(view: View, keys: Collection[Key]) -> list[Key]:
+    """Return the keys for which `is_from_kubernetes` is true, with one index lookup."""
+    by_value = dict(zip(map("/".join, keys), keys, strict=True))
+    return [by_value[value] for value in view.kubernetes_objects.among("derived", by_value)]
 
 
 def undeclared_workloads(view: View, stack: Stack) -> Iterator[tuple[str, Any]]:

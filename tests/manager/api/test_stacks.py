@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from swarmpy.core.orchestrator.cron import new_run
-from swarmpy.errors import InUse, InvalidInput, NotFound
+from swarmpy.errors import InUse, InvalidInput, NotFound, NotLeader
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.control_pb2 import (
@@ -15,9 +17,10 @@ from swarmpy.pb.control_pb2 import (
     ListStacksRequest,
     RemoveStackRequest,
 )
-from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, ServiceSpec, StackSpec
+from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, SecretSpec, ServiceSpec, StackSpec
 from swarmpy.pb.types_pb2 import FileReference, PortConfig
 from swarmpy.testing import builders
+from tests.manager.fake_quorum import FakeConsensus, FakeQuorum
 from tests.manager.one_manager import leader_context, put
 
 
@@ -160,3 +163,31 @@ async def test_a_stack_creates_updates_and_removes_its_cron_jobs() -> None:
     assert ("cron job", "shop_nightly", "removed") in actions(without)
     assert ctx.store.view.cron_jobs.get(row.id).removing
     assert len(ctx.store.view.configs) == 1, "the run still reads it"
+
+
+class CutOffLeader(FakeConsensus):
+    """A member that still takes itself for the leader, but cannot reach a majority."""
+
+    async def read_barrier(self) -> None:
+        raise NotLeader.ask("")
+
+
+async def test_a_deposed_leader_does_not_report_a_stack_as_unchanged() -> None:
+    quorum = FakeQuorum()
+    ctx = await leader_context(quorum=quorum)
+    await deploy(ctx, shop())
+    with pytest.raises(NotLeader):
+        await deploy(replace(ctx, consensus=CutOffLeader(quorum, ctx.node_id)), shop())
+
+
+async def test_a_revision_keeps_every_field_of_a_file_except_its_contents() -> None:
+    fields = {"name": "shop_file", "labels": {"a": "b"}, "template": True}
+    for kind in (ConfigSpec, SecretSpec):
+        assert set(kind.DESCRIPTOR.fields_by_name) == {*fields, "data", "entries"}
+    ctx = await leader_context()
+    spec = StackSpec(
+        name="shop", configs=[fields | {"data": b"a"}], secrets=[fields | {"entries": {"k": b"a"}}]
+    )
+    await deploy(ctx, spec)
+    [revision] = ctx.store.view.stack_revisions
+    assert revision.spec == StackSpec(name="shop", configs=[fields], secrets=[fields])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from copy import deepcopy
 
 from swarmpy.core.auth.pod_security import may_inspect
@@ -29,6 +30,7 @@ from swarmpy.manager.storage.binds import (
 )
 from swarmpy.manager.storage.preview import Preview
 from swarmpy.manager.storage.standby.space import warn_of_missing_room
+from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     TaskForecast,
@@ -58,13 +60,18 @@ async def plan_storage(
     ctx: ManagerContext, broker: StorageBroker, request: DeployStackRequest, survey: Survey
 ) -> tuple[BindPlan | None, int]:
     """Fill `survey`. Return the plan for the bind mounts, if any, and the index to check."""
+    is_whole = not (request.revision or request.services)
+    if is_whole and not _uses_storage(request.spec, request.bind_sources):
+        return (
+            None,
+            request.check_index,
+        )  # without the round trip to the followers that a read takes
     view = await ctx.read()
     spec, _ = requested(view, request)
     described = list(request.bind_sources)
     if not (described or request.revision):
         described = deployed_sources(view, spec)
-    has_binds = needs_plan(spec, described)
-    if not (has_binds or any(any(mount_sources(one.task)) for one in workloads_of(spec).values())):
+    if not _uses_storage(spec, described):
         return None, request.check_index
     validate_stack(spec)
     await warn_of_missing_room(view, broker, spec)
@@ -80,7 +87,7 @@ async def plan_storage(
         return Preview(view, planned, survey)
 
     preview = await surveyed(spec)
-    if not has_binds:
+    if not needs_plan(spec, described):
         return None, request.check_index
     stack = next(iter(view.stacks.by("name", spec.name)), Stack())
     index = stack_revisions.index(view, stack.id)
@@ -88,6 +95,11 @@ async def plan_storage(
     await surveyed(binds.spec)
     # A concurrent deployment may have created the same directories on another node.
     return binds, request.check_index or (index if binds.create else 0)
+
+
+def _uses_storage(spec: StackSpec, described: Sequence[BindSource]) -> bool:
+    has_mounts = any(any(mount_sources(one.task)) for one in workloads_of(spec).values())
+    return has_mounts or needs_plan(spec, described)
 
 
 def may_change_order(planned: StackPlan) -> bool:

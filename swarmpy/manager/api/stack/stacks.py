@@ -44,7 +44,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
-from swarmpy.manager.queries.stack_ownership import declared_objects, is_from_kubernetes, listed_in
+from swarmpy.manager.queries.stack_ownership import declared_objects, from_kubernetes, listed_in
 from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
 from swarmpy.manager.storage.anonymous import kept_notes
 from swarmpy.manager.storage.backups.expiry import expiring_snapshots
@@ -179,15 +179,15 @@ class Stacks:
         if binds is not None and binds.create and self._broker is not None:
             await self._ctx.dry_run(decide)  # a deployment that is refused creates nothing
             await create_paths(self._ctx.store.view, self._broker(), binds)
-        return self._with_stored_state(await self._ctx.write(decide))
+        return await self._with_stored_state(await self._ctx.write(decide))
 
-    def _with_stored_state(self, response: DeployStackResponse) -> DeployStackResponse:
+    async def _with_stored_state(self, response: DeployStackResponse) -> DeployStackResponse:
         """Add the committed stack, and the services that its manifest lists."""
         view = self._ctx.store.view
         stack = view.stacks.resolve(response.stack.name)
         response.stack.CopyFrom(stack)
         response.deployed_at_ms = self._ctx.now_ms
-        response.index = stack_revisions.index(view, stack.id)
+        index_before, response.index = response.index, stack_revisions.index(view, stack.id)
         response.awaited_volumes.update(stack_revisions.awaited_volumes(view, stack.id))
         names = {change.name for change in response.changes if _is_kept_service(change)}
         response.services.extend(
@@ -195,6 +195,8 @@ class Stacks:
             for row in view.services.by("stack_id", stack.id)
             if row.spec.name in names and not (row.removing or row.standalone)
         )
+        if response.index == index_before:  # without a commit, nothing confirmed the leadership
+            await self._ctx.read()
         return response
 
     async def list_stack_revisions(
@@ -300,9 +302,8 @@ def _apply(
 def _take_ownership(tx: Transaction, stack: Stack, spec: StackSpec, previous: StackSpec) -> Pruning:
     """Record that `spec` now defines the stack, and return what its deployment removes."""
     declared, listed = declared_objects(tx.view, stack), listed_in(spec)
-    for kind, name in sorted(listed - declared.keys()):
-        if is_from_kubernetes(tx.view, (kind, name)):
-            warn(f"{kind} {name} was created with Helm or kubectl, and this deployment replaces it")
+    for kind, name in sorted(from_kubernetes(tx.view, listed - declared.keys())):
+        warn(f"{kind} {name} was created with Helm or kubectl, and this deployment replaces it")
     may_remove = deployment_pruning(tx.view, stack.id, spec, previous).accepts
     dropped = {key for key in declared.keys() - listed if may_remove(*key)}
     ids = sorted(row_id for key in dropped for row_id in declared[key])
