@@ -62,10 +62,8 @@ async def plan_storage(
     """Fill `survey`. Return the plan for the bind mounts, if any, and the index to check."""
     is_whole = not (request.revision or request.services)
     if is_whole and not _uses_storage(request.spec, request.bind_sources):
-        return (
-            None,
-            request.check_index,
-        )  # without the round trip to the followers that a read takes
+        # This saves the round trip to the followers that a read takes.
+        return None, request.check_index
     view = await ctx.read()
     spec, _ = requested(view, request)
     described = list(request.bind_sources)
