@@ -10,7 +10,7 @@ import os
 import signal
 import statistics
 import tempfile
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from functools import partial
 from pathlib import Path
 
@@ -32,6 +32,7 @@ from swarmpy.pb.http_pb2 import (
     UpstreamPool,
 )
 from tests.ingress.support.certificates import certificate
+from tests.release.checkout import environment_for
 
 
 def table(server_cert: ServerCertificate, version: int = 1) -> IngressTable:
@@ -47,11 +48,25 @@ def table(server_cert: ServerCertificate, version: int = 1) -> IngressTable:
 
 
 @contextlib.asynccontextmanager
-async def ours(server_cert: ServerCertificate) -> AsyncIterator[tuple[HttpRouter, Peer]]:
-    ports = [Port(19021, host="127.0.0.1"), Port(19022, host="127.0.0.1", is_tls=True)]
+async def ours(
+    server_cert: ServerCertificate, name: str = "swarmpy", port: int = 19021
+) -> AsyncIterator[tuple[HttpRouter, Peer]]:
+    ports = [Port(port, host="127.0.0.1"), Port(port + 1, host="127.0.0.1", is_tls=True)]
     async with running(ports, table(server_cert)) as (router, worker):
         os.sched_setaffinity(worker, {int(CORE)})
-        yield router, Peer("swarmpy", 19021, 19022, (worker,))
+        yield router, Peer(name, port, port + 1, (worker,))
+
+
+@contextlib.contextmanager
+def workers_from(tree: Path) -> Iterator[None]:
+    """Make the workers that start in the block run the code of another source tree."""
+    before = dict(os.environ)
+    os.environ.update(environment_for(tree.resolve()))
+    try:
+        yield
+    finally:
+        os.environ.clear()
+        os.environ.update(before)
 
 
 async def main() -> None:
@@ -59,6 +74,7 @@ async def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=1)
     parser.add_argument("--only", default="")
+    parser.add_argument("--baseline", type=Path, help="a source tree to compare with")
     args = parser.parse_args()
     cases = [case for case in CASES if args.only in case.name]
     server_cert = certificate("bench.example")
@@ -70,6 +86,10 @@ async def main() -> None:
         peers = [own, stack.enter_context(nginx(work)), stack.enter_context(haproxy(work))]
         if PROGRAM is not None:
             peers.append(stack.enter_context(envoy(work)))
+        if args.baseline:
+            with workers_from(args.baseline):
+                _, old = await stack.enter_async_context(ours(server_cert, "baseline", 19031))
+            peers.append(old)
         names = "".join(f"{peer.name:>9}" for peer in peers)
         print(f"{'CPU for one request, us':38}{names}   relative cost")
         for case in cases:

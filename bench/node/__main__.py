@@ -34,13 +34,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="few rounds, small numbers")
     parser.add_argument("--only", nargs="+", choices=[*PARTS, "quickstart"], default=list(PARTS))
-    parser.add_argument("--baseline", type=Path, help="a source tree that waits compares with")
+    parser.add_argument("--baseline", type=Path, help="a source tree to compare with")
     args = parser.parse_args()
     for name in args.only:
         if name == "quickstart":
             quickstart()
         elif "SWARMPY_TEST_DOCKER_HOST" in os.environ:
-            options = {"baseline": args.baseline} if name == "waits" else {}
+            options = {"baseline": args.baseline} if name in {"cli", "idle", "waits"} else {}
             PARTS[name](quick=args.quick, **options)
         else:
             parser.error(f"{name} needs a private engine; run scripts/bench node --only {name}")

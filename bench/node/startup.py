@@ -9,15 +9,17 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import psutil
 
 from bench.node.systems import IMAGE, SWARMPY, System, docker_swarm, engine, swarmpy_node, until
-from bench.process_usage import Cost, pss_mb, timed
+from bench.process_usage import Cost, cpu_s, pss_mb, timed
 from bench.report import row, title
 from swarmpy import SyncClient
 from swarmpy.pb.types_pb2 import NODE_ROLE_WORKER, NODE_STATE_READY
+from tests.release.checkout import environment_for
 
 STACK = f"""
 services:
@@ -30,6 +32,20 @@ services:
 SETTLE_S = 10
 MANAGER_ADDRESS = "10.95.0.3"
 """A second address on the network of scripts/sandbox."""
+COMPLETING = {"_SWARMPY_COMPLETE": "complete_bash", "COMP_CWORD": "1", "COMP_WORDS": "swarmpy s"}
+COMMANDS = {
+    "swarmpy service ls": (["service", "ls"], {}, "<= 5"),
+    "swarmpy get pods": (["get", "pods", "-n", "shop"], {}, "<= 5"),
+    "swarmpy stack ps": (["stack", "ps", "shop"], {}, "<= 5"),
+    "swarmpy --help": (["--help"], {}, "<= 3"),
+    "completion of a command name": ([], COMPLETING, "<= 3"),
+}
+"""The arguments, the environment variables and the target of each command."""
+
+
+def _trees(baseline: Path | None) -> dict[str, dict[str, str]]:
+    """Return the environment variables that select each source tree, by the suffix of its rows."""
+    return {"": {}} | ({", baseline": environment_for(baseline.resolve())} if baseline else {})
 
 
 def _deploy(node: System) -> None:
@@ -39,20 +55,15 @@ def _deploy(node: System) -> None:
         node.run("stack", "deploy", "-c", file.name, "shop")
 
 
-def cli(*, quick: bool) -> None:
-    docker = engine()
+def cli(*, quick: bool, baseline: Path | None = None) -> None:
+    """The commands of `baseline`, another source tree, run in alternation, on the same node."""
     with swarmpy_node() as node:
         _deploy(node)
-        completing = {"_SWARMPY_COMPLETE": "complete_bash", "COMP_CWORD": "1"}
-        completing |= {"COMP_WORDS": "swarmpy s", **node.environment}
-        commands = {
-            "docker ps": (lambda: docker.run("ps"), ""),
-            "swarmpy service ls": (lambda: node.run("service", "ls"), "<= 5"),
-            "swarmpy get pods": (lambda: node.run("get", "pods", "-n", "shop"), "<= 5"),
-            "swarmpy stack ps": (lambda: node.run("stack", "ps", "shop"), "<= 5"),
-            "swarmpy --help": (lambda: node.run("--help"), "<= 3"),
-            "completion of a command name": (lambda: timed([SWARMPY], completing), "<= 3"),
-        }
+        commands = {"docker ps": (partial(engine().run, "ps"), "")}
+        for name, (argv, variables, target) in COMMANDS.items():
+            for suffix, tree in _trees(baseline).items():
+                run = partial(timed, [SWARMPY, *argv], node.environment | variables | tree)
+                commands[name + suffix] = run, "" if suffix else target
         rounds = [[run() for run, _ in commands.values()] for _ in range(5 if quick else 21)]
     title("CLI commands, and their wall time divided by that of docker ps")
     costs = [Cost.median(column) for column in zip(*rounds, strict=True)]
@@ -88,15 +99,17 @@ def _has_ready_node(client: SyncClient) -> bool:
     return any(n.status.state == NODE_STATE_READY and n.description.engine for n in nodes)
 
 
-def idle(*, quick: bool) -> None:
+def idle(*, quick: bool, baseline: Path | None = None) -> None:
+    """The nodes of `baseline`, another source tree, are measured after those of this one."""
     title("An idle node with an overlay, a route and 5 tasks: PSS and CPU of all its processes")
     seconds = 10 if quick else 60
-    with swarmpy_node() as manager:
-        _deploy(manager)
-        _show_idle({"manager": manager, "dockerd and containerd": engine()}, seconds)
-    with _worker() as (manager, worker):
-        _deploy(manager)
-        _show_idle({"worker": worker}, seconds)
+    for suffix, tree in _trees(baseline).items():
+        with swarmpy_node(environment=tree) as manager:
+            _deploy(manager)
+            _show_idle({f"manager{suffix}": manager, "dockerd and containerd": engine()}, seconds)
+        with _worker(tree) as (manager, worker):
+            _deploy(manager)
+            _show_idle({f"worker{suffix}": worker}, seconds)
 
 
 IDLE_TARGETS = {"manager": "150 MB, 1%", "worker": "123 MB, 0.7%"}
@@ -104,18 +117,22 @@ IDLE_TARGETS = {"manager": "150 MB, 1%", "worker": "123 MB, 0.7%"}
 
 def _show_idle(systems: dict[str, System], seconds: float) -> None:
     time.sleep(SETTLE_S)
-    before_s = {name: system.cpu_s() for name, system in systems.items()}
+    before_s = {pid: cpu_s(pid) for system in systems.values() for pid in system.pids()}
     time.sleep(seconds)
+    shares = {pid: (cpu_s(pid) - used_s) / seconds for pid, used_s in before_s.items()}
+
+    def usage(*pids: int) -> str:
+        share = sum(shares[pid] for pid in pids)
+        return f"{sum(map(pss_mb, pids)):.1f} MB, {share:.2%} of a core"
+
     for name, system in systems.items():
-        share = (system.cpu_s() - before_s[name]) / seconds
-        memory_mb = sum(map(pss_mb, system.pids()))
-        row(name, f"{memory_mb:.0f} MB, {share:.1%} of a core", IDLE_TARGETS.get(name, ""))
-        for pid in system.pids() if name in IDLE_TARGETS else ():
-            row(f"  {psutil.Process(pid).cmdline()[2]}", f"{pss_mb(pid):.0f} MB")
+        row(name, usage(*system.pids()), IDLE_TARGETS.get(name, ""))
+        for pid in system.pids() if system.program == SWARMPY else ():
+            row(f"  {psutil.Process(pid).cmdline()[2]}", usage(pid))
 
 
 @contextmanager
-def _worker() -> Iterator[tuple[System, System]]:
+def _worker(environment: dict[str, str]) -> Iterator[tuple[System, System]]:
     """Yield a manager that runs no tasks and opens no HTTP ports, and a worker.
 
     They share the pages of their libraries, so the worker's PSS is lower than on its own host.
@@ -125,12 +142,14 @@ def _worker() -> Iterator[tuple[System, System]]:
         *("init", "--advertise-addr", MANAGER_ADDRESS, "--listen-addr", MANAGER_ADDRESS),
         *("--runtime", "process", "--data-plane", "mesh", "--availability", "drain"),
         *("--http-port", "0", "--https-port", "0", "--metrics-port", "0"),
+        environment=environment,
     ) as manager:
         with SyncClient.connect(manager.environment["SWARMPY_HOST"]) as client:
             token = client.create_token(NODE_ROLE_WORKER).secret
         with swarmpy_node(
             *("join", f"{MANAGER_ADDRESS}:2377", "--token", token, "--hostname", "worker"),
             *("--advertise-addr", "10.95.0.2", "--listen-addr", "10.95.0.2"),
+            environment=environment,
         ) as worker:
             yield manager, worker
 
