@@ -13,6 +13,7 @@ from typing import Final
 from swarmpy.errors import Unavailable
 
 LIBRARY: Final = "libnftables.so.1"
+SYNTAX_ERROR: Final = "}\n"
 
 
 class Libnftables:
@@ -39,12 +40,18 @@ class Libnftables:
         Raises:
             Unavailable: the kernel or the library rejected them.
         """
-        failed = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
-        printed = self._library.nft_ctx_get_output_buffer(self._context) or b""
-        errors = self._library.nft_ctx_get_error_buffer(self._context) or b""
+        failed, printed, errors = self._run(commands)
         if failed:
             first = errors.decode(errors="replace").strip().partition("\n")[0]
             if first.endswith(os.strerror(errno.EPERM)):
                 raise Unavailable("nftables requires root or the CAP_NET_ADMIN capability")
             raise Unavailable(f"nftables rejected a change: {first}")
-        return bytes(printed).decode(errors="replace")
+        # The context's cache takes 0.5 MB for each table of the host, and every change outdates it.
+        # A failed command releases it. Freeing the context would also free state that others use.
+        self._run(SYNTAX_ERROR)
+        return printed.decode(errors="replace")
+
+    def _run(self, commands: str) -> tuple[int, bytes, bytes]:
+        failed = self._library.nft_run_cmd_from_buffer(self._context, commands.encode())
+        printed = self._library.nft_ctx_get_output_buffer(self._context) or b""
+        return failed, printed, self._library.nft_ctx_get_error_buffer(self._context) or b""
