@@ -43,7 +43,7 @@ from swarmpy.daemon.roles.backends import (
     overlay_unsupported_reason,
 )
 from swarmpy.daemon.roles.data_plane import installed_data_plane, select_data_plane
-from swarmpy.daemon.roles.host_network import OUTBOUND_NAT_LOST, is_outbound_nat_lost
+from swarmpy.daemon.roles.host_network import OUTBOUND_NAT_LOST, OutboundNat
 from swarmpy.daemon.roles.listeners import INGRESS, all_ports
 from swarmpy.daemon.settings import Settings, is_member, load
 from swarmpy.dataplane.host.sysctls import wrong_sysctls
@@ -215,7 +215,7 @@ def _host_network(settings: Settings, dashboard: Port | None) -> Iterator[Findin
         yield Finding(
             "sysctl", ok=False, what=describe_wrong_sysctl(wrong), remedy=sysctl_remedy(wrong)
         )
-    if is_outbound_nat_lost(settings):
+    if OutboundNat(settings).is_lost():
         lost = OUTBOUND_NAT_LOST
         yield Finding("outbound NAT", ok=False, what=lost.cause, remedy=lost.remedy)
     if not has_net_admin():

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import ipaddress
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
@@ -54,18 +55,30 @@ OUTBOUND_NAT_LOST: Final = NodeFault(
 )
 
 
-def is_outbound_nat_lost(settings: Settings) -> bool | None:
-    """Return whether a running local engine lacks its NAT rules; None if unknown. Blocks."""
-    is_local = settings.runtime != "process" and settings.engine_host.startswith("unix://")
-    try:
-        if not (is_local and has_net_admin()) or has_engine_rules() or not engine_writes_rules():
-            return False
-        from swarmpy.runtime.docker.client import masqueraded_bridge  # noqa: PLC0415
+@dataclass(slots=True)
+class OutboundNat:
+    """Checks the NAT rules of the local engine."""
 
-        # The engine answers only after it has written its rules.
-        return not has_engine_rules(masqueraded_bridge(settings.engine_host))
-    except (OSError, SwarmPyError):
-        return None
+    settings: Settings
+    _bridge: str = "docker0"
+    """The engine is asked for its bridge only if the rules for this one are missing."""
+
+    def is_lost(self) -> bool | None:
+        """Return whether a running local engine lacks its NAT rules; None if unknown. Blocks."""
+        host = self.settings.engine_host
+        if self.settings.runtime == "process" or not host.startswith("unix://"):
+            return False
+        try:
+            if not has_net_admin() or has_engine_rules(self._bridge) or not engine_writes_rules():
+                return False
+            from swarmpy.runtime.docker.client import masqueraded_bridge  # noqa: PLC0415
+
+            # The engine answers only after it has written its rules.
+            bridge = masqueraded_bridge(host)
+            self._bridge = bridge or self._bridge
+            return not has_engine_rules(bridge)
+        except (OSError, SwarmPyError):
+            return None
 
 
 def peers_of(snapshot: GossipSnapshot, node_id: str) -> dict[str, int]:
@@ -204,8 +217,9 @@ class HostNetwork:
             group.create_task(self._maintain_host())
 
     async def _watch_outbound_nat(self) -> None:
+        nat = OutboundNat(self._settings)
         while True:
-            is_lost = await asyncio.to_thread(is_outbound_nat_lost, self._settings)
+            is_lost = await asyncio.to_thread(nat.is_lost)
             if is_lost is not None:
                 self._nat_failures = self._nat_failures + 1 if is_lost else 0
             await self._clock.sleep(NAT_CHECK_S)
