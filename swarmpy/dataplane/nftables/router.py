@@ -234,7 +234,8 @@ class NftablesRouter:
             await self._in_thread(self._kernel.repair if full_repair else self._kernel.settle)
         except (Unavailable, OSError) as error:
             log.warning("rules_repair_failed", error=str(error), retry_s=REPAIR_INTERVAL_S)
-        await self._in_thread(self._syns.collect)
+        if self._syns.is_open:
+            await self._in_thread(self._syns.collect)
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         """Run blocking work in the backend's thread, and return its result."""

@@ -69,6 +69,11 @@ class SynQueue:
         self._latest: dict[bytes, bytes] = {}
         """The addresses and ports of a connection -> the id of its latest SYN."""
 
+    @property
+    def is_open(self) -> bool:
+        """Any thread may read it."""
+        return self._netlink is not None
+
     @contextmanager
     def holding(self, held: Iterable[Listener | Vip | VirtualPort]) -> Iterator[None]:
         """Queue the SYNs to these entries. Release the others after the block has written rules."""
