@@ -398,6 +398,47 @@ def test_histories_start_with_the_first_request_and_are_released_when_idle():
     simulate(scenario)
 
 
+def test_the_history_of_an_empty_namespace_is_released_early():
+    async def scenario(servers):
+        api, running = servers.api(), servers.feeds["m1"]
+        metadata, spec = {"name": "web"}, {"selector": {"app": "web"}, "ports": [{"port": 80}]}
+        service = {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
+        await apply(api, service)
+        await get(api, f"{CORE}/services")
+        empty = await get(api, "/api/v1/namespaces/other/services")
+        assert len(running) == 2
+        await asyncio.sleep(2 * feeds.IDLE_CHECK_S + 1)
+        assert len(running) == 1
+        await apply(api, service, namespace="other")
+        events = await api.watch(since("/api/v1/namespaces/other/services", empty))
+        assert summary(events)[0] == ("ADDED", "web")
+
+    simulate(scenario)
+
+
+def test_older_events_are_kept_as_json_and_served_unchanged():
+    async def scenario(servers):
+        api = servers.api()
+        await apply(api, config_map("a", tier="web"))
+        listed = await get(api, MAPS)
+        await api("POST", MAPS, config_map("b", tier="web"))
+        await api("PATCH", f"{MAPS}/a", {"metadata": {"labels": {"tier": "db"}}}, MERGE_PATCH)
+        await api("DELETE", f"{MAPS}/b")
+        url = since(f"{MAPS}?labelSelector=tier=web", listed)
+        fresh = await api.watch(url)
+        assert summary(fresh) == [("ADDED", "b"), ("DELETED", "a"), ("DELETED", "b")]
+        await asyncio.sleep(history.DECODED_S + feeds.IDLE_CHECK_S)
+        [(feed, _)] = servers.feeds["m1"]._running.values()
+        kept = feed.history.events_after(int(version(listed)))
+        assert {type(one) for event in kept for one in event.pair} == {bytes, type(None)}
+        assert await api.watch(url) == fresh
+        feed.history._snapshots.clear()
+        exact = f"{MAPS}?resourceVersionMatch=Exact&resourceVersion={version(listed)}"
+        assert await get(api, exact) == listed
+
+    simulate(scenario)
+
+
 def test_a_history_that_starts_late_expires_what_the_leader_has_dropped(monkeypatch):
     monkeypatch.setattr(recent, "CHANGES_MAX", 10)
 

@@ -146,9 +146,13 @@ class Feed:
                     self._changed = asyncio.Event()
 
     async def _until_idle(self) -> None:
-        while self.users or self._now_s() - self.used_at_s < IDLE_S:
+        while self.users or self._now_s() - self.used_at_s < self._idle_limit_s():
             await asyncio.sleep(IDLE_CHECK_S)
             self.history.trim(self._now_s())
+
+    def _idle_limit_s(self) -> float:
+        """Each feed costs CPU time per commit, so that of an empty namespace is released early."""
+        return IDLE_CHECK_S if self._scope.namespace and not self.history.objects else IDLE_S
 
 
 class Feeds:

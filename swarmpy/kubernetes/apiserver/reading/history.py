@@ -34,12 +34,14 @@ EVENT_BYTES_MAX = 16 << 20
 EVENT_AGE_MAX_S = 300.0
 EVENTS_MIN = 100
 """This many events are kept regardless of their age."""
+DECODED_S = 15.0
+"""After this time, watchers have usually read an event, and it is kept only as JSON."""
 SNAPSHOTS_MAX = 4
 """Sorted lists that are kept for the next page."""
 
 Key: TypeAlias = tuple[str, str, str]
 _ENCODER = json.JSONEncoder(separators=(",", ":"), check_circular=False)
-_VERSION = attrgetter("version")
+_VERSION, _TIME = attrgetter("version"), attrgetter("at_s")
 
 
 def compact(value: Any) -> bytes:
@@ -76,16 +78,20 @@ def list_order(obj: Object) -> Key:
     return metadata.get("creationTimestamp") or "", f"{version_of(obj):020}", metadata["uid"]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Event:
-    """One object before and after a commit. None means that it does not exist."""
+    """The change of one object in a commit."""
 
     version: int
-    old: Object | None
-    new: Object | None
+    pair: tuple[Object | bytes | None, ...]
+    """See `objects`. Those of an older event are JSON, which takes a fraction of the memory."""
     json: bytes
-    """`new`, or for a deletion `old` with this version. It is encoded once for all watchers."""
+    """The new object, or the deleted one with this version. It is encoded once for all watchers."""
     at_s: float
+
+    def objects(self) -> list[Object | None]:
+        """Return the object before and after the commit. None means that it does not exist."""
+        return [json.loads(one) if isinstance(one, bytes) else one for one in self.pair]
 
 
 class History:
@@ -134,7 +140,7 @@ class History:
                 del self._objects[obj["metadata"]["uid"]]
             else:
                 self._objects[obj["metadata"]["uid"]] = obj
-            self._events.append(Event(version, old, new and obj, compact(obj), now_s))
+            self._events.append(Event(version, (old, new and obj), compact(obj), now_s))
             self._size_bytes += len(self._events[-1].json)
         self.trim(now_s)
 
@@ -152,7 +158,7 @@ class History:
             yield old, new
 
     def trim(self, now_s: float) -> None:
-        """Drop the oldest events until the history is within its limits."""
+        """Drop the oldest events until the history is within its limits, and encode older ones."""
         dropped = 0
         for event in self._events:
             left = len(self._events) - dropped
@@ -165,6 +171,12 @@ class History:
             self._size_bytes -= len(event.json)
             self.oldest_version = event.version
         del self._events[:dropped]
+        for index in reversed(range(bisect_right(self._events, now_s - DECODED_S, key=_TIME))):
+            event = self._events[index]
+            old, new = event.pair
+            if isinstance(old or new, bytes):
+                break
+            event.pair = old and compact(old), new and event.json
 
     def events_after(self, version: int) -> Sequence[Event]:
         """Return the events that follow a version, oldest first. Raises Expired."""
@@ -177,11 +189,11 @@ class History:
         found = self._snapshots.pop(version, None)
         if found is None:
             objects = dict(self._objects)
-            for event in reversed(self.events_after(version)):
-                if event.old is not None:
-                    objects[event.old["metadata"]["uid"]] = event.old
-                elif event.new is not None:
-                    del objects[event.new["metadata"]["uid"]]
+            for old, new in map(Event.objects, reversed(self.events_after(version))):
+                if old is not None:
+                    objects[old["metadata"]["uid"]] = old
+                elif new is not None:
+                    del objects[new["metadata"]["uid"]]
             found = sorted(objects.values(), key=list_order)
         self._snapshots[version] = found
         if len(self._snapshots) > SNAPSHOTS_MAX:

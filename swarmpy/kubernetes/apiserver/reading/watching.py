@@ -159,12 +159,13 @@ class WatchResponse(Response):
 
     def _select(self, event: Event) -> _Line | None:
         """An object that enters or leaves the selection is reported as added or deleted."""
-        old = event.old if event.old is not None and self._matches(event.old) else None
-        if event.new is not None and self._matches(event.new):
-            return _Line("ADDED" if old is None else "MODIFIED", event.new, event.json)
+        old, new = event.objects()
+        old = old if old is not None and self._matches(old) else None
+        if new is not None and self._matches(new):
+            return _Line("ADDED" if old is None else "MODIFIED", new, event.json)
         if old is None:
             return None
-        return _Line("DELETED", with_version(old, event.version), b"" if event.new else event.json)
+        return _Line("DELETED", with_version(old, event.version), b"" if new else event.json)
 
     async def _send(
         self, lines: Sequence[_Line], write: Callable[[bytes], Awaitable[None]]
