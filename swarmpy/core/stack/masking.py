@@ -6,7 +6,6 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable
 
-from swarmpy.core.container.images import stack_tasks
 from swarmpy.core.model.pod import all_containers
 from swarmpy.pb.control_pb2 import FieldChange
 from swarmpy.pb.objects_pb2 import Revision, StackRevision
@@ -34,6 +33,8 @@ def masked(change: FieldChange) -> FieldChange:
 
 def mask_revisions(revisions: Iterable[Revision | StackRevision]) -> None:
     """Replace each value with its number among the variable's values, and hide the file's text."""
+    from swarmpy.core.container.images import stack_tasks  # noqa: PLC0415  slow to import
+
     numbers: defaultdict[str, dict[str, int]] = defaultdict(dict)
     for revision in revisions:
         if isinstance(revision, StackRevision):
