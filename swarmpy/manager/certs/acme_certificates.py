@@ -27,8 +27,8 @@ from swarmpy.manager.certs.acme_orders import (
     new_key,
     row_of,
 )
+from swarmpy.manager.certs.host_certificates import run_checks
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.base import run_periodically
 from swarmpy.pb.http_pb2 import ServerCertificate
 from swarmpy.pb.objects_pb2 import Certificate
 
@@ -47,8 +47,7 @@ class AcmeIssuer:
 
     async def run(self) -> None:
         """Issue and renew certificates until cancelled."""
-        interval_s = self._ctx.settings.host_certificates_check_s
-        await run_periodically(self.run_once, self._ctx.clock, interval_s, "acme_check_failed")
+        await run_checks(self._ctx, self.run_once, "acme_check_failed")
 
     async def run_once(self) -> None:
         """Obtain the next certificate that is due, or else update one renewal window."""

@@ -6,7 +6,7 @@ core/routes/hosts/host_certificates.py decides which certificates are due.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 
 import structlog
 
@@ -28,6 +28,20 @@ log = structlog.get_logger()
 LIFETIME_S = 90 * 86400.0
 
 
+async def run_checks(ctx: ManagerContext, check: Callable[[], Awaitable[None]], event: str) -> None:
+    """Run `check` periodically, except while the swarm neither has nor needs a certificate."""
+    with ctx.store.watching(("routes", "clusters", "certificates"), limit=1) as changes:
+
+        async def step() -> None:
+            view = ctx.store.view
+            if not (len(view.certificates) or hosts_to_certify(served_routes(view))):
+                await changes.ready()
+            changes.take()
+            await check()
+
+        await run_periodically(step, ctx.clock, ctx.settings.host_certificates_check_s, event)
+
+
 class HostCertificateIssuer:
     """Polls the routes, so that a new host gets its certificate within a second."""
 
@@ -36,10 +50,7 @@ class HostCertificateIssuer:
 
     async def run(self) -> None:
         """Issue and renew certificates until cancelled."""
-        interval_s = self._ctx.settings.host_certificates_check_s
-        await run_periodically(
-            self.run_once, self._ctx.clock, interval_s, "host_certificate_check_failed"
-        )
+        await run_checks(self._ctx, self.run_once, "host_certificate_check_failed")
 
     async def run_once(self) -> None:
         """Issue and renew the certificates that are due, and delete obsolete ones."""
