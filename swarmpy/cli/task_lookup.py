@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 
 from swarmpy import SyncClient
-from swarmpy.cli.flags.stack import has_project, stack_or_project
 from swarmpy.cli.output import render
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.node import is_down
@@ -17,6 +16,8 @@ from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING, TASK_STATE_STARTING
 
 def in_project(client: SyncClient, name: str) -> str:
     """Return the full name of the current project's service, unless something has this name."""
+    from swarmpy.cli.flags.stack import has_project, stack_or_project  # noqa: PLC0415
+
     with suppress(InvalidInput):
         if has_project() and not find_native(client, name):
             full_name = f"{stack_or_project(None)}_{name}"

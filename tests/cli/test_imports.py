@@ -27,7 +27,8 @@ NOT_FOR_LISTINGS = (
     "swarmpy.daemon.settings", "swarmpy.interfaces", "swarmpy.kubernetes.decode.kinds",
     "swarmpy.manager", "swarmpy.manifest.load", "swarmpy.runtime", "swarmpy.store",
     "swarmpy.core.container.template", "swarmpy.core.dns", "swarmpy.manifest.reader",
-    "swarmpy.dashboard", "swarmpy.core.network.routing",
+    "swarmpy.dashboard", "swarmpy.core.network.routing", "swarmpy.core.container.images",
+    "swarmpy.core.storage", "swarmpy.cli.output.log_order", "swarmpy.cli.output.terminal",
 )  # fmt: skip
 NOT_FOR_HELP = (*NOT_FOR_LISTINGS, "asyncio", "google", "grpc", "swarmpy.core")
 
@@ -42,21 +43,23 @@ def run_cli(tmp_path: Path, *args: str, **environment: str) -> tuple[str, set[st
 
 
 @pytest.mark.parametrize(
-    ("command", "expected"),
+    ("command", "expected", "budget"),
     [
-        ("service ls", "web"),
-        ("service ps web", "NAME"),
-        ("stack ls", "NAME"),
-        ("get deploy", "web"),
+        ("service ls", "web", 160),
+        ("service ps web", "NAME", 160),
+        ("stack ls", "NAME", 164),
+        ("get deploy", "web", 226),
     ],
 )
 def test_a_listing_loads_only_what_it_needs(
-    run: Run, tmp_path: Path, command: str, expected: str
+    run: Run, tmp_path: Path, command: str, expected: str, budget: int
 ) -> None:
+    """The budget is for SwarmPy's own modules. Raising it takes a reason in the commit."""
     assert run("service", "create", "-d", "--name", "web", "nginx").exit_code == 0
     output, modules = run_cli(tmp_path, *command.split())
     assert expected in output
     assert modules.intersection(NOT_FOR_LISTINGS) == set()
+    assert sum(name.startswith("swarmpy.") for name in modules) <= budget
 
 
 def test_help_loads_no_command(tmp_path: Path) -> None:

@@ -9,7 +9,6 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.access.token import ROLES
-from swarmpy.cli.commands.volume.move import move_off_nodes
 from swarmpy.cli.flags.base import (
     ACCEPT_ADD_SUFFIX,
     Format,
@@ -31,7 +30,6 @@ from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.volumes import listed_volumes, report_left_behind
-from swarmpy.cli.output.what_if import print_loss
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
 from swarmpy.core.model.node import is_incompatible, task_obstacle
 from swarmpy.pb.control_pb2 import NodeGossip
@@ -191,6 +189,8 @@ def what_if(node: NodeArgument, output: FormatOption = Format.TABLE) -> None:
     with SyncClient.connect() as client:
         loss = client.node_what_if(resolve_self(client, node))
     if output is Format.TABLE:
+        from swarmpy.cli.output.what_if import print_loss  # noqa: PLC0415  slow to import
+
         print_loss(loss)
     else:
         render.inspect(loss, output)
@@ -297,6 +297,8 @@ def drain(
     """
     with SyncClient.connect() as client:
         if move_volumes:
+            from swarmpy.cli.commands.volume.move import move_off_nodes  # noqa: PLC0415
+
             move_off_nodes(client, nodes, force=force)
         confirm_drain(client, nodes, force=force)
         for node in nodes:

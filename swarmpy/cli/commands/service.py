@@ -25,13 +25,6 @@ from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import report_and_wait, show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
-from swarmpy.cli.output.terminal import (
-    can_have_terminal,
-    exec_in_task,
-    forwarded_input,
-    raw_terminal,
-    write_output,
-)
 from swarmpy.cli.output.volumes import listed_volumes, report_removed
 from swarmpy.cli.task_lookup import in_project, pick_task
 from swarmpy.core.stack.masking import mask_revisions
@@ -292,12 +285,13 @@ def run(
     SERVICE.SLOT selects the volumes of one replica. Example: service run shop_web -- rails console
     """
     from swarmpy.cli.flags.parse import pairs  # noqa: PLC0415  slow to import
+    from swarmpy.cli.output import terminal  # noqa: PLC0415
 
     command, environment = _command_line(argv), pairs(flags.env or [])
-    tty = can_have_terminal(interactive=flags.interactive, tty=flags.wants_terminal)
+    tty = terminal.can_have_terminal(interactive=flags.interactive, tty=flags.wants_terminal)
     with (
         SyncClient.connect() as client,
-        forwarded_input(flags.interactive, tty=tty) as stdin,
+        terminal.forwarded_input(flags.interactive, tty=tty) as stdin,
         ExitStack() as started,
     ):
         for event in client.run_task(
@@ -314,9 +308,9 @@ def run(
             if event.progress:
                 render.note(event.progress)
             elif event.task_id:  # until now, Ctrl-C has cancelled the wait
-                started.enter_context(raw_terminal(tty and flags.interactive))
+                started.enter_context(terminal.raw_terminal(tty and flags.interactive))
             else:
-                write_output(event.output)
+                terminal.write_output(event.output)
 
 
 @app.command("exec", context_settings={"allow_interspersed_args": False})
@@ -331,6 +325,8 @@ def exec_(
 
     The exit code is that of the command. If no task is running, use swarmpy service run.
     """
+    from swarmpy.cli.output.terminal import exec_in_task  # noqa: PLC0415  slow to import
+
     command = _command_line(argv) or ["sh"]
     with SyncClient.connect() as client:
         exec_in_task(

@@ -14,7 +14,6 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.log_order import in_order
 from swarmpy.cli.output.messages import write_verbatim
 from swarmpy.cli.task_lookup import tasks_and_nodes
 from swarmpy.core.model.events import task_name
@@ -176,6 +175,8 @@ def _print(
     stream_of: Callable[[LogLine], TextIO],
     replica_of: Callable[[LogLine], str] | None = None,
 ) -> None:
+    from swarmpy.cli.output.log_order import in_order  # noqa: PLC0415  slow to import
+
     prefixes: dict[tuple[str, str, bool], str] = {}
 
     def prefix_of(line: LogLine) -> str:

@@ -11,7 +11,6 @@ from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
-from swarmpy.core.container.unsupported import PROCESS
 from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.errors import SwarmPyError, TimedOut, Unhealthy
@@ -66,6 +65,8 @@ def _print_last_lines(client: SyncClient, task_id: str) -> None:
 
 def _warn_of_task(name: str, warnings: Iterable[str]) -> None:
     """Print what a node reports about a task, unless the leader has already warned about it."""
+    from swarmpy.core.container.unsupported import PROCESS  # noqa: PLC0415  slow to import
+
     for text in warnings:
         if not text.startswith(PROCESS.warning_prefix):
             render.warn(f"{name}: {text}")

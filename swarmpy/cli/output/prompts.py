@@ -11,7 +11,6 @@ from collections.abc import Iterable
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.cli.output.what_if import paths_only_on, report_loss
 from swarmpy.core.model.volumes import (
     follows_tasks,
     keeps_tasks_waiting,
@@ -66,6 +65,8 @@ def confirm_drain(client: SyncClient, nodes: Iterable[str], *, force: bool = Fal
 
 def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     """Warn about the volumes that stay on a node. Return whether any is bound to it."""
+    from swarmpy.cli.output.what_if import paths_only_on, report_loss  # noqa: PLC0415
+
     report_loss(client, node)
     found = [one for one in client.volumes(node=node) if not one.volume.removing]
     tasks = client.tasks(node=node)

@@ -11,7 +11,6 @@ from swarmpy.core.model.service import GLOBAL, REPLICATED, STATEFUL
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import may_have_started
 from swarmpy.core.status.replicas import Replicas
-from swarmpy.core.storage.model import data_of
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
@@ -36,6 +35,8 @@ def last_started(service: Service, tasks: Iterable[Task]) -> Task | None:
 
 
 def _first_written(spec: TaskSpec) -> str:
+    from swarmpy.core.storage.model import data_of  # noqa: PLC0415  slow to import
+
     mounts = (data.mount for data in data_of(spec) if data.is_written)
     return next((mount.source or mount.target for mount in mounts), "")
 

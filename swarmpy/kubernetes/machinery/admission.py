@@ -9,7 +9,6 @@ import copy
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
-from swarmpy.core.storage.standby.quota import charged_bytes
 from swarmpy.errors import PermissionDenied
 from swarmpy.kubernetes.machinery.errors import aggregate
 from swarmpy.kubernetes.machinery.quantity import add_quantities, format_quantity, parse_quantity
@@ -122,6 +121,8 @@ def with_pools(
     namespace: str, objects: list[Object], volumes: Collection[Volume], services: Iterable[Service]
 ) -> list[Object]:
     """Return a namespace's objects, and one more that stands for the pools of its volumes."""
+    from swarmpy.core.storage.standby.quota import charged_bytes  # noqa: PLC0415  slow to import
+
     size = charged_bytes(volumes, services, claimed_bytes(namespace, objects))
     quantity = format_quantity(parse_quantity(size), "1Mi")
     return [*objects, {"apiVersion": "v1", "kind": _POOLS, "size": quantity}]
