@@ -129,6 +129,11 @@ class TableWriter(Generic[M]):
         rows = [*self._before.values(), *filter(None, self._changed.values())]
         return WriteSet(self._table.schema, self._changed, rows)
 
+    def absorb(self, other: TableWriter[M]) -> None:
+        """Add the changes that another transaction makes to other rows."""
+        self._before.update(other._before)
+        self._changed.update(other._changed)
+
     def _require(self, row_id: str) -> M:
         """Return the row as `find` does. Raises NotFound instead of None."""
         row = self.find(row_id)
@@ -204,6 +209,14 @@ class Transaction:
         )
         changes = list(chain.from_iterable(writer.changes() for writer in self._changed()))
         return b"".join([transaction.SerializeToString(), *changes]) if changes else b""
+
+    def absorb(self, other: Transaction) -> None:
+        """Add the changes and checks of a transaction that read nothing which this one changes."""
+        for name in other.changed_tables():
+            self.table(name).absorb(other.table(name))
+        self._draft.checks = other._draft.checks | self._draft.checks  # the older version counts
+        self._draft.size_bytes += other._draft.size_bytes
+        self._draft.unmeasured += other._draft.unmeasured
 
     def write_sets(self) -> list[WriteSet]:
         """Return the write set of each changed table."""
