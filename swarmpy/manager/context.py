@@ -1,18 +1,18 @@
 """The dependencies that all handlers and background tasks of a manager share, and its write path.
 
-Writes commit concurrently as long as none of them reads what another one changes.
+Writes commit together, or concurrently, as long as none of them reads what another one changes.
 """
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
-from swarmpy.errors import Conflict, NotLeader
+from swarmpy.errors import Conflict, InvalidInput, NotLeader, WrongState
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
@@ -46,32 +46,89 @@ class Executor(Protocol):
     def __call__(self, work: Callable[[], T], /) -> Awaitable[T]: ...
 
 
-@dataclass(eq=False, frozen=True, slots=True)
-class PendingWrite:
-    """A proposed write that has not finished, and the parts of the store that it changes."""
+BATCH_WRITES_MAX = 64
+QUIET_ITERATIONS = 6
+"""Iterations of the event loop without a new write that end a batch. gRPC hands over one waiting
+call every few iterations. Higher: larger batches, but concurrent writes take longer.
+"""
 
-    write_sets: Sequence[WriteSet]
-    done: asyncio.Event = field(default_factory=asyncio.Event)
+
+class WriteBatch:
+    """Independent writes that are committed as one transaction, in one Raft entry.
+
+    If the `previous` batch is still in flight, this one collects writes until that has finished and
+    no more arrive. Otherwise it is proposed at once, so that a lone write does not wait.
+    """
+
+    def __init__(self, store: Store, previous: asyncio.Task[None] | None) -> None:
+        self.write_sets: list[WriteSet] = []
+        self._tx = Transaction(store.view)
+        self._size = self._waiting = 0
+        self._is_proposed = False
+        self.task = asyncio.create_task(self._commit(store, previous))  # noqa: TID251  see `add`
+
+    @property
+    def is_open(self) -> bool:
+        has_room = self._size < BATCH_WRITES_MAX and not self._is_proposed
+        return has_room and self._waiting > 0 and not self._tx.is_full
+
+    async def add(self, tx: Transaction) -> None:
+        """Return once `tx` is committed. The batch is cancelled only with its last writer.
+
+        Raises as `Store.commit`, but Conflict for a rejection that another write may have caused.
+        """
+        self.write_sets += tx.write_sets()
+        self._tx.absorb(tx)
+        self._size += 1
+        self._waiting += 1
+        try:
+            await asyncio.shield(self.task)
+        except (InvalidInput, WrongState) as error:
+            if self._size > 1:
+                raise Conflict("a batch of writes was rejected") from error
+            raise
+        finally:
+            self._waiting -= 1
+            if not self._waiting:
+                self.task.cancel()
+
+    async def _commit(self, store: Store, previous: asyncio.Task[None] | None) -> None:
+        if previous is not None and not previous.done() and self.is_open:
+            await asyncio.wait([previous])
+            quiet = 0
+            while quiet < QUIET_ITERATIONS and self.is_open:
+                size = self._size
+                await asyncio.sleep(0)
+                quiet = quiet + 1 if size == self._size else 0
+        self._is_proposed = True
+        await store.commit(self._tx, check_write_size)
 
 
 class WriteSequencer:
-    """Runs write functions one at a time, in call order, and commits their results concurrently."""
+    """Runs write functions one at a time, in call order, and commits their results in batches."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
-        self._pending: set[PendingWrite] = set()
+        self._pending: dict[asyncio.Task[None], WriteBatch] = {}
+        self._shared: asyncio.Task[None] | None = None
+        """The task of the newest batch that other writes may join."""
 
-    async def write(self, store: Store, decide: Callable[[Transaction], T]) -> T:
-        """Commit what `decide` writes and return its result. Raises as `Store.update`."""
+    async def write(self, store: Store, decide: Callable[[Transaction], T], *, alone: bool) -> T:
+        """Commit what `decide` writes and return its result. Raises as `Store.update`.
+
+        Unless the write is `alone`, a Conflict may be due to another write of its batch.
+        """
         async with self._lock:
             tx, result = await self._decide(store, decide)
-            write = PendingWrite(tx.write_sets())
-            self._pending.add(write)
-        try:
-            await store.commit(tx, check_write_size)
-        finally:
-            self._pending.remove(write)
-            write.done.set()
+        if not tx.changed_tables():
+            return result
+        batch = None if alone or self._shared is None else self._pending.get(self._shared)
+        if batch is None or not batch.is_open:
+            batch = WriteBatch(store, None if alone else self._shared)
+            self._pending[batch.task] = batch
+            batch.task.add_done_callback(self._pending.pop)
+            self._shared = None if alone else batch.task
+        await batch.add(tx)
         return result
 
     async def _decide(
@@ -89,11 +146,10 @@ class WriteSequencer:
             else:
                 if not self._conflicting(view):
                     return tx, result
-            for write in self._conflicting(view):
-                await write.done.wait()
+            await asyncio.wait(self._conflicting(view))
 
-    def _conflicting(self, view: TrackedView) -> list[PendingWrite]:
-        return [write for write in self._pending if view.conflicts_with(write.write_sets)]
+    def _conflicting(self, view: TrackedView) -> list[asyncio.Task[None]]:
+        return [task for task, one in self._pending.items() if view.conflicts_with(one.write_sets)]
 
 
 HEARTBEAT_S = 2.0
@@ -226,9 +282,9 @@ class ManagerContext:
             self.store.check(tx)
             return result
 
-        for _ in range(WRITE_ATTEMPTS - 1):
+        for attempt in range(WRITE_ATTEMPTS - 1):
             with suppress(Conflict):
-                return await self._writes.write(self.store, decide_as_leader)
+                return await self._writes.write(self.store, decide_as_leader, alone=attempt > 0)
             if review is not None:
                 await review.call_webhooks(self.store.view)
-        return await self._writes.write(self.store, decide_as_leader)
+        return await self._writes.write(self.store, decide_as_leader, alone=True)
