@@ -10,7 +10,7 @@ from swarmpy.core.model.actions import NO_ACTION, Decision, SetRevisionOutcome
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import desired_replicas, is_one_off
-from swarmpy.core.model.task import just_terminated
+from swarmpy.core.model.task import just_terminated, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.stack.outcome import evaluate_outcome, is_open, revocation
 from swarmpy.core.status.crashes import Neighbor
@@ -27,7 +27,9 @@ from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_SUCCEEDED,
     REVISION_OUTCOME_SUPERSEDED,
     Service,
+    Task,
 )
+from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from swarmpy.store.store import Store
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
@@ -72,12 +74,15 @@ class VerdictController(_OpenKeyController):
         super().__init__(store, clock, ids)
         self._quiet: set[str] = set()
         """Open keys that have succeeded, and that only a terminated task can change."""
+        self._starting: set[str] = set()
+        """New keys whose tasks are all starting, so that only a deadline can decide them."""
         self._neighbor_ids: dict[str, set[str]] = {}
         """Keys with crashed tasks -> the services that may excuse those crashes."""
 
     def keys(self, view: View) -> Iterable[str]:
         self._open.clear()
         self._quiet.clear()
+        self._starting.clear()
         self._neighbor_ids.clear()
         return [row.id for row in view.services]
 
@@ -92,6 +97,8 @@ class VerdictController(_OpenKeyController):
         self, service_id: str, changes: Sequence[RowChange]
     ) -> Iterable[str]:
         yield from (key for key, others in self._neighbor_ids.items() if service_id in others)
+        if service_id in self._starting and all(_is_starting(change.new) for change in changes):
+            return
         if service_id in self._open and (
             service_id not in self._quiet
             or any(
@@ -103,6 +110,7 @@ class VerdictController(_OpenKeyController):
 
     def _evaluate(self, view: View, key: str, now_ms: int) -> Decision:
         self._quiet.discard(key)
+        self._starting.discard(key)
         self._neighbor_ids.pop(key, None)
         service = view.services.find(key)
         revision = None if service is None else current_revision(view, service)
@@ -116,13 +124,27 @@ class VerdictController(_OpenKeyController):
             self._neighbor_ids[key] = {one.replicas.service.id for one in found}
             return found
 
-        decision = verdict.judge(
-            revision, lookup.replicas_of(service), now_ms, find=lookup.find, neighbors=neighbors
-        )
+        replicas = lookup.replicas_of(service)
+        decision = verdict.judge(revision, replicas, now_ms, find=lookup.find, neighbors=neighbors)
+        is_undecided = stored.outcome == REVISION_OUTCOME_IN_PROGRESS and not decision.actions
+        until_ms = verdict.start_of(revision) + verdict.UNPLACED_MS
+        if is_undecided and now_ms < until_ms and all(map(_is_starting, replicas.all_tasks)):
+            self._starting.add(key)
+            return Decision(requeue_at_ms=min(until_ms, decision.requeue_at_ms or until_ms))
         is_calm = stored.outcome == REVISION_OUTCOME_SUCCEEDED and not stored.crashes
         if is_calm and decision == NO_ACTION and key not in self._neighbor_ids:
             self._quiet.add(key)
         return decision
+
+
+def _is_starting(task: Task | None) -> bool:
+    """Return whether a task waits for a node or for its start, and nothing in it has run."""
+    return (
+        task is not None
+        and task.status.state < TASK_STATE_RUNNING
+        and should_run(task)
+        and not task.status.containers
+    )
 
 
 def neighbors_of(
