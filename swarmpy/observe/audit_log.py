@@ -36,10 +36,22 @@ class _Series(RotatingFileHandler):
         super().__init__(path, "a", file_bytes, FILES - 1, encoding="utf-8", delay=True)
         self.path = path
         self.lost = 0
+        self._room_bytes = 0
         with suppress(OSError), path.open("rb+") as file:  # end a line that a crash cut off
             file.seek(-1, io.SEEK_END)
             if file.read(1) != b"\n":
                 file.write(b"\n")
+
+    def shouldRollover(self, record: logging.LogRecord) -> bool:  # noqa: N802  logging names it
+        """Look at the file only when it may be full, because that takes four system calls."""
+        size_bytes = len(record.getMessage()) + 1
+        self._room_bytes -= size_bytes
+        if self._room_bytes > 0:
+            return False
+        is_full = bool(super().shouldRollover(record))
+        if self.stream and not is_full:
+            self._room_bytes = self.maxBytes - self.stream.tell() - size_bytes
+        return is_full
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802  logging names it
         del record

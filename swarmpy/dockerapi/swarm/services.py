@@ -137,7 +137,7 @@ async def remove_service(request: Request) -> Response:
 
 async def create_service(request: Request) -> Response:
     client, written = client_of(request), decode_service_spec(await body_of(request))
-    written = {"Name": f"service-{secrets.token_hex(4)}", **written}
+    written = {"Name": written.get("Name") or f"service-{secrets.token_hex(4)}", **written}
     has_networks = bool(attachments_of(written))  # a read costs nearly as much as the write
     snapshot = await read(client, "networks") if has_networks else Snapshot({"networks": {}})
     result = _convert(written, snapshot)
