@@ -1,4 +1,4 @@
-"""The leader's work for one change does not grow with the number of existing services."""
+"""The leader's work for one change has a budget, and does not grow with the number of services."""
 
 from __future__ import annotations
 
@@ -10,12 +10,14 @@ from dataclasses import replace
 
 import pytest
 
+from swarmpy.core.update.verdict import UNPLACED_MS
 from swarmpy.kubernetes.backend import Backend
 from swarmpy.manager.api.objects import Objects
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manager.api.workloads.service_changes import init_service
 from swarmpy.manager.api.workloads.services import Services
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.kubernetes.handler import KubernetesObjects
 from swarmpy.manager.leader import LeaderState
 from swarmpy.pb.control_pb2 import (
@@ -26,9 +28,16 @@ from swarmpy.pb.control_pb2 import (
     ScaleServiceRequest,
     WriteKubernetesObjectsRequest,
 )
-from swarmpy.pb.objects_pb2 import Network, Service
+from swarmpy.pb.dispatcher_pb2 import TaskReport
+from swarmpy.pb.objects_pb2 import Network, Service, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ConfigSpec, NetworkSpec, ServiceSpec, StackSpec
-from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
+from swarmpy.pb.types_pb2 import (
+    NODE_ROLE_WORKER,
+    TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
+    TASK_STATE_STARTING,
+    TaskState,
+)
 from swarmpy.testing import builders
 from tests.manager.kubernetes import swarm as kubernetes
 from tests.manager.one_manager import LEADER, leader_context, put
@@ -37,6 +46,10 @@ from tests.operation_count import assert_same_cost, counting_lines
 
 SIZES = (10, 100)
 REPLICAS = 2
+CREATE_LINES_MAX = 18_300
+STARTING_LINES_MAX = 3_700
+RUNNING_LINES_MAX = 4_750
+"""Budgets of executed lines, with 10% of headroom. Raising one takes a reason in the commit."""
 
 
 def plain(name: str) -> ServiceSpec:
@@ -72,19 +85,27 @@ class Leader:
     """A leader with all of its background tasks, three workers and a network."""
 
     def __init__(self, ctx: ManagerContext, clock: StoppedClock) -> None:
-        self.ctx, self._clock = ctx, clock
+        self.ctx, self.clock = ctx, clock
+        self.state = LeaderState(ctx)
 
     async def settle(self) -> None:
         """Let the batching delays pass until nothing is committed any more."""
         index = 0
         while index != self.ctx.store.index:
             index = self.ctx.store.index
-            await self._clock.advance(0.03)
+            await self.clock.advance(0.03)
 
     async def create(self, spec: ServiceSpec) -> Service:
         created = await Services(self.ctx).create_service(CreateServiceRequest(spec=spec))
         await self.settle()
         return created
+
+    async def report(self, task: Task, state: TaskState.ValueType) -> None:
+        report = TaskReport(task_id=task.id, sequence=1, status=TaskStatus(state=state))
+        self.state.statuses.report(Session(task.node_id, NODE_ROLE_WORKER), [report])
+        await self.clock.advance(self.ctx.settings.status_delay_s)
+        await self.settle()
+        assert self.ctx.store.view.tasks.get(task.id).status.state == state
 
 
 @asynccontextmanager
@@ -99,8 +120,8 @@ async def leader_with(count: int, make: Callable[[str], ServiceSpec]) -> AsyncIt
     )
     await kubernetes.upgrade(ctx.store, LEADER, *(f"w{number}" for number in range(3)))
     async with asyncio.TaskGroup() as group:
-        running = group.create_task(LeaderState(ctx).run())
         leader = Leader(ctx, clock)
+        running = group.create_task(leader.state.run())
         await leader.settle()
         assert len(ctx.store.view.tasks) == count * REPLICAS
         yield leader
@@ -129,6 +150,54 @@ async def test_creating_a_service(make: Callable[[str], ServiceSpec]) -> None:
         assert [bool(task.node_id or task.pending_reason) for task in tasks] == [True] * REPLICAS
 
     assert_same_cost(*await costs(make, change))
+
+
+async def test_creating_a_service_stays_within_its_budget() -> None:
+    async with leader_with(SIZES[0], plain) as leader:
+        await leader.create(plain("first"))
+        with counting_lines() as lines:
+            await leader.create(plain("second"))
+    assert lines.total() <= CREATE_LINES_MAX, lines.most_common(8)
+
+
+@pytest.mark.parametrize(
+    ("state", "lines_max"),
+    [(TASK_STATE_STARTING, STARTING_LINES_MAX), (TASK_STATE_RUNNING, RUNNING_LINES_MAX)],
+    ids=["starting", "running"],
+)
+async def test_a_task_status_stays_within_its_budget(
+    state: TaskState.ValueType, lines_max: int
+) -> None:
+    async with leader_with(SIZES[0], plain) as leader:
+        service = await leader.create(plain("web"))
+        first, second = leader.ctx.store.view.tasks.by("service_id", service.id)
+        await leader.report(first, state)
+        with counting_lines() as lines:
+            await leader.report(second, state)
+    assert lines.total() <= lines_max, lines.most_common(8)
+
+
+async def test_ignoring_tasks_that_are_starting_does_not_delay_a_verdict() -> None:
+    async with leader_with(0, plain) as leader:
+        await leader.create(without_feasible_node("web"))
+        [revision] = leader.ctx.store.view.revisions
+        await leader.clock.advance(
+            (revision.created_at_ms - leader.ctx.now_ms + UNPLACED_MS - 1) / 1000
+        )
+        assert [row.verdict.is_unplaceable for row in leader.ctx.store.view.revisions] == [False]
+        await leader.clock.advance(0.002)
+        assert [row.verdict.is_unplaceable for row in leader.ctx.store.view.revisions] == [True]
+
+
+async def test_services_that_are_created_together_share_each_commit() -> None:
+    async with leader_with(0, plain) as leader:
+        store, api = leader.ctx.store, Services(leader.ctx)
+        before = store.index
+        requests = (CreateServiceRequest(spec=plain(f"s{number}")) for number in range(16))
+        await asyncio.gather(*map(api.create_service, requests))
+        await leader.settle()
+        assert [bool(task.node_id) for task in store.view.tasks] == [True] * 16 * REPLICAS
+        assert store.index - before == len(["services", "tasks", "assignments"])
 
 
 @pytest.mark.parametrize("make", [plain, attached, without_feasible_node])
