@@ -29,6 +29,7 @@ from swarmpy.pb.control_pb2 import (
     CreateAccountTokenRequest,
     DeleteObjectsRequest,
     ExecClientFrame,
+    FollowStackRequest,
     RunTaskFrame,
     WatchRequest,
     WriteKubernetesObjectsRequest,
@@ -89,6 +90,8 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
     if isinstance(request, WriteKubernetesObjectsRequest):
         entry.verb = "delete" if all(write.delete for write in request.writes) else "apply"
         names = _kubernetes_objects(request)
+    if isinstance(request, FollowStackRequest):
+        names = iter([f"stack/{request.stack}"])
     if isinstance(request, RunTaskFrame):
         names = iter([f"service/{name_of(request.start.target)}"])
     if isinstance(request, PushImageRequest):
