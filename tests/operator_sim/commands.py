@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.operator_sim.scenario import OTHER_STACK, Step
+from tests.operator_sim.scenario import OTHER_STACK, STACK, Step
 
 MEMBER = "alice"
 TIMEOUT = ("--timeout", "4m")
@@ -17,6 +17,10 @@ SECOND_REPOSITORY = (
     "new",
     f"{LOCATION}2",
 )
+GIT_URL = "https://git.example/shop.git"
+POLL_INTERVAL_S = 5
+SOURCE_LINE = ["stack", "follow", STACK, "--format", "json"]
+NOW_LINE = ["stack", "follow", STACK, "--now", *TIMEOUT]
 
 
 def command_line(step: Step, index: int, node: str, directory: str) -> list[str]:
@@ -64,6 +68,15 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
 
 def plan_line(step: Step, directory: str) -> list[str]:
     return ["stack", "plan", *_file_flags(step, directory), step.stack]
+
+
+def follow_line(step: Step) -> list[str]:
+    profile = ("--profile", step.file.profile) if step.file.profile else ()
+    return ["stack", "follow", STACK, GIT_URL, f"--every={POLL_INTERVAL_S}s", *profile, *TIMEOUT]
+
+
+def approval_line(commit_id: str) -> list[str]:
+    return ["stack", "follow", STACK, "--approve", commit_id[:7], *TIMEOUT]
 
 
 def sdk_line(step: Step, index: int, directory: str) -> list[str]:

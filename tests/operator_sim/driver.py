@@ -9,6 +9,7 @@ from typing import Protocol
 
 from tests.operator_sim import commands
 from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text
+from tests.operator_sim.following import Following
 from tests.operator_sim.observations import (
     LEFTOVER,
     Command,
@@ -57,6 +58,9 @@ class Swarm(Protocol):
     async def sdk_deploy(self, argv: list[str]) -> Command:
         """Run sdk_deploy.py there."""
 
+    async def push(self, subject: str, files: dict[str, str]) -> str:
+        """Add a commit with these files to `commands.GIT_URL`, and return its id."""
+
     async def accept(self, user: str, invitation: str) -> None:
         """Give a member the identity that an invitation stands for."""
 
@@ -90,6 +94,7 @@ class Driver:
         self._run = run
         self._scenario = run.scenario
         self._directory = directory
+        self._following = Following(swarm)
         self._entries: dict[str, None] = {}
         self._backed_up = sorted(
             {one.name for _, file in self._scenario.files for one in file.volumes if one.keep}
@@ -153,7 +158,9 @@ class Driver:
             self._entries |= {entry: None for one in step.file.active for entry in one.entries}
         if step.has_plan:
             result.plan = await swarm.swarmpy(commands.plan_line(step, directory), user)
-        if step.client == "sdk":
+        if step.commit:
+            await self._following.deploy(index, result)
+        elif step.client == "sdk":
             result.command = await swarm.sdk_deploy(commands.sdk_line(step, index, directory))
         else:
             argv = commands.command_line(step, index, result.node, directory)
@@ -210,6 +217,7 @@ class Driver:
 
     async def _inspect(self, result: StepResult) -> None:
         result.history = await self._listing("stack", "history", result.step.stack)
+        result.source = await self._following.source()
         result.volumes = await self._listing("volume", "ls")
         for name in self._backed_up:
             result.snapshots[name] = await self._listing("volume", "snapshots", f"{STACK}_{name}")

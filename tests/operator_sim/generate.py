@@ -13,6 +13,7 @@ from tests.operator_sim.scenario import (
     OTHER_STACK,
     SEEDED_PATH,
     SHARED_VOLUME,
+    STACK,
     File,
     Mount,
     Scenario,
@@ -57,9 +58,42 @@ OUTAGES = {
     "flush": 2,
 }
 NAMES = ("web", "db", "worker", "api", "proxy")
+FOLLOWING_SHARE = 0.25
+"""Of all seeds, those in which the main stack follows a repository."""
 
 
 def generate(seed: int) -> Scenario:
+    """Commits have their own random stream, so they change nothing else in any seed."""
+    scenario, rng = without_commits(seed), random.Random(f"commits {seed}")
+    if rng.random() >= FOLLOWING_SHARE:
+        return scenario
+    return replace(scenario, steps=tuple(_with_commits(rng, scenario.steps)))
+
+
+def _with_commits(rng: random.Random, steps: tuple[Step, ...]):
+    """Turn most deployments of the main stack's whole file into commits."""
+    invitation = Step("invite", name="edit", wait_s=0)
+    owner = "member" if invitation not in steps and rng.random() < 0.2 else ""
+    if owner:
+        yield invitation
+    is_overtaken = False
+    for step in steps:
+        is_whole = (step.action, step.stack, step.name) == ("deploy", STACK, "")
+        # A manual deployment just after a push could come before or after the commit.
+        if is_whole and step.client != "sdk" and (is_overtaken or rng.random() < 0.8):
+            is_overtaken = step.in_background
+            yield replace(
+                step,
+                commit=_draw(rng, {"poll": 5, "now": 1}),
+                approves=rng.random() < 0.6,
+                client=step.client or owner,
+                has_plan=False,
+            )
+        else:
+            yield step
+
+
+def without_commits(seed: int) -> Scenario:
     rng = random.Random(seed)
     managers, workers = _draw(rng, SIZES)
     scenario = Scenario((), managers, workers, seed)

@@ -94,6 +94,36 @@ class Fault:
 
 
 @dataclass
+class Commit:
+    id: str
+    state: str = ""
+    """Its recorded outcome when the step's command ended. Empty if it had no record."""
+    is_setup: bool = False
+    """`stack follow URL` deployed it, because nothing was followed or the profile had changed."""
+    status: Command | None = None
+    """`status` while it was held."""
+    is_approved: bool = False
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the poller may still deploy it."""
+        return self.state in {"", "waiting"}
+
+    @property
+    def hold(self) -> str:
+        """Why it was held, according to `status`."""
+        document = self.status.json() if self.status else None
+        problems = ((document or {}).get("swarm") or {}).get("problems", ())
+        return "".join(one["cause"] for one in problems if one["reason"] == "CommitHeld")
+
+
+def commit_row(source: dict | None, commit_id: str) -> dict:
+    """Return the latest record of a commit in the output of `stack follow`, or {}."""
+    rows = reversed((source or {}).get("commits", ()))
+    return next((row for row in rows if row["id"] == commit_id), {})
+
+
+@dataclass
 class StepResult:
     step: Step
     node: str
@@ -105,10 +135,14 @@ class StepResult:
     what_if: Command | None = None
     """`node what-if`, just before the node is lost."""
     command: Command | None = None
+    """For a commit that the poller has deployed, its recorded outcome in this form."""
+    commit: Commit | None = None
     history_at_exit: list[dict] | None = None
     """`stack history` when a deployment returned. Each listing is None if its command failed."""
     history: list[dict] | None = None
     """`stack history` at `ended_s`, like the following."""
+    source: dict | None = None
+    """`stack follow`. Empty if the main stack follows nothing."""
     volumes: list[dict] | None = None
     snapshots: dict[str, list[dict] | None] = field(default_factory=dict)
     """By the volume's name in the file."""

@@ -60,7 +60,7 @@ def run_on_hosts(scenario: Scenario) -> Run:
 
     try:
         cluster = _start_cluster(scenario)
-        with _on_bridge():
+        with on_bridge():
             asyncio.run(main(RealSwarm(scenario, cluster)))
     finally:
         hosts.down()
@@ -130,7 +130,7 @@ def _identity(user: str) -> Path:
 
 
 @contextlib.contextmanager
-def _on_bridge() -> Iterator[None]:
+def on_bridge() -> Iterator[None]:
     """Move this thread, and the threads and processes that it starts, to the hosts' network."""
     with (
         Path("/proc/thread-self/ns/net").open("rb") as previous,

@@ -136,6 +136,10 @@ class Step:
     """Replicas, a revision, or the seconds that a fault lasts."""
     client: str = ""
     """Who deploys: an administrator's CLI by default, "member" or "sdk"."""
+    commit: str = ""
+    """A deployment is pushed to Git: "poll" leaves it to the poller, and "now" asks for a poll."""
+    approves: bool = False
+    """The commit is approved if it is held."""
     has_plan: bool = False
     in_background: bool = False
     """The next step does not wait for it to end."""

@@ -68,7 +68,9 @@ def _step(index: int, result: StepResult) -> Iterator[str]:
         yield _write("workload.yaml", WORKLOAD)
     if step.has_plan:
         yield f"{swarmpy} {shlex.join(commands.plan_line(step, '.'))}"
-    if step.client == "sdk":
+    if step.commit:
+        yield from _commit(index, result, swarmpy)
+    elif step.client == "sdk":
         yield _write("sdk_deploy.py", Path(sdk_deploy.__file__).read_text())
         yield _reported(
             f"python3 sdk_deploy.py {shlex.join(commands.sdk_line(step, index, '.'))}", result
@@ -84,6 +86,22 @@ def _step(index: int, result: StepResult) -> Iterator[str]:
             yield _reported(line, result)
     elif step.action != "wait":
         yield f"read -rp {shlex.quote(f'Now {_by_hand(result)}. Then press Enter. ')}"
+
+
+def _commit(index: int, result: StepResult, swarmpy: str) -> Iterator[str]:
+    step, commit, git = result.step, result.commit, f"git -C {result.step.stack}"
+    yield f"{git} init -qb main; {git} add -A"
+    yield f"{git} commit -q --allow-empty -m {commands.reason_of(index)}"
+    yield f'{git} push -f "${{GIT_URL:?set it to a repository that may be overwritten}}" main'
+    if commit and commit.is_setup:
+        line = shlex.join(commands.follow_line(step)).replace(commands.GIT_URL, '"$GIT_URL"')
+    else:
+        yield f"sleep {commands.POLL_INTERVAL_S if step.commit == 'poll' else 0}"
+        line = shlex.join(commands.NOW_LINE)
+    if commit and commit.is_approved:
+        yield f"{swarmpy} {line}"
+        line = shlex.join(commands.approval_line("ID")).replace("ID", f'"$({git} rev-parse HEAD)"')
+    yield _reported(f"{swarmpy} {line}", result)
 
 
 def _reported(line: str, result: StepResult) -> str:

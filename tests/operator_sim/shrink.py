@@ -8,7 +8,7 @@ from dataclasses import MISSING, fields, replace
 from tests.operator_sim.scenario import File, Scenario, Service, Step, Volume, with_versions
 
 SIZES = ((1, 0), (1, 1), (2, 0), (1, 2), (3, 0))
-STEP_SETTINGS = {"has_plan": False, "client": "", "in_background": False}
+STEP_SETTINGS = {"has_plan": False, "client": "", "in_background": False, "commit": ""}
 KEPT_SETTINGS = {"renamed_from", "role", "version", "mounts"}
 
 

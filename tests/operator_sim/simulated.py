@@ -25,6 +25,7 @@ from swarmpy.testing.simulated_daemon import API_PORT, CLUSTER_ID
 from swarmpy.testing.story import Broken
 from swarmpy.testing.workload_specs import TAINT
 from tests.operator_sim import sdk_deploy
+from tests.operator_sim.commands import GIT_URL
 from tests.operator_sim.compose import START_INTERVAL_S
 from tests.operator_sim.driver import Driver
 from tests.operator_sim.observations import Command, Records, Run, Task, record_file
@@ -107,6 +108,9 @@ class SimulatedSwarm:
 
     async def sdk_deploy(self, argv: list[str]) -> Command:
         return await run_program(sdk_deploy.main, argv, functools.partial(self._connect, ""))
+
+    async def push(self, subject: str, files: dict[str, str]) -> str:
+        return self.cluster.world.git.push(GIT_URL, subject, files)
 
     async def accept(self, user: str, invitation: str) -> None:
         """The in-memory transport needs no certificate, only the account's id."""

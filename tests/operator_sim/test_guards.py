@@ -11,11 +11,12 @@ from swarmpy.core.storage.volumes import binding
 from swarmpy.core.update import probation
 from swarmpy.manager.api.stack import stack_changes, stack_preview
 from swarmpy.manager.dispatcher import balancers
+from swarmpy.manager.git import attempt
 from swarmpy.manager.health import summary
 from swarmpy.manager.storage import preview
 from swarmpy.manager.storage.backups import retention
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
-from tests.operator_sim.generate import generate
+from tests.operator_sim.generate import generate, without_commits
 from tests.operator_sim.known_failures import name_of
 from tests.operator_sim.oracle import check
 from tests.operator_sim.simulated import simulate
@@ -23,6 +24,7 @@ from tests.operator_sim.simulated import simulate
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 SEEDS = range(200)
+HOLD = "a risk to data holds a commit"
 remove_stack = stack_changes.StackChanges.remove
 
 # Name -> the promise; and for each part of the safeguard its module, name and replacement.
@@ -39,6 +41,7 @@ GUARDS = {
     "a departing writer is awaited": (1, affinity.DepartingWriters, "wait_reason", lambda *_: ""),
     "a slot gets its anonymous volume": (1, anonymous, "may_mount", lambda *_: False),
     "a changed source is announced": (1, preview, "data_warnings", lambda _: ()),
+    HOLD: (1, attempt.Attempt, "_require_accepted", lambda _: None),
     "traffic is held": (2, balancers, "hold_s", lambda *_: 0.0),
     "the previous version returns": (2, replacement, "previous_version", lambda *_: None),
     "a crash loop fails its revision": (2, probation, "_has_crashed", lambda _: False),
@@ -64,7 +67,10 @@ def test_a_seed_fails_without_the_safeguard(guard, monkeypatch):
     promise, *patches = GUARDS[guard]
 
     def breaks_promise(seed):
-        found = check(simulate(generate(seed)))
+        scenario = generate(seed) if guard == HOLD else without_commits(seed)
+        if guard == HOLD and not any(step.commit for step in scenario.steps):
+            return False
+        found = check(simulate(scenario))
         return any(one.promise == promise and not name_of(one) for one in found)
 
     with monkeypatch.context() as patched:

@@ -1,6 +1,7 @@
 """The operator itself: determinism, stored scenarios, excuses, shrinking and printed scripts."""
 
 import subprocess
+from copy import deepcopy
 from dataclasses import replace
 
 import pytest
@@ -80,6 +81,38 @@ def test_stops_and_deployments_of_one_service_are_checked(kind, falsify):
     assert kind in {violation.kind for violation in check(run)}
 
 
+def commits(*steps, approves=False):
+    """Run `UPDATE`, and then these steps, with each deployment as a commit."""
+    steps = (*UPDATE.steps, *steps)
+    pushed = (replace(x, commit="poll", approves=approves) if x.file else x for x in steps)
+    return simulate(with_versions(Scenario(tuple(pushed))))
+
+
+def test_the_records_of_commits_and_of_a_manual_rollback_are_checked():
+    run = commits(Step("rollback"))
+    assert check(run) == []
+
+    def kinds(falsify):
+        _, pushed, rolled_back = (copy := deepcopy(run)).results
+        falsify(pushed.source["commits"][-1], rolled_back)
+        return {violation.kind for violation in check(copy)}
+
+    assert kinds(lambda row, _: row.update(state="failed")) == {"false-outcome"}
+    assert kinds(lambda row, _: row.update(deployed_at_ms=1)) == {"commit-repeated"}
+    assert kinds(lambda row, _: row.update(id="another")) == {"commit-ignored"}
+    assert kinds(lambda _, last: last.source.update(drift="")) == {"silent-drift"}
+    again = run.results[1].history[-1] | {"number": 4}
+    assert kinds(lambda _, last: last.history.append(again)) == {"commit-repeated", "undone"}
+
+
+def test_only_an_approval_excuses_a_commit_that_leaves_data_behind():
+    renamed = File((replace(WEB, mounts=(Mount("/mnt/data", "data2"),)),))
+    run = commits(Step("deploy", file=renamed), approves=True)
+    assert check(run) == []
+    run.results[-1].commit.is_approved = False
+    assert [violation.kind for violation in check(run)] == ["other-data"]
+
+
 @pytest.mark.parametrize(
     ("at_s", "text", "excuses"),
     [
@@ -109,6 +142,7 @@ def test_seeds_draw_every_fault_and_size_and_survive_storage():
     scenarios = [generate(seed) for seed in range(200)]
     assert {step.action for one in scenarios for step in one.steps} >= set(FAULTS)
     assert {len(one.nodes) for one in scenarios} == {1, 2, 3, 5}
+    assert {step.commit for one in scenarios for step in one.steps} == {"", "poll", "now"}
     assert all(from_json(to_json(one)) == one for one in scenarios)
 
 

@@ -25,11 +25,13 @@ def timeline(run: Run) -> list[str]:
 def _steps(run: Run) -> Iterator[Event]:
     for number, result in enumerate(run.results, start=1):
         step = result.step
-        details = " ".join(filter(None, (step.name, result.node, step.client)))
+        details = " ".join(filter(None, (step.name, result.node, step.client, step.commit)))
         text = "\n" + compose_text(step.file).partition("services:\n")[2] if step.file else ""
         yield result.started_s, f"== step {number}: {step.action} {details}{text}".rstrip()
         for command in filter(None, (result.plan, result.what_if, result.command)):
             yield from _command(command)
+        if result.commit and result.commit.status:
+            yield result.commit.status.ended_s, f"status: {result.commit.hold}"
         outcomes = [f"{row['number']} {row['outcome']}" for row in result.history or ()]
         yield result.ended_s, f"history of {step.stack}: {', '.join(outcomes[-3:])}"
     for fault in run.faults:

@@ -10,7 +10,7 @@ import os
 
 import pytest
 
-from tests.operator_sim.generate import generate
+from tests.operator_sim.generate import without_commits
 from tests.operator_sim.known_failures import EXAMPLES, KNOWN_FAILURES, name_of
 from tests.operator_sim.oracle import check
 from tests.operator_sim.real import run_on_hosts
@@ -44,7 +44,7 @@ def failures_on_hosts(scenario: Scenario) -> set[str]:
 
 @pytest.mark.parametrize("seed", [int(one) for one in SELECTED if one.isdecimal()])
 def test_a_generated_scenario_has_only_known_failures(seed):
-    failures_on_hosts(generate(seed))
+    failures_on_hosts(without_commits(seed))
 
 
 @pytest.mark.parametrize("name", [one for one in SELECTED if not one.isdecimal()])

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from tests.operator_sim.observations import Run
 from tests.operator_sim.oracle import (
+    commits,
     data,
     deployments,
     migrations,
@@ -28,6 +29,6 @@ def check(run: Run) -> list[Violation]:
     if run.crash:
         return [Violation(0, "crash", 0.0, run.crash)]
     history = History(run)
-    promises = (data, deployments, protection, migrations, what_if, status, plans, stops)
+    promises = (data, deployments, protection, migrations, what_if, status, plans, stops, commits)
     found = (violation for promise in promises for violation in promise.violations(history))
     return sorted((one for one in found if not one.is_excused(run)), key=lambda one: one.at_s)

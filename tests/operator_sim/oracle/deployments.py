@@ -37,7 +37,9 @@ def violations(history: History) -> Iterator[Violation]:
         state = replace(period.after, scaled={})
         flawed = [one for one in period.file.active if state.flaw(one)]
         if period.step.action == "deploy" and not was_applied(period.command):
-            yield from () if flawed or adds_writer(period) else _refused(history, period)
+            is_left = period.result.commit and period.result.commit.state in {"held", "superseded"}
+            is_left = is_left and (period.step.in_background or not period.step.approves)
+            yield from () if flawed or is_left or adds_writer(period) else _refused(history, period)
         elif period.step.in_background:
             yield from _superseded(period)
         elif state.stopped or not history.can_run(period.file, state):
@@ -234,6 +236,7 @@ def _circumstances(history: History, period: Period, *services: Service) -> froz
     sources = {mount.source for one in services for mount in one.mounts if mount.source}
     return circumstances(
         period.step.client,
+        commit=period.step.commit,
         shares_volume_with_host_port=sources & with_host_port,
         volume_converted=any(one in users for one in services),
         volume_moved=any(_has_moved(history, period, one) for one in services),

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from tests.operator_sim.commands import reason_of
 from tests.operator_sim.observations import Command, Fault, Request, Run, StepResult, Task
+from tests.operator_sim.oracle.violation import mentions
 from tests.operator_sim.scenario import SHARED_VOLUME, STACK, File, Mount, Service, Step, is_volume
 
 RECOVERY_S = 20
@@ -189,7 +190,8 @@ class History:
                 target = re.search(r"to revision (\d+)", result.command.stdout)
                 file = revisions.get(int(target[1])) if target else None
             rows = (row for later in results[index:] for row in later.history or ())
-            revision = next((row["number"] for row in rows if row["reason"] == reason_of(index)), 0)
+            own = (row for row in rows if mentions(row["reason"], reason_of(index)))
+            revision = next((row["number"] for row in own), 0)
             if step.action in {"remove", "remove-volumes"}:
                 revisions = {}
             elif revision and step.stack == STACK:
@@ -207,14 +209,15 @@ class History:
         if file is not None and (step.action == "rollback" or was_applied(command)):
             deployed = file if step.action == "deploy" else state.deployed
             is_certain = step.client != "sdk" or command.exit_code == 0
-            stopped = state.stopped if step.action == "rollback" else frozenset()
+            stopped = state.stopped if step.action == "rollback" or step.commit else frozenset()
             state = replace(state, is_certain=is_certain, scaled={}, stopped=stopped)
             return replace(state, file=file, deployed=deployed)
         if step.action == "stack-start":  # also if it fails; dependencies start too
             return replace(
                 state, stopped=frozenset(), is_certain=state.is_certain and not command.exit_code
             )
-        if command.exit_code and self.faults(command.started_s, command.ended_s):
+        is_pending = result.commit and result.commit.is_pending
+        if is_pending or (command.exit_code and self.faults(command.started_s, command.ended_s)):
             drained = state.drained | {result.node} if step.action == "drain" else state.drained
             return replace(state, is_certain=False, drained=drained)
         is_refused = command.exit_code in {1, 2, 6}

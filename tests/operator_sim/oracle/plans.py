@@ -52,7 +52,7 @@ def _planned_changes(period: Period) -> Iterator[Violation]:
         yield Violation(5, "plan-differs", at_s, message, circumstances("exit-code"))
 
 
-def _is_settled(history: History, period: Period) -> bool:
+def is_settled(history: History, period: Period) -> bool:
     """Return whether nothing that an earlier step began can still replace tasks."""
     state, earlier = period.before, history.between(period.started_s - 10, period.started_s)
     is_busy = any(one.command and one.command.ended_s > period.started_s - 10 for one in earlier)
@@ -65,7 +65,7 @@ def _is_settled(history: History, period: Period) -> bool:
 
 
 def _planned_tasks(history: History, period: Period) -> Iterator[Violation]:
-    if not period.file or period.command.exit_code or not _is_settled(history, period):
+    if not period.file or period.command.exit_code or not is_settled(history, period):
         return
     plan = period.result.plan.stdout
     forecasts = dict(FORECAST.findall(plan))
@@ -111,7 +111,7 @@ def _repeated(history: History, period: Period) -> Iterator[Violation]:
     is_untouched = state.file == state.deployed == period.file and not (
         state.scaled or state.suspended or state.stopped
     )
-    if is_untouched and _is_settled(history, period) and (changes := _changes(period)):
+    if is_untouched and is_settled(history, period) and (changes := _changes(period)):
         earlier = history.between(0, period.started_s)
         facts = circumstances(sdk=any(one.step.client == "sdk" for one in (*earlier, period)))
         if may_be_undone(history, period.started_s):
@@ -119,9 +119,24 @@ def _repeated(history: History, period: Period) -> Iterator[Violation]:
             changes = set(changes) - {("updated", f"service {STACK}_{name}") for name in jobs}
         labels = (one.step.name for one in earlier if one.step.action == "label")
         changes = set(changes) - {("updated", f"volume {STACK}_{name}") for name in labels}
+        if changes_client(history, period):  # commits.py checks that no task restarts
+            changes = {one for one in changes if not one[1].startswith(("service", "cron"))}
         if own := sorted(change for change in changes if "cache" not in change[1]):
             message = f"an unchanged file changed {own}"
             yield Violation(5, "repeated-deployment-changes", period.started_s, message, facts)
+
+
+def changes_client(history: History, period: Period) -> bool:
+    """Return whether a commit and a command alternate. Only commands have `--resolve-image`."""
+    earlier = (one for one in history.between(0, period.started_s) if one is not period)
+    applied = [
+        one for one in earlier if one.file and (not one.step.file or was_applied(one.command))
+    ]
+    has_commits = any(one.step.commit for one in (*applied, period))
+    return has_commits and any(
+        not one.step.file or bool(one.step.commit) != bool(period.step.commit)
+        for one in applied[-1:]
+    )
 
 
 def _undone(history: History, period: Period) -> Iterator[Violation]:

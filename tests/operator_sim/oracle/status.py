@@ -120,9 +120,20 @@ def _false_alarms(history: History, status: Command) -> Iterator[Violation]:
     for problem in problems if problems is not None else [{"reason": "NoLeader", "name": "swarm"}]:
         is_undone = problem["reason"] == "MigrationUndone" and may_be_undone(history, at_s)
         is_true = is_undone or _is_starting(history, status, problem)
+        is_true = is_true or _is_undeployed_commit(history, at_s, problem)
         if not (is_true or _needs_a_person(history, state, problem)):
             message = f"all is well, but status reports {problem['reason']} of {problem['name']}"
             yield Violation(4, "false-alarm", at_s, message, circumstances(problem["reason"]))
+
+
+def _is_undeployed_commit(history: History, at_s: float, problem: dict) -> bool:
+    commits = [one.result.commit for one in history.between(0, at_s) if one.result.commit]
+    recorded = [one for one in commits if one.state][-1:]
+    return any(
+        problem["reason"] == f"Commit{one.state.title()}" and one.id[:7] in problem["cause"]
+        for one in recorded
+        if one.state in {"held", "rejected", "waiting"}
+    )
 
 
 def _is_starting(history: History, status: Command, problem: dict) -> bool:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 
-from tests.operator_sim.observations import Run
+from tests.operator_sim.observations import Line, Run, StepResult
 
 
 @dataclass(frozen=True)
@@ -39,8 +40,7 @@ class Violation:
     excuse: Excuse | None = None
 
     def is_excused(self, run: Run) -> bool:
-        commands = (one for result in run.results for one in (result.plan, result.command) if one)
-        earlier = (line for one in commands for line in one.lines if line.at_s < self.at_s)
+        earlier = (x for result in run.results for x in _lines_read(result) if x.at_s < self.at_s)
         return self.excuse is not None and any(self.excuse.is_given_by(x.text) for x in earlier)
 
     def __str__(self) -> str:
@@ -48,6 +48,16 @@ class Violation:
         return (
             f"promise {self.promise}, {self.kind} ({details}) at {self.at_s:.0f} s: {self.message}"
         )
+
+
+def _lines_read(result: StepResult) -> Iterator[Line]:
+    """Nobody reads a commit's warnings, unless a person approves it or sets up the following."""
+    commit = result.commit
+    if commit is None or commit.is_approved or (commit.is_setup and commit.status is None):
+        for command in filter(None, (result.plan, result.command)):
+            yield from command.lines
+    if commit and commit.is_approved:
+        yield Line(commit.status.ended_s, "warning: " + commit.hold.partition("; plan: ")[0])
 
 
 def circumstances(*always: str, **conditions: object) -> frozenset[str]:
