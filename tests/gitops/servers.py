@@ -1,4 +1,4 @@
-"""A real Git repository, served on loopback by git daemon, by HTTP with a token, and by sshd."""
+"""A real Git repository, served by git daemon, by HTTP with a token, and by sshd."""
 
 import base64
 import getpass
@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 TOKEN = "t0ken-of-the-test"
+LOOPBACK = "127.0.0.1"
 IDENTITY = {
     "GIT_AUTHOR_NAME": "test",
     "GIT_AUTHOR_EMAIL": "test@example.com",
@@ -47,16 +48,16 @@ class Repository:
 
 
 @contextmanager
-def _listening(command_for):
+def _listening(address, command_for):
     """Run a server on a free port, and yield that."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
+    with socket.create_server((address, 0)) as probe:
         port = probe.getsockname()[1]
     with subprocess.Popen(command_for(port), stderr=subprocess.DEVNULL) as process:
         try:
             deadline = time.monotonic() + 30
             while True:
                 with socket.socket() as client:
-                    if client.connect_ex(("127.0.0.1", port)) == 0:
+                    if client.connect_ex((address, port)) == 0:
                         break
                 assert process.poll() is None
                 assert time.monotonic() < deadline
@@ -67,16 +68,16 @@ def _listening(command_for):
 
 
 @contextmanager
-def git_daemon(repository):
+def git_daemon(repository, address=LOOPBACK):
     """Yield the URL, and no credentials."""
     program = Path(repository.git("--exec-path"), "git-daemon")
-    flags = ["--export-all", "--listen=127.0.0.1", f"--base-path={repository.path.parent}"]
-    with _listening(lambda port: [program, *flags, f"--port={port}"]) as port:
-        yield f"git://127.0.0.1:{port}/shop", {}
+    flags = ["--export-all", f"--listen={address}", f"--base-path={repository.path.parent}"]
+    with _listening(address, lambda port: [program, *flags, f"--port={port}"]) as port:
+        yield f"git://{address}:{port}/shop", {}
 
 
 @contextmanager
-def http_server(repository):
+def http_server(repository, address=LOOPBACK):
     """Yield the URL, and the fields of GitSecrets that it needs."""
     expected = "Basic " + base64.b64encode(f"git:{TOKEN}".encode()).decode()
 
@@ -104,10 +105,10 @@ def http_server(repository):
 
         do_POST = do_GET  # noqa: N815
 
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with http.server.ThreadingHTTPServer((address, 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         try:
-            yield f"http://127.0.0.1:{server.server_port}/shop", {"token": TOKEN}
+            yield f"http://{address}:{server.server_port}/shop", {"token": TOKEN}
         finally:
             server.shutdown()
 
@@ -119,18 +120,18 @@ def new_key(path):
 
 
 @contextmanager
-def ssh_server(repository):
+def ssh_server(repository, address=LOOPBACK):
     """Yield the URL, and the fields of GitSecrets that it needs."""
     directory = repository.path.parent
     (private, _), (_, host_key) = new_key(directory / "deploy"), new_key(directory / "host")
     if os.geteuid() == 0:
         Path("/run/sshd").mkdir(exist_ok=True)
     options = (
-        "ListenAddress=127.0.0.1", f"HostKey={directory}/host", "PidFile=none", "StrictModes=no",
+        f"ListenAddress={address}", f"HostKey={directory}/host", "PidFile=none", "StrictModes=no",
         f"AuthorizedKeysFile={directory}/deploy.pub", "UsePAM=no",
     )  # fmt: skip
     program = shutil.which("sshd") or "/usr/sbin/sshd"
     command = [program, "-D", "-f", os.devnull, *(f"-o{option}" for option in options)]
-    with _listening(lambda port: [*command, "-p", str(port)]) as port:
-        url = f"ssh://{getpass.getuser()}@127.0.0.1:{port}{repository.path}"
+    with _listening(address, lambda port: [*command, "-p", str(port)]) as port:
+        url = f"ssh://{getpass.getuser()}@{address}:{port}{repository.path}"
         yield url, {"ssh_key": private, "host_keys": host_key}
