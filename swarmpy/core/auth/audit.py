@@ -90,8 +90,6 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
     if isinstance(request, WriteKubernetesObjectsRequest):
         entry.verb = "delete" if all(write.delete for write in request.writes) else "apply"
         names = _kubernetes_objects(request)
-    if isinstance(request, FollowStackRequest):
-        names = iter([f"stack/{request.stack}"])
     if isinstance(request, RunTaskFrame):
         names = iter([f"service/{name_of(request.start.target)}"])
     if isinstance(request, PushImageRequest):
@@ -138,11 +136,12 @@ def _objects(kind: str, request: Any, name_of: Callable[[str], str]) -> Iterator
         case WatchRequest():
             yield from (f"{_singular(table)}/*" for table in request.tables or ["*"])
         case _:
+            is_named = hasattr(request, "service") or isinstance(request, FollowStackRequest)
             for field, value in request.ListFields():
                 if field.name in NAME_FIELDS and isinstance(value, str):
                     own = kind if field.name == "id" else field.name.replace("_", "-")
                     yield f"{own}/{name_of(value)}"
-                elif field.name in {"spec", "specs"} and not hasattr(request, "service"):
+                elif field.name in {"spec", "specs"} and not is_named:
                     yield from (
                         f"{kind}/{item.name}" for item in (value if field.is_repeated else [value])
                     )
