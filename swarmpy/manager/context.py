@@ -9,16 +9,15 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from swarmpy.errors import Conflict, InvalidInput, NotLeader, WrongState
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
 from swarmpy.interfaces.notifications import NotificationSender
-from swarmpy.manager.auth.admission import admit
+from swarmpy.manager.auth.admission import COMMIT_GUARD, admit
 from swarmpy.manager.git.interface import GitBackend, no_git_backend
 from swarmpy.manager.ignored_fields import warn_of_ignored_fields
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
@@ -41,13 +40,6 @@ from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import TrackedView, View
 
 T = TypeVar("T")
-
-COMMIT_GUARD: ContextVar[Callable[[Transaction, Any], None] | None] = ContextVar(
-    "commit_guard", default=None
-)
-"""Set while a Git commit is deployed. It gets each write or dry run with its result, and may add to
-it or refuse it.
-"""
 
 
 def _guarded(decide: Callable[[Transaction], T]) -> Callable[[Transaction], T]:

@@ -15,6 +15,7 @@ from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.manager.auth.admission import RPC
 from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.git_sources import warn_of_manual_changes
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST
@@ -24,7 +25,10 @@ from swarmpy.store.transaction import Transaction
 
 def warn_of_service_changes(tx: Transaction) -> None:
     """Warn the caller of an API call about the services that it creates, replaces or removes."""
-    for old, new in tx.services.written() if RPC.get() else ():
+    if not RPC.get():
+        return
+    warn_of_manual_changes(tx)
+    for old, new in tx.services.written():
         if new.spec.task.HasField("pod") or (old is not None and old.removing):
             continue
         name, tasks = new.spec.name, tx.view.tasks.by("service_id", new.id)

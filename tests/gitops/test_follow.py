@@ -134,7 +134,7 @@ async def test_a_manual_change_holds_until_the_next_commit(team):
     assert "differs from Git" in await team.run("stack ls")
     await team.run(f"stack follow shop --approve {second}")
     assert (team.images(), "differs" in await team.run("stack ls")) == (["web:2"], False)
-    await team.run("service scale shop_web=3")
+    assert "the scale of shop_web holds only" in await team.run("service scale shop_web=3")
     assert "differs from Git" in await team.run("stack ls")
     await team.run("stack stop shop")
     team.push("Release 3", WEB % 3)
@@ -145,6 +145,28 @@ async def test_a_manual_change_holds_until_the_next_commit(team):
     await team.run("stack start shop")
     await team.sleep(30)
     assert (team.images(), len(team.tasks())) == (["web:3"], 2)
+
+
+@simulated()
+async def test_a_commit_that_needs_a_stopped_service_is_a_problem(team):
+    text = """
+    services:
+      migrate: {image: 'migrate:%s', restart: 'no', labels: {fake.exit_after_s: '1'}}
+      web: {image: 'web:%s', depends_on: {migrate: {condition: service_completed_successfully}}}
+    """
+    team.push("Add", text % (1, 1))
+    await team.run(FOLLOW)
+    await team.run("stack stop shop migrate")
+    team.push("Release 2", text % (2, 2))
+    await team.sleep(80)
+    [problem] = await team.problems()
+    assert (problem["reason"], "shop_migrate is stopped" in problem["cause"]) == (
+        "UpdateBlocked",
+        True,
+    )
+    await team.run("stack start shop")
+    await team.sleep(60)
+    assert (await team.states(), await team.problems()) == (["succeeded"] * 2, [])
 
 
 @simulated()

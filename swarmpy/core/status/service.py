@@ -358,6 +358,8 @@ def _dependency_delay(
             seen.update(indirect)
         elif problems := _problems(others, now_ms):
             return f"{waiting}; {name} has a problem ({problems[0].reason})"
+        elif other.stopped:
+            waiting += f"; {name} is stopped, start it with: swarmpy service start {name}"
         elif replicas.all_tasks and (runs_to_completion(other) or has_unfinished_update(other)):
             is_progressing = True  # the previous version serves, however long this takes
     is_overdue = bool(awaited) and _is_overdue(replicas.service.updated_at_ms, now_ms)

@@ -25,7 +25,8 @@ from swarmpy.errors import (
     SwarmPyError,
 )
 from swarmpy.manager.api.stack.stack_changes import StackChanges
-from swarmpy.manager.context import COMMIT_GUARD, ManagerContext
+from swarmpy.manager.auth.admission import COMMIT_GUARD
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.git.owner import OwnerCalls
 from swarmpy.manager.git.status import DATA_KINDS, services_of, stored_objects, with_outcomes

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
+from swarmpy.core.model.service import desired_replicas
+from swarmpy.manager.auth.admission import COMMIT_GUARD
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -18,12 +18,24 @@ def stop_following(tx: Transaction, stack: Stack) -> None:
             warn(f"{stack.name} no longer follows {row.spec.url}")
 
 
-def manual_change_warnings(view: View, stack: Stack) -> Iterator[str]:
-    for row in view.git_sources.by("name", stack.name):
-        if not row.paused:
-            yield (
-                f"{stack.name} follows {row.spec.url}, so this holds only until the next commit; "
-                f"to keep it longer: swarmpy stack follow {stack.name} --pause"
+def warn_of_manual_changes(tx: Transaction) -> None:
+    """Warn a user who changes a service that the next commit sets again."""
+    for source in () if COMMIT_GUARD.get() else tx.view.git_sources:
+        changed = [
+            (old, new)
+            for old, new in tx.services.written()
+            if old and old.stack_id == source.stack_id and old.spec != new.spec
+        ]
+        if changed and not source.paused:
+            scaled = [
+                new.spec.name
+                for old, new in changed
+                if desired_replicas(old) != desired_replicas(new)
+            ]
+            what = f"the scale of {', '.join(scaled[:5])}" if scaled else "this change"
+            warn(
+                f"{source.name} follows a Git repository, so {what} holds only until the next "
+                f"commit; to keep it longer: swarmpy stack follow {source.name} --pause"
             )
 
 

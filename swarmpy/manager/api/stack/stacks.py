@@ -39,10 +39,11 @@ from swarmpy.manager.api.stack.stack_warnings import (
 )
 from swarmpy.manager.api.workloads.cron_jobs import pin_cron_jobs
 from swarmpy.manager.api.workloads.stop import keep_stopped, start_deployed
+from swarmpy.manager.auth.admission import COMMIT_GUARD
 from swarmpy.manager.brokers.storage import StorageBroker
-from swarmpy.manager.context import COMMIT_GUARD, ManagerContext
+from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries import stack_revisions
-from swarmpy.manager.queries.git_sources import git_state, manual_change_warnings
+from swarmpy.manager.queries.git_sources import git_state
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_ownership import declared_objects, from_kubernetes, listed_in
@@ -268,7 +269,6 @@ def _apply(
         partial_deployment.reject_pending_removals(view, stack.id, spec)
     warnings = [
         *map(Risk, check_secrets(view, request, stack.id)),
-        *(() if is_commit else manual_change_warnings(view, stack)),
         *encrypted_values(request),
         *shared_hosts(view, spec, stack.id),
         *undone_scales(spec, previous, view.services.by("stack_id", stack.id)),
