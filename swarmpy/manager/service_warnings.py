@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, has_capability
-from swarmpy.core.model.service import is_job, runs_to_completion
+from swarmpy.core.model.service import desired_replicas, is_job, runs_to_completion
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.model.volumes import is_per_node, path_key
 from swarmpy.core.network.hold import hold_time_s
@@ -13,9 +13,8 @@ from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.model import Location, data_of
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
-from swarmpy.manager.auth.admission import RPC
+from swarmpy.manager.auth.admission import COMMIT_GUARD, RPC
 from swarmpy.manager.controllers.apply_actions import volume_finder
-from swarmpy.manager.queries.git_sources import warn_of_manual_changes
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST
@@ -27,7 +26,7 @@ def warn_of_service_changes(tx: Transaction) -> None:
     """Warn the caller of an API call about the services that it creates, replaces or removes."""
     if not RPC.get():
         return
-    warn_of_manual_changes(tx)
+    _warn_of_next_commit(tx)
     for old, new in tx.services.written():
         if new.spec.task.HasField("pod") or (old is not None and old.removing):
             continue
@@ -83,3 +82,24 @@ def _unheld_traffic(service: Service, serving: Sequence[Task]) -> Iterator[str]:
     took_s = max(replaced_ms, task.status.listening.after_ms) // 1000
     if has_gap and took_s > hold_time_s(service) > 0:
         yield f"its last start took {took_s} s, longer than they are held; raise x-swarmpy.hold"
+
+
+def _warn_of_next_commit(tx: Transaction) -> None:
+    """Warn a user who changes a service that the next commit sets again."""
+    for source in () if COMMIT_GUARD.get() else tx.view.git_sources:
+        changed = [
+            (old, new)
+            for old, new in tx.services.written()
+            if old and old.stack_id == source.stack_id and old.spec != new.spec
+        ]
+        if changed and not source.paused:
+            scaled = [
+                new.spec.name
+                for old, new in changed
+                if desired_replicas(old) != desired_replicas(new)
+            ]
+            what = f"the scale of {', '.join(scaled[:5])}" if scaled else "this change"
+            warn(
+                f"{source.name} follows a Git repository, so {what} holds only until the next "
+                f"commit; to keep it longer: swarmpy stack follow {source.name} --pause"
+            )
