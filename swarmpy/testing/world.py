@@ -28,10 +28,10 @@ class World:
     """Backup repositories by location, which every host can reach."""
     inboxes: dict[str, Inbox] = field(default_factory=dict)
     """The destinations of notifications by URL, which every host can reach."""
-    git: FakeGit = field(default_factory=FakeGit)
-    """The Git repositories, which every host can reach."""
     lease_ports: dict[str, MemoryLeasePort] = field(default_factory=dict)
     """By host name."""
+    _git: FakeGit = field(default_factory=FakeGit, init=False)
+    """The Git repositories, which every host can reach."""
 
     def rng(self, purpose: str) -> random.Random:
         """Return an independent RNG stream, so that components do not affect each other."""

@@ -309,7 +309,7 @@ async def test_load_balancers(client: Client) -> None:
 @calls("FollowStack ListGitSources")
 async def test_git_sources(client: Client, swarm: ServedSwarm) -> None:
     url = "https://git.example/shop.git"
-    commit = swarm.simulation.world.git.push(
+    commit = swarm.simulation.world._git.push(
         url, "Add web", {"compose.yaml": "services: {web: {image: web}}"}
     )
     response = await client.follow_stack("shop", GitSourceSpec(url=url), GitSecrets(token="t0ken"))

@@ -17,7 +17,7 @@ FOLLOW = f"stack follow shop {URL} --every 20s"
 
 class Team:
     def __init__(self, swarm, directory):
-        self.swarm, self.cluster, self.git = swarm, swarm.cluster, swarm.cluster.world.git
+        self.swarm, self.cluster, self.git = swarm, swarm.cluster, swarm.cluster.world._git
         self.directory, self.files = directory, {}
 
     def push(self, subject, compose=None, **files):

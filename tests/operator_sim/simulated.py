@@ -110,7 +110,7 @@ class SimulatedSwarm:
         return await run_program(sdk_deploy.main, argv, functools.partial(self._connect, ""))
 
     async def push(self, subject: str, files: dict[str, str]) -> str:
-        return self.cluster.world.git.push(GIT_URL, subject, files)
+        return self.cluster.world._git.push(GIT_URL, subject, files)
 
     async def accept(self, user: str, invitation: str) -> None:
         """The in-memory transport needs no certificate, only the account's id."""
