@@ -244,7 +244,7 @@ class GitCommit(_message.Message):
     waits_for_image: _builtins.bool
     @_builtins.property
     def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """the warnings that hold it"""
+        """the warnings that hold it; while it waits, those that were accepted"""
 
     @_builtins.property
     def plan(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

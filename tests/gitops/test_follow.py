@@ -130,6 +130,9 @@ async def test_a_manual_change_holds_until_the_next_commit(team):
     await team.sleep(300)
     assert "differs from Git" in await team.run("stack follow shop --now")
     await team.run("stack follow shop --every 30s")
+    await team.run("stack follow shop --pause")
+    assert "add --resume" in await team.run("stack follow shop --profile other", 1)
+    await team.run("stack follow shop --resume")
     assert team.images() == ["web:1"]
     assert "differs from Git" in await team.run("stack ls")
     await team.run(f"stack follow shop --approve {second}")
@@ -271,6 +274,13 @@ async def test_a_commit_waits_for_its_image(team):
     pushed.add(f"web:{commit}")
     await team.sleep(60)
     assert (team.images(), await team.states()) == ([f"web:{commit}"], ["succeeded"] * 2)
+    commit = team.push("Use an unset variable", WEB % "${GIT_COMMIT_SHORT}$UNSET")
+    await team.run("stack follow shop --now", 6)
+    assert "is waiting" in await team.run(f"stack follow shop --approve {commit} --detach")
+    await team.sleep(60)
+    pushed.add(f"web:{commit}")
+    await team.sleep(60)
+    assert (team.images(), await team.states()) == ([f"web:{commit}"], ["succeeded"] * 3)
 
 
 @simulated()

@@ -320,7 +320,7 @@ _COLUMNS: Columns[GitCommit] = {
     "AGE": lambda row: time.age(row.seen_at_ms),
     "REVISION": lambda row: str(row.revision or ""),
     "OUTCOME": state_name,
-    "MESSAGE": lambda row: "; ".join(row.risks or row.message.splitlines()),
+    "MESSAGE": lambda row: "; ".join(row.message.splitlines() or row.risks),
 }
 
 

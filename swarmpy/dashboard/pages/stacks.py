@@ -201,7 +201,7 @@ async def commits(ctx: ViewContext) -> Json:
                 "outcome": Status(
                     state_name(one),
                     COMMIT_TONES.get(state_name(one), "neutral"),
-                    "; ".join(one.risks) or one.message,
+                    one.message or "; ".join(one.risks),
                 ),
             }
             for one in reversed(source.commits)

@@ -136,10 +136,11 @@ class Attempt:
                 commit.message = "; ".join(missing)[:MESSAGE_MAX_CHARS]
                 command = approval(GitSource(name=self._source.name, commits=[commit]))
                 commit.remedy = f"push the image, or deploy without waiting for it: {command}"
+                commit.risks[:] = self._risks
                 return
             self.deployment = await self._deploy(loaded, dry_run=False)
         except _Held:
-            commit.state = COMMIT_STATE_HELD
+            commit.state, commit.waits_for_image = COMMIT_STATE_HELD, not needs_images
             commit.risks[:] = [
                 text for text in self._risks if text not in self._source.accepted_risks
             ]
@@ -147,6 +148,8 @@ class Attempt:
             raise
         except SwarmPyError as error:
             self._refuse(error)
+            if commit.state == COMMIT_STATE_WAITING:
+                commit.risks[:] = self._accepted or ()
         else:
             await self._accept_lasting_risks(loaded)
 

@@ -7,12 +7,12 @@ from copy import deepcopy
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, parse_url, title, validate
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.errors import InvalidInput, NotFound, StateConflict
+from swarmpy.errors import InvalidInput, NotFound, StateConflict, WrongState
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.attempt import Attempt, SourceChanged, save
 from swarmpy.manager.git.owner import calling_user
-from swarmpy.manager.git.poller import Poller, is_newest
+from swarmpy.manager.git.poller import Poller, accepted_risks, is_newest
 from swarmpy.manager.git.status import for_response
 from swarmpy.pb.control_pb2 import (
     FOLLOW_ACTION_CHECK,
@@ -131,6 +131,11 @@ async def _poll(
             remedy=f"see its plan first: swarmpy stack follow {source.name} --now",
         )
     is_forced = request.action == FOLLOW_ACTION_DEPLOY or _inputs(source) != _inputs(stored)
+    if is_forced and source.paused and request.action != FOLLOW_ACTION_DEPLOY:
+        raise WrongState(
+            f"{source.name} is paused, and these settings would deploy the newest commit",
+            remedy="add --resume",
+        )
     is_setting = request.HasField("spec") or request.HasField("secrets")
     if not is_forced and (known.deployed_at_ms or (source.paused and is_setting)):
         await ctx.write(lambda tx: save(ctx, tx, source))
@@ -140,7 +145,7 @@ async def _poll(
     is_new = not (
         stored.version or any(ctx.store.view.services.by("stack_id", x.id) for x in stacks)
     )
-    accepted = [*source.accepted_risks, *(known.risks if request.approve else ())]
+    accepted = [*accepted_risks(source, head), *(known.risks if request.approve else ())]
     attempt = Attempt(ctx, source, head)
     needs_images = not (request.approve and known.waits_for_image)
     await attempt.run(None if is_new else accepted, needs_images=needs_images)

@@ -54,6 +54,12 @@ def _is_in_use(view: View, row: KubernetesObject) -> bool:
     return False
 
 
+def accepted_risks(source: GitSource, head: GitCommit) -> list[str]:
+    """An approval lasts while its commit waits."""
+    is_waiting = is_newest(source, head) and source.commits[-1].state == COMMIT_STATE_WAITING
+    return [*source.accepted_risks, *(source.commits[-1].risks if is_waiting else ())]
+
+
 class Poller:
     def __init__(self, ctx: ManagerContext) -> None:
         self._ctx = ctx
@@ -105,7 +111,7 @@ class Poller:
                 head = await self.head(source)
                 if not is_newest(source, head) or source.commits[-1].state == COMMIT_STATE_WAITING:
                     attempt = Attempt(ctx, source, head)
-                    await attempt.run(source.accepted_risks, needs_images=True)
+                    await attempt.run(accepted_risks(source, head), needs_images=True)
                     if attempt.deployment is None:
                         await attempt.record()
                     return
