@@ -6,6 +6,7 @@ import asyncio
 import functools
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 import grpc
@@ -122,7 +123,9 @@ async def _respond(handler: Any, request: Any, context: CallContext) -> None:
         return
     response = await result
     if not handler.response_streaming:
-        await context.write(response)
+        # The host may have crashed just before. That is not an error of the handler.
+        with suppress(grpc.aio.UsageError):
+            await context.write(response)
 
 
 async def _write_all(responses: AsyncIterator[Any], context: CallContext) -> None:
