@@ -14,6 +14,7 @@ from swarmpy.dashboard.pages import logs
 from swarmpy.errors import NotFound, Unavailable
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.control_pb2 import LogsResponse
+from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Event, Volume
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.pb.users_pb2 import AddUserResponse
@@ -340,3 +341,28 @@ async def test_the_logs_of_a_stack_continue_if_one_fails_and_all_are_closed() ->
     await anext(merged)
     await merged.aclose()
     assert closed.count("endless") == 3
+
+
+async def test_a_stack_that_follows_a_repository_shows_its_commits():
+    async with team() as swarm:
+        commits = [
+            {
+                "id": "1" * 40,
+                "subject": "Break it",
+                "state": "COMMIT_STATE_REJECTED",
+                "message": "m",
+            },
+            {"id": "2" * 40, "subject": "Rename", "state": "COMMIT_STATE_HELD", "risks": ["risk"]},
+        ]
+        spec = {"url": "https://git.example/a.git"}
+        row = GitSource(id="g1", name="a", spec=spec, paused=True, commits=commits)
+        async with swarm.store.update() as tx:
+            tx.git_sources.create(row)
+        async with open_tab(swarm.ed) as tab:
+            assert (await tab.open("stack", id="a"))["follows_git"]
+            shown = await tab.open("stack_commits", id="a")
+    assert "https://git.example/a.git" in shown["summary"]
+    assert [(one["id"], one["subject"], *one["outcome"]) for one in shown["commits"]] == [
+        ("2222222", "Rename", "held", "warn", "risk"),
+        ("1111111", "Break it", "rejected", "bad", "m"),
+    ]
