@@ -24,7 +24,14 @@ from subprocess import DEVNULL, PIPE
 from typing import Final
 
 from swarmpy.core.auth.audit import printable
-from swarmpy.core.stack.git_source import PATH_MAX_BYTES, Remote, followed_ref, host_keys, parse_url
+from swarmpy.core.stack.git_source import (
+    PATH_MAX_BYTES,
+    Remote,
+    followed_ref,
+    host_keys,
+    last_deployed,
+    parse_url,
+)
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.rpc.address import join_address, source_address
@@ -86,7 +93,9 @@ class GitProgram:
             ids = {pattern: ids["HEAD"]}
         for ref, commit_id in ids.items():
             if fnmatchcase(ref, pattern) and not ref.endswith("^{}"):
-                return GitCommit(id=ids.get(ref + "^{}", commit_id), ref=ref)
+                head = GitCommit(id=ids.get(ref + "^{}", commit_id), ref=ref)
+                head.risks.extend(_deleted_tag(source, pattern, ids))
+                return head
         raise WrongState(
             f"{spec.url} has no commit on {followed_ref(spec)}",
             remedy=f"push one, or: swarmpy stack follow {source.name} --branch NAME",
@@ -119,6 +128,16 @@ class GitProgram:
         except OSError as error:
             remedy = "check the free space of the leader's state directory"
             raise WrongState(f"cannot run git: {error.strerror}", remedy=remedy) from None
+
+
+def _deleted_tag(source: GitSource, pattern: str, refs: Collection[str]) -> list[str]:
+    """Return a warning if the deployed tag is gone, because the highest one may now be older."""
+    ref = (last_deployed(source) or GitCommit()).ref
+    is_deleted = source.spec.tag and fnmatchcase(ref, pattern) and ref not in refs
+    name = ref.removeprefix("refs/tags/")
+    return (
+        [f"the deployed tag {name} was deleted, so this may be a downgrade"] if is_deleted else []
+    )
 
 
 async def _fetch(git: _Session, commit: GitCommit) -> list[str]:

@@ -27,7 +27,7 @@ _HANDLER: ContextVar[Callable[[str], None] | None] = ContextVar("warning_handler
 
 
 class Risk(str):
-    """A warning about data. It holds a commit back, because nobody reads a commit's warnings."""
+    """A warning about data. A Git commit is deployed unattended, so this one needs an approval."""
 
     __slots__ = ()
 

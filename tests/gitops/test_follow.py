@@ -100,6 +100,26 @@ async def test_a_risk_to_data_holds_a_commit_until_it_is_approved(team):
 
 
 @simulated()
+async def test_a_risk_that_the_poll_finds_holds_a_commit(team):
+    team.push("Release 2", WEB % 2)
+    await team.run(FOLLOW)
+    head = team.git.head
+
+    async def after_a_deleted_tag(*arguments):
+        commit = await head(*arguments)
+        commit.risks.append("the deployed tag was deleted")
+        return commit
+
+    team.git.head = after_a_deleted_tag
+    older = team.push("Release 1", WEB % 1)
+    await team.sleep(40)
+    [problem] = await team.problems()
+    assert ("tag was deleted" in problem["cause"], team.images()) == (True, ["web:2"])
+    await team.run(f"stack follow shop --approve {older}")
+    assert team.images() == ["web:1"]
+
+
+@simulated()
 async def test_unset_variables_and_empty_secrets_hold_a_commit_but_only_once(team):
     text = "services: {web: {image: web, secrets: [s], environment: [%s]}}\nsecrets: {s: {file: s}}"
     team.push("Add web", text % "'A=$A'", s="content")

@@ -61,7 +61,7 @@ class SourceChanged(SwarmPyError):
 
 
 class _Held(SwarmPyError):
-    """The deployment has a risk that nobody has accepted."""
+    """The deployment has a risk that has not been approved."""
 
 
 def save(ctx: ManagerContext, tx: Transaction, source: GitSource) -> None:
@@ -97,6 +97,8 @@ class Attempt:
         self._ctx = ctx
         self._source = source
         self._commit = commit
+        self._head_risks = list(commit.risks)
+        commit.ClearField("risks")
         self._owner = OwnerCalls(ctx, source)
         self._accepted: Collection[str] | None = ()
         self._objects: list[str] = []
@@ -165,7 +167,7 @@ class Attempt:
         self._commit.message, self._commit.remedy = error.message[:MESSAGE_MAX_CHARS], error.remedy
 
     async def _deploy(self, loaded: LoadedCommit, *, dry_run: bool) -> DeployStackResponse:
-        self._risks = list(loaded.risks)
+        self._risks = [*self._head_risks, *loaded.risks]
         self.warnings = list(loaded.warnings)
         token = COMMIT_GUARD.set(self._check if dry_run else self._guard)
         try:

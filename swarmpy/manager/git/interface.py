@@ -43,7 +43,7 @@ class GitBackend(Protocol):
     """
 
     async def head(self, source: GitSource, managers: Collection[str] | None) -> GitCommit:
-        """Return the id and the ref of the commit to deploy."""
+        """Return the id and the ref of the commit to deploy, and any risks of choosing it."""
 
     async def load(
         self,

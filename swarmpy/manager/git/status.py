@@ -155,7 +155,7 @@ def for_response(view: View, stored: GitSource, now_ms: int) -> GitSource:
 
 def summary_of(view: View, source: GitSource) -> str:
     """Return a few words for a list of stacks."""
-    words = ["Git paused" if source.paused else "Git unreachable" if source.error else ""]
+    words = ["Git paused" if source.paused else "Git poll failing" if source.error else ""]
     words += (f"commit {state_name(x)}" for x in source.commits[-1:] if not x.deployed_at_ms)
     words.append("differs from Git" if drift(view, source) else "")
     return ", ".join(filter(None, words)) or "follows Git"
