@@ -82,7 +82,7 @@ def approval_line(commit_id: str) -> list[str]:
 def sdk_line(step: Step, index: int, directory: str) -> list[str]:
     """Return the arguments of sdk_deploy.py."""
     arguments = (file_path(step, directory), step.stack, reason_of(index), step.file.profile)
-    return list(filter(None, arguments))
+    return [*filter(None, arguments), *["--resolve"] * step.resolves_images]
 
 
 def file_path(step: Step, directory: str) -> str:
@@ -106,4 +106,5 @@ def _user(step: Step) -> str:
 def _file_flags(step: Step, directory: str) -> tuple[str, ...]:
     profile = ("--profile", step.file.profile) if step.file and step.file.profile else ()
     service = ("--service", step.name) if step.name else ()
-    return "-c", file_path(step, directory), *profile, *service, "--resolve-image", "never"
+    never = () if step.resolves_images else ("--resolve-image", "never")
+    return "-c", file_path(step, directory), *profile, *service, *never

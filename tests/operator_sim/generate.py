@@ -67,7 +67,8 @@ def generate(seed: int) -> Scenario:
     scenario, rng = without_commits(seed), random.Random(f"commits {seed}")
     if rng.random() >= FOLLOWING_SHARE:
         return scenario
-    return replace(scenario, steps=tuple(_with_commits(rng, scenario.steps)))
+    steps = _with_commits(rng, scenario.steps)
+    return replace(scenario, steps=tuple(replace(x, resolves_images=bool(x.file)) for x in steps))
 
 
 def _with_commits(rng: random.Random, steps: tuple[Step, ...]):

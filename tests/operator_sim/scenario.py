@@ -138,6 +138,8 @@ class Step:
     """Who deploys: an administrator's CLI by default, "member" or "sdk"."""
     commit: str = ""
     """A deployment is pushed to Git: "poll" leaves it to the poller, and "now" asks for a poll."""
+    resolves_images: bool = False
+    """It looks up tags, as a commit does. Otherwise a command passes `--resolve-image never`."""
     approves: bool = False
     """The commit is approved if it is held."""
     has_plan: bool = False

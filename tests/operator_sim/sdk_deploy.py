@@ -1,4 +1,4 @@
-"""Deploys a file as the SDK's manual does: sdk_deploy.py FILE STACK REASON [PROFILE]."""
+"""Deploys a file as the SDK's manual does: FILE STACK REASON [PROFILE] [--resolve]."""
 
 import os
 import sys
@@ -9,11 +9,13 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.manifest.load import load_stack
 
 
-def main(file, stack, reason, *profiles):
+def main(file, stack, reason, *more):
+    profiles = [word for word in more if word != "--resolve"]
+    mode = "always" if "--resolve" in more else "never"
     try:
         loaded = load_stack([Path(file)], name=stack, environment=os.environ, profiles=profiles)
         with SyncClient.connect() as client:
-            response = client.deploy_loaded(loaded, reason=reason, resolve_image="never")
+            response = client.deploy_loaded(loaded, reason=reason, resolve_image=mode)
             for change in response.changes:
                 print(change.action, change.kind, change.name)
             for note in response.volume_notes:

@@ -13,7 +13,7 @@ from tests.operator_sim.commands import POLL_INTERVAL_S
 from tests.operator_sim.observations import commit_row
 from tests.operator_sim.oracle.history import CHANGE, History, Period, problems_of, was_applied
 from tests.operator_sim.oracle.migrations import may_be_undone
-from tests.operator_sim.oracle.plans import ACTIONS, changes_client, is_settled
+from tests.operator_sim.oracle.plans import ACTIONS, is_settled
 from tests.operator_sim.oracle.violation import Violation, circumstances
 from tests.operator_sim.scenario import STACK
 
@@ -26,7 +26,7 @@ def violations(history: History) -> Iterator[Violation]:
         if period.result.commit is None:
             yield from itertools.islice(_manual_change_undone(history, period), 1)
             is_judged = history.is_undisturbed(period) and period.step.action == "deploy"
-            if is_judged and changes_client(history, period):
+            if is_judged and period.step.resolves_images:
                 yield from itertools.islice(_restarted(history, period), 1)
             continue
         yield from _deployed_twice(history, period)

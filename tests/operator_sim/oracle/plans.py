@@ -119,24 +119,9 @@ def _repeated(history: History, period: Period) -> Iterator[Violation]:
             changes = set(changes) - {("updated", f"service {STACK}_{name}") for name in jobs}
         labels = (one.step.name for one in earlier if one.step.action == "label")
         changes = set(changes) - {("updated", f"volume {STACK}_{name}") for name in labels}
-        if changes_client(history, period):  # commits.py checks that no task restarts
-            changes = {one for one in changes if not one[1].startswith(("service", "cron"))}
         if own := sorted(change for change in changes if "cache" not in change[1]):
             message = f"an unchanged file changed {own}"
             yield Violation(5, "repeated-deployment-changes", period.started_s, message, facts)
-
-
-def changes_client(history: History, period: Period) -> bool:
-    """Return whether a commit and a command alternate. Only commands have `--resolve-image`."""
-    earlier = (one for one in history.between(0, period.started_s) if one is not period)
-    applied = [
-        one for one in earlier if one.file and (not one.step.file or was_applied(one.command))
-    ]
-    has_commits = any(one.step.commit for one in (*applied, period))
-    return has_commits and any(
-        not one.step.file or bool(one.step.commit) != bool(period.step.commit)
-        for one in applied[-1:]
-    )
 
 
 def _undone(history: History, period: Period) -> Iterator[Violation]:
