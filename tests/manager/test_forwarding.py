@@ -111,6 +111,9 @@ async def test_a_call_finds_the_new_leader_when_the_old_one_is_gone() -> None:
         calls = control(channel)
         await calls.ListNodes(ListNodesRequest())
         await managers.servers["m1"].stop(None)
+        # The outcome of a write that is sent before the follower sees the disconnection is unknown.
+        for to_leader in managers.transports["m2"].channels:
+            await to_leader.wait_for_state_change(grpc.ChannelConnectivity.READY)
 
         async def elect() -> None:
             await asyncio.sleep(0.3)

@@ -42,13 +42,14 @@ class Loopback:
 
     def __init__(self, node_id: str) -> None:
         self._node_id = node_id
+        self.channels: list[grpc.aio.Channel] = []
 
     identity_version = 0
 
     def channel(self, address: str) -> grpc.aio.Channel:
-        return grpc.aio.insecure_channel(
-            address, interceptors=_identity_interceptors(f"manager:{self._node_id}")
-        )
+        interceptors = _identity_interceptors(f"manager:{self._node_id}")
+        self.channels.append(grpc.aio.insecure_channel(address, interceptors=interceptors))
+        return self.channels[-1]
 
     async def serve(self, address: str, register: Callable[[Any], None]) -> RpcServer:
         raise AssertionError("the tests start their own servers")
@@ -110,6 +111,7 @@ class Managers:
             node_id: AuditLog(audit_dir / node_id) for node_id in ("m1", "m2") if audit_dir
         }
         self.quorum = FakeQuorum()
+        self.transports = {node_id: Loopback(node_id) for node_id in ("m1", "m2")}
         self.stores: dict[str, Store] = {}
         self.addresses: dict[str, str] = {}
         self.managers: dict[str, Manager] = {}
@@ -123,7 +125,7 @@ class Managers:
         manager = Manager(
             store=store,
             consensus=consensus,
-            transport=Loopback(node_id),
+            transport=self.transports[node_id],
             clock=SystemClock(),
             ids=IdSource(rng),
             rng=rng,
