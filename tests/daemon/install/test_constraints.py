@@ -82,6 +82,14 @@ def test_the_pins_satisfy_the_requirements_of_clients(system, machine):
     assert unmet(DEPENDENCIES, read_pins(RUNTIME, client), client) == []
 
 
+def test_the_bounds_for_macs_do_not_hold_back_the_hosts():
+    """Each bound exists because there is a newer version, which may have security fixes."""
+    bounds = [Requirement(line) for line in DEPENDENCIES if "'darwin'" in line]
+    pins = read_pins(RUNTIME, {"sys_platform": "linux"})
+    assert bounds
+    assert [str(bound) for bound in bounds if pins[bound.name] in bound.specifier] == []
+
+
 def test_a_missing_or_unsuitable_pin_is_found():
     pins = read_pins(RUNTIME, {})
     assert unmet(["not-pinned", "rich<1"], pins, {}) == ["rich<1", "not-pinned"]
