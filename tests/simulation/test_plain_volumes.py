@@ -1,5 +1,7 @@
 """Volumes without a scope in a simulated swarm: a task starts on its predecessor's data."""
 
+import asyncio
+
 import pytest
 
 from swarmpy.core.model.task import is_serving
@@ -466,3 +468,44 @@ async def test_a_changed_retention_protects_the_existing_volumes_of_a_template(s
     await scene.deploy(stateful(1), scope=VOLUME_SCOPE_SLOT, when_scaled=VOLUME_RETENTION_DELETE)
     await scene.deploy(stateful(0), scope=VOLUME_SCOPE_SLOT)
     assert [row.spec.name for row in scene.view.volumes] == ["s_data", "s_data-s_db-0"]
+
+
+def delay(runtime, method, *, before_s=0.0, after_s=0.0):
+    original = getattr(runtime, method)
+
+    async def delayed(*arguments, **keywords):
+        await asyncio.sleep(before_s)
+        result = await original(*arguments, **keywords)
+        await asyncio.sleep(after_s)
+        return result
+
+    setattr(runtime, method, delayed)
+
+
+@pytest.mark.parametrize("is_adopted", [False, True], ids=["created", "adopted"])
+@pytest.mark.parametrize(("slow", "delay_s"), [("survey", 2), ("prepare", 12)])
+@pytest.mark.parametrize("removal_s", [2.5, 6])
+def test_a_new_volume_does_not_adopt_data_that_is_being_deleted(
+    removal_s, slow, delay_s, is_adopted
+):
+    """The nodes report the old data before it is deleted, and the leader reads that afterwards."""
+
+    async def scenario(scene):
+        runtimes = {name: scene.swarm.hosts[name].runtime for name in WORKERS}
+        runtimes["w2"].volume_data.share_engine(runtimes["w1"].volume_data)
+        if is_adopted:
+            earlier = o.Volume(id="earlier", spec=VolumeSpec(name="s_data"))
+            runtimes["w1"].volume_data.create_declared(earlier, "task")
+        await scene.deploy(user())
+        home, _ = scene.write()
+        for runtime in runtimes.values():
+            delay(runtime, "remove_volume", before_s=removal_s)
+            delay(runtime, slow, after_s=delay_s)
+        await scene.call("RemoveStack", api.RemoveStackRequest(stack="s", volumes=True), 0)
+        await scene.swarm.leader().daemon.manager._ctx.store.until(lambda view: not view.stacks)
+        await scene.deploy(user("db", on(other(home))))
+        await scene.swarm.run_for(30)
+        assert scene.events("VolumeMissing") == []
+        assert scene.read() is None
+
+    simulated(scenario)()

@@ -16,6 +16,9 @@ class Survey:
     facts: dict[str, Mapping[str, DataFacts]] = field(default_factory=dict)
     """Host path or engine name -> node id -> what it has. A node that did not answer is absent."""
     unasked: set[str] = field(default_factory=set)
+    discarded: set[str] = field(default_factory=set)
+    """The ids and identities of the volumes that were being removed at any time of the survey.
+    `facts` may list their data after their rows are gone."""
 
     def of(self, key: str, node_ids: Collection[str]) -> dict[str, DataFacts]:
         """Return the facts of those of the nodes that could tell."""

@@ -27,6 +27,7 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.storage.host_paths import PathState, Workload, locate_paths, unlocated_workloads
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
+from swarmpy.core.storage.volumes.identity import discarded_keys
 from swarmpy.core.storage.volumes.reattach import stop_waiting
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
@@ -54,13 +55,13 @@ CONNECT_WAIT_S: Final = 15.0
 
 
 def binding_state(view: View, name: str, survey: Survey, now_ms: int) -> binding.BindingState:
+    survey.discarded |= discarded_keys(view.volumes.by("name", name))
     return binding.BindingState(
         view.nodes.by_id(),
         survey,
         now_ms,
         is_enabled=not cluster_settings(view).per_node_volumes,
         can_exempt=lambda: records_locations(view),
-        discarded=[row.id for row in view.volumes.by("name", name) if row.removing],
     )
 
 
@@ -203,7 +204,7 @@ class DataLocator(Controller):
         ]
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
-        survey = Survey(self._survey.facts)
+        survey = Survey(self._survey.facts, discarded=self._survey.discarded)
         if key == HOST_PATHS:
             actions = tuple(_path_steps(view, survey))
         else:

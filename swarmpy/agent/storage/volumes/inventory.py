@@ -9,6 +9,7 @@ import structlog
 
 from swarmpy.agent.tasks.dependencies import DependencyCache
 from swarmpy.core.model.volumes import GENERATED_NAME, has_identity
+from swarmpy.core.storage.volumes.identity import discarded_keys, is_discarded_data
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory, VolumesRemoved
@@ -87,7 +88,14 @@ class VolumeSync:
 
     async def _list(self) -> VolumeInventory:
         self._listed_for = expected = self._expected()
-        stored = sorted(await self._runtime.stored_volumes(), key=lambda volume: volume.name)
+        # The leader may read this inventory after the removal, and would then adopt the old data.
+        discarded = discarded_keys(self._dependencies.volumes.values())
+        used = {v.identity for v in self._dependencies.volumes.values() if not v.removing}
+        stored = [
+            volume
+            for volume in sorted(await self._runtime.stored_volumes(), key=lambda v: v.name)
+            if volume.identity in used or not is_discarded_data(volume.identity, discarded)
+        ]
         names = (volume.engine_name for volume in self._dependencies.volumes.values())
         anonymous = await self._runtime.anonymous_volumes(
             list(filter(GENERATED_NAME.fullmatch, names))

@@ -43,6 +43,7 @@ from swarmpy.core.scheduler.node_info import host_ports
 from swarmpy.core.storage.model import Data, Location, classify, data_of
 from swarmpy.core.storage.survey import Survey, copies_in
 from swarmpy.core.storage.volumes.hold import check_available
+from swarmpy.core.storage.volumes.identity import is_discarded_data
 from swarmpy.errors import StateConflict
 from swarmpy.pb.objects_pb2 import (
     VOLUME_BINDING_BOUND,
@@ -157,8 +158,6 @@ class BindingState:
     """False if the cluster setting `per_node_volumes` is on."""
     can_exempt: Callable[[], bool] = lambda: True
     """Whether all managers know the bindings SHARED and DISPOSABLE."""
-    discarded: Collection[str] = ()
-    """The ids of the volumes that are being removed, whose data a new volume must not adopt."""
 
 
 def undeclared_volume(name: str) -> Volume:
@@ -204,7 +203,7 @@ def _with_existing_data(volume: Volume, users: VolumeUsers, state: BindingState)
     facts = {
         node_id: one
         for node_id, one in state.survey.of(engine_name(volume), state.nodes).items()
-        if one.identity.partition(":")[0] not in state.discarded
+        if not is_discarded_data(one.identity, state.survey.discarded)
     }
     mount = Mount(type=MOUNT_TYPE_VOLUME, source=volume.spec.name)
     if volume.implicit and classify(mount, facts=facts.values()).location is Location.SHARED:

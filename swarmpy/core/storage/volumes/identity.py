@@ -13,7 +13,7 @@ The agent checks this before each container starts (agent/storage/volume_guard.p
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from swarmpy.core.model.actions import (
     Action,
@@ -154,3 +154,21 @@ def with_discarded(volume: Volume, predecessors: Iterable[Volume]) -> Volume:
     assigned.CopyFrom(volume)
     assigned.discarded_identities.extend(identities)
     return assigned
+
+
+def discarded_keys(volumes: Iterable[Volume]) -> set[str]:
+    """Return the ids and identities of those that are being removed, and of their predecessors."""
+    keys: set[str] = set()
+    for volume in volumes:
+        keys.update(volume.discarded_identities)
+        keys.update((volume.id, volume.identity) if volume.removing else ())
+    return keys
+
+
+def is_discarded_data(identity: str, keys: Collection[str]) -> bool:
+    """Return whether data belongs to one of the `discarded_keys`, so that no volume may adopt it.
+
+    Its identity starts with the id of the volume that created it, which may be an earlier one.
+    """
+    is_ours = is_known(identity) and not identity.startswith(EXTERNAL_IDENTITY)
+    return is_ours and (identity in keys or identity.partition(":")[0] in keys)
