@@ -325,15 +325,21 @@ class StreamCalls(Calls):
             WrongState: the leader is too old for this call.
             Unavailable: the task does not accept the connection.
         """
+        opened = asyncio.Event()
 
         async def frames() -> AsyncIterator[PortForwardFrame]:
             yield PortForwardFrame(task=ref, port=port)
+            await opened.wait()  # gRPC loses the reason for a rejection that interrupts a write
             async for chunk in data:
                 yield PortForwardFrame(data=chunk)
 
         async with aclosing(self._connection.converse(lambda c: c.PortForward, frames)) as returned:
-            async for frame in returned:
-                yield frame
+            try:
+                async for frame in returned:
+                    opened.set()
+                    yield frame
+            finally:
+                opened.set()
 
 
 async def _inputs(stdin: bytes | AsyncIterable[bytes | TerminalSize]) -> AsyncIterator[ExecInput]:
