@@ -91,7 +91,11 @@ def test_scaling_updating_reconnecting_and_removing(swarm):
         for number in (2, 1):  # the task's node, then the leader
             swarm.stop(number)
             swarm.start(number)
-            follower.until_more_lines()
+            try:
+                follower.until_more_lines()
+            except AssertionError as error:
+                error.add_note("".join(swarm.run(*x).stdout for x in (["events"], ["status"])))
+                raise
         swarm.must("service", "scale", "long_tick=3")
         follower.until_containers(4)
         swarm.must("stack", "rm", "long")
