@@ -358,10 +358,10 @@ def policy_notes(
             f"under its name; if that can be lost, run there: docker volume rm "
             f"{engine_name(volume)}"
         )
-    elif text := constrained_standby(volume, rules, nodes):
-        yield warning(text)
-    elif problem := failover_obstacle(group):
+    elif problem := failover_obstacle(group):  # a host path is also among the rules
         text = f"volume {spec.name} gets a standby copy, but {problem.error}; {problem.remedy}"
+        yield warning(text)
+    elif text := constrained_standby(volume, rules, nodes):
         yield warning(text)
     else:
         yield Note(_standby_text(volume))
