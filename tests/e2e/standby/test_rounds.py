@@ -66,6 +66,17 @@ class Site:
         self.swarmpy("node", "update", node_id, "--availability", value)
 
 
+def execute(host, container, *argv):
+    """Run a command. The engine refuses that while a round pauses the container for a snapshot."""
+    for _ in range(10):
+        try:
+            return host.docker("exec", container, *argv)
+        except RuntimeError as error:
+            if "is paused" not in str(error):
+                raise
+    raise AssertionError(f"{container} stays paused")
+
+
 @pytest.fixture(scope="module")
 def site(make_hosts, tmp_path_factory):
     site, file = Site(make_hosts(3)), tmp_path_factory.mktemp("rounds") / "stack.yml"
@@ -111,8 +122,8 @@ def test_a_daemon_that_is_killed_in_a_transfer_leaves_the_stored_snapshot_whole(
     slow = ("dev", "eth0", "root", "tbf", "rate", "40mbit", "burst", "64kb", "latency", "50ms")
     source.exec("tc", "qdisc", "add", *slow)
     try:
-        source.docker("exec", container, "cp", "/data/blob", "/data/partial")
-        source.docker("exec", container, "mv", "/data/partial", f"/data/{name}")
+        execute(source, container, "cp", "/data/blob", "/data/partial")
+        execute(source, container, "mv", "/data/partial", f"/data/{name}")
         arriving = lambda: site.find(standby, f"*/{name}") + site.find(standby, "*/partial")  # noqa: E731
         until(arriving, TIMEOUT_S, "the transfer has begun")
         site.cluster.kill_node(host)
@@ -124,8 +135,8 @@ def test_a_daemon_that_is_killed_in_a_transfer_leaves_the_stored_snapshot_whole(
 
     site.cluster.start_node(host)
     site.next_snapshot()
-    source.docker("exec", container, "cmp", "/data/blob", f"/data/{name}")
-    expected = source.docker("exec", container, "md5sum", "/data/blob").split()[0]
+    execute(source, container, "cmp", "/data/blob", f"/data/{name}")
+    expected = execute(source, container, "md5sum", "/data/blob").split()[0]
     sums = ("find", str(standby.root), "-name", name, "-exec", "md5sum", "{}", "+")
     until(lambda: expected in standby.exec(*sums, check=False), TIMEOUT_S, "the file has arrived")
 
