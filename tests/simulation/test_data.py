@@ -426,7 +426,76 @@ async def test_a_renamed_service_can_mount_the_anonymous_volume_that_the_warning
         in plan
     )
     await scene.apply(user(row.spec.name, "postgres"))
-    assert (scene.warnings, scene.files("postgres"), scene.anonymous()) == ([], ROW, [])
+    [warning] = scene.warnings
+    assert warning.startswith("s_db stops before s_postgres starts")
+    assert (scene.files("postgres"), scene.anonymous()) == (ROW, [])
+
+
+@simulated
+async def test_the_heir_of_an_anonymous_volume_waits_for_its_writer(scene):
+    slow = user(ANONYMOUS)
+    slow.task.containers[0].labels["fake.stop_s"] = "100"
+    slow.task.containers[0].stop_grace_s = 20
+    await scene.apply(slow)
+    scene.fill()
+    [old], [row] = scene.tasks(), scene.anonymous()
+    await scene.apply(user(row.spec.name, "postgres"))
+    assert list(scene.runtime(old.node_id).running()) == [old.id]
+    await scene.swarm.run_for(30)
+    assert scene.files("postgres") == ROW
+
+
+@for_each(("postgres", 1), ("db", 1), ("db", 20))
+async def test_a_failed_heir_returns_the_anonymous_volume(scene, case):
+    name, crashes_after_s = case
+    await scene.apply(user(ANONYMOUS))
+    node = scene.fill()
+    [row] = scene.anonymous()
+    heir = user(row.spec.name, name, version=2)
+    heir.update.failure_action = t.FAILURE_ACTION_ROLLBACK
+    heir.task.containers[0].labels["fake.exit_after_s"] = str(crashes_after_s)
+    heir.task.containers[0].labels["fake.exit_code"] = "1"
+    await scene.apply(heir, wait_s=150)
+    await scene.set_node(node, t.AVAILABILITY_DRAIN)
+    await scene.swarm.run_for(60)
+    assert scene.nodes() == [other(node)]
+    assert [task.spec.containers[0].image for task in scene.tasks()] == ["demo:1"]
+    assert scene.files() == ROW
+
+
+@simulated
+async def test_an_anonymous_volume_that_its_service_names_becomes_an_ordinary_one(scene):
+    await scene.apply(user(ANONYMOUS))
+    scene.fill()
+    [row] = scene.anonymous()
+    await scene.apply(user(row.spec.name), wait_s=20)
+    assert (scene.files(), scene.anonymous()) == (ROW, [])
+
+
+@simulated
+async def test_undoing_a_rename_does_not_mount_the_heirs_data_a_second_time(scene):
+    await scene.apply(user(ANONYMOUS))
+    node = scene.fill()
+    [row] = scene.anonymous()
+    await scene.apply(user(row.spec.name, "postgres"), wait_s=30)
+    assert "starts empty" in await scene.apply(user(ANONYMOUS, "db", on(node)))
+    assert scene.files() == {}
+
+
+@simulated
+async def test_a_service_keeps_its_anonymous_volume_while_another_one_mounts_it(scene):
+    await scene.apply(user(ANONYMOUS))
+    node = scene.fill()
+    [row] = scene.anonymous()
+    reader = user(row.spec.name, "reader", read_only=True)
+    await scene.apply(user(ANONYMOUS), reader)
+    await scene.apply(user(ANONYMOUS, version=2), reader)
+    await scene.set_node(node, t.AVAILABILITY_DRAIN)
+    await scene.swarm.run_for(60)
+    assert scene.nodes() == [other(node)]
+    assert (scene.files(), scene.files("reader")) == (ROW, ROW)
+    await scene.call("RemoveService", api.RemoveServiceRequest(service="s_db", volumes=True), 25)
+    assert (scene.files("reader"), scene.anonymous()) == (ROW, [])
 
 
 @simulated

@@ -5,6 +5,7 @@ a bound `Volume` with `anonymous`, and from then on names it in each new task of
 
     current ── its slot has started on another one at that path ── superseded
     either ─── empty or disposable, and its last task is gone ──── deleted
+    either ─── it is mounted by name, and no longer by its slot ── an ordinary volume
 
 A single replica needs its volume, which therefore moves on a drain. It is `optional` while its node
 is down, and for a service with several replicas. A task that runs beside its predecessor, as in a
@@ -107,12 +108,16 @@ def observe(
     """
     if row is None and not report.target:
         return  # a move has left it here
-    if row is not None and (
-        row.removing or owner_id(row) != node_id or not row.HasField("anonymous")
-    ):
+    if row is not None and (row.removing or owner_id(row) != node_id):
         return
+    task = find_task(report.task_id)
     changed = _copy(row) if row else _new_row(report, identity, node_id, owner)
-    task, last = find_task(report.task_id), find_task(changed.anonymous.task_id)
+    if not changed.HasField("anonymous"):
+        if not (report.target and task is not None and is_live(task)):
+            return
+        # It was mounted by name, and a rollback has returned to the anonymous mount.
+        changed.anonymous.CopyFrom(_new_row(report, identity, node_id, owner).anonymous)
+    last = find_task(changed.anonymous.task_id)
     is_older = last is not None and (task is None or task.sequence < last.sequence)
     if last is not None and is_older and is_live(last):
         return  # the report is older than that task's assignment
@@ -152,8 +157,12 @@ def reconcile(
     tasks: Iterable[Task],
     nodes: Mapping[str, Node],
     mounted_by_name: Collection[str],
+    specs: Sequence[TaskSpec],
 ) -> Iterator[tuple[Action, ...]]:
-    """Yield a step for each volume of one workload that has to change."""
+    """Yield a step for each volume of one workload that has to change.
+
+    `specs` are the versions of it that run, or that return if a deployment fails.
+    """
     by_id = {task.id: task for task in tasks}
     named = {
         name for one in by_id.values() if is_live(one) for name in one.anonymous_volumes.values()
@@ -165,8 +174,10 @@ def reconcile(
     for row in rows:
         one, task = row.anonymous, by_id.get(row.anonymous.task_id)
         node, changed = nodes.get(owner_id(row)), _copy(row)
-        is_unused = task is None and row.engine_name not in named and not is_moving(row)
-        if row.spec.name in mounted_by_name:
+        is_named, is_in_use = row.spec.name in mounted_by_name, row.engine_name in named
+        is_unused = task is None and not (is_in_use or is_named or is_moving(row))
+        may_return = not one.superseded and any(may_mount(spec, one.target) for spec in specs)
+        if is_named and not (is_in_use or may_return):
             changed.ClearField("anonymous")  # from now on, it is an ordinary volume
         elif is_unused and _is_gone(row) and (one.superseded or workload is None):
             yield (DeleteRow("volumes", row.id),)
@@ -175,11 +186,7 @@ def reconcile(
             yield (RemoveVolume(row.id),)
             continue
         else:
-            is_mounted = (
-                workload is None
-                or may_mount(workload.spec.task, one.target)
-                or row.engine_name in named
-            )
+            is_mounted = workload is None or may_return or is_in_use
             is_needed = one.slot == needed_slot and is_mounted
             _update(changed, node, task, is_needed=is_needed, is_superseded=row.id in superseded)
         if changed != row:

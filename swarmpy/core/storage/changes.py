@@ -65,7 +65,7 @@ def data_warnings(change: DataChange) -> Iterator[str]:
     reported = set()
     for name, mounts in before.items():
         for target, old in mounts.items():
-            heirs = [name] if name in after else _heirs(target, old, before, after)
+            heirs = [name] if name in after else _heirs(change, target, old, before, after)
             is_needed = (old.data.is_written or target in after.get(name, ())) and _has_data(old)
             for heir in heirs if is_needed else ():
                 if not any(_is_same(old, one) for one in after[heir].values()):
@@ -82,14 +82,17 @@ def data_warnings(change: DataChange) -> Iterator[str]:
             yield from _anonymous_limits(change, service)
 
 
-def _heirs(target: str, old: _Mounted, before: _MountsByName, after: _MountsByName) -> list[str]:
+def _heirs(
+    change: DataChange, target: str, old: _Mounted, before: _MountsByName, after: _MountsByName
+) -> list[str]:
     """Return the new workloads that may replace a removed one, and have new data at its path."""
     new = {name: mounts for name, mounts in after.items() if name not in before}
     if any(_is_same(old, one) for mounts in new.values() for one in mounts.values()):
         return []
     earlier = [one for mounts in before.values() for one in mounts.values()]
     found = (name for name, mounts in new.items() if target in mounts)
-    return [name for name in found if not any(_is_same(one, new[name][target]) for one in earlier)]
+    heirs = [name for name in found if not any(_is_same(one, new[name][target]) for one in earlier)]
+    return heirs + [name for name in new if target in _declared(change.after[name])]
 
 
 def _parent(target: str, mounts: Mapping[str, _Mounted]) -> _Mounted | None:

@@ -59,7 +59,7 @@ class DepartingWriters:
             is_settled = service and should_run(task) and task.spec_version == service.spec_version
             if (is_settled and not is_gone) or not (has_node(task) and is_live(task)):
                 continue
-            if written := written_keys(task.spec, self._find) | self._anonymous(task):
+            if written := written_by(task, self._find):
                 kept = set() if service is None or is_gone else self._mounted(service.spec.task)
                 given_up = {key for key in written if not shared_source([key], kept)}
                 found.append((task, written, set() if task.workload and not is_gone else given_up))
@@ -99,10 +99,11 @@ class DepartingWriters:
         mounts = data_of(spec, self._find)
         return {data.key for data in mounts if data.key and data.location is not Location.NOWHERE}
 
-    def _anonymous(self, task: Task) -> set[str]:
-        """Return the names of a task's anonymous volumes, which another service may mount."""
-        rows = (self._find(name) for name in task.volumes if GENERATED_NAME.fullmatch(name))
-        return {row.spec.name for row in rows if row is not None}
+
+def written_by(task: Task, find: VolumeLookup) -> set[str]:
+    """Return the data that a task writes. Another service can mount an anonymous volume by name."""
+    anonymous = (find(name) for name in task.volumes if GENERATED_NAME.fullmatch(name))
+    return written_keys(task.spec, find) | {row.spec.name for row in anonymous if row is not None}
 
 
 def takes_over_data(heir: Service | None, service: Service, tasks: Iterable[Task]) -> bool:

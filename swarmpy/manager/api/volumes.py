@@ -307,7 +307,11 @@ def reclaim_volume(tx: Transaction, row: Volume) -> None:
 def remove_service_volumes(tx: Transaction, service_id: str) -> None:
     """Mark a service's slot volumes and anonymous volumes for removal."""
     name = tx.view.services.get(service_id).spec.name if service_id in tx.view.services else ""
-    anonymous = (row for row in tx.view.volumes.by("workload", name) if row.anonymous.workload)
+    anonymous = (
+        row
+        for row in tx.view.volumes.by("workload", name)
+        if row.anonymous.workload and users_of(tx.view, row) <= {name}
+    )
     for row in (*tx.view.volumes.by("service_id", service_id), *anonymous):
         if service_id and not row.removing:
             mark_volume_removing(tx, row)
@@ -330,10 +334,10 @@ def remove_stack_volumes(tx: Transaction, stack_id: str, *, keep_standalone: boo
     # Those of an earlier stack of this name have another id until a task uses them.
     anonymous = [row for row in view.volumes.by("kind", "anonymous") if row.anonymous.stack == name]
     external = _external_names(view, stack_id)
-    own = (row for row in view.volumes.by("stack_id", stack_id) if row.spec.name not in external)
-    for row in (*own, *anonymous):
+    for row in (*view.volumes.by("stack_id", stack_id), *anonymous):
         if (
             row.removing
+            or row.spec.name in external
             or (keep_standalone and row.standalone)
             or row.anonymous.workload in remaining
         ):
@@ -369,7 +373,9 @@ def users_of(view: View, row: Volume) -> set[str]:
         return {
             user.spec.name
             for user in users
-            if not (one.slot and one.optional) or _has_slot(view, user, row)
+            if not (one.slot and one.optional)
+            or _has_slot(view, user, row)
+            or row.spec.name in mounted_volumes(user.spec.task)
         }
     if is_slot_volume(row):
         service = view.services.find(row.service_id)

@@ -11,6 +11,7 @@ from typing import ClassVar
 
 from swarmpy.core.model.actions import Action, Decision, batch_steps
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.service import has_unfinished_update
 from swarmpy.core.model.volumes import GENERATED_NAME, mounted_volumes
 from swarmpy.core.storage import anonymous
 from swarmpy.core.storage.volumes.reattach import owner_id
@@ -97,4 +98,7 @@ class AnonymousVolumeController(Controller):
         tasks = list(tasks_of(view, key)) if rows else []
         by_name = [row.spec.name for row in rows if volume_users(view, row.spec.name).services]
         workload, nodes = find_workload(view, key), view.nodes.by_id()
-        return batch_steps(anonymous.reconcile(rows, workload, tasks, nodes, by_name))
+        services = [row for row in view.services.by("name", key) if not row.removing]
+        specs = [row.spec.task for row in filter(None, (workload, *services))]
+        specs += (row.previous_spec.task for row in services if has_unfinished_update(row))
+        return batch_steps(anonymous.reconcile(rows, workload, tasks, nodes, by_name, specs))

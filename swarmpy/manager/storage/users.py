@@ -90,7 +90,9 @@ def services_mounting(view: View, volume: Volume) -> list[Service]:
 def workloads_mounting(view: View, volume: Volume) -> list[Service]:
     """Like `services_mounting`, with each cron job in place of its runs."""
     if is_derived(volume):
-        return [row for name in workloads_using(volume) if (row := find_workload(view, name))]
+        named = (row.spec.name for row in volume_users(view, volume.spec.name).services)
+        names = dict.fromkeys((*workloads_using(volume), *named))
+        return [row for name in names if (row := find_workload(view, name))]
     services = filter(is_workload, services_mounting(view, volume))
     return [*services, *_cron_jobs_mounting(view, volume.spec.name)]
 

@@ -16,13 +16,12 @@ from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.references import files_of, networks_of
 from swarmpy.core.model.service import is_job, runs_to_completion
 from swarmpy.core.model.task import is_live, may_have_started
-from swarmpy.core.model.volumes import GENERATED_NAME
 from swarmpy.core.network.endpoints import is_cluster_wide
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.retirement import claims_of, needed_claim
 from swarmpy.core.stack.route_succession import match_set, previous_backends, remainder
 from swarmpy.core.storage.model import written_keys
-from swarmpy.core.storage.writers import shared_source
+from swarmpy.core.storage.writers import shared_source, written_by
 from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.retirement import handovers
@@ -169,7 +168,7 @@ class Deferral:
             if claim := needed_claim(state, new.spec.task, new.spec.endpoint.ports, self._find):
                 state.successors[new.id] = new.spec_version
                 if not state.stopped:
-                    warn(self._handover_warning(old, new, claim))
+                    warn(self._handover_warning(old, state, new, claim))
                     self._warn_of_callers(old, new)
         with self._tx.services.edit(old.id) as service:
             service.retirement.SetInParent()
@@ -180,7 +179,7 @@ class Deferral:
         for task in self._view.tasks.by("service_id", old.id):
             if is_live(task):
                 claims |= claims_of(task.spec, task.ports, self._find)
-            claims.update(filter(GENERATED_NAME.fullmatch, task.volumes))
+            claims |= written_by(task, self._find)
         state = Retirement(claims=sorted(claims))
         state.sharer_ids.extend(self._sharer_ids(state) if claims else ())
         return state
@@ -206,12 +205,13 @@ class Deferral:
                 f"{short}"
             )
 
-    def _handover_warning(self, old: Service, new: Service, claim: str) -> str:
+    def _handover_warning(self, old: Service, state: Retirement, new: Service, claim: str) -> str:
         before, after = old.spec.name, new.spec.name
         text = f"{before} stops before {after} starts, because both use {claim}; "
-        written = (written_keys(row.spec.task, self._find) for row in (old, new))
         is_rolled_back = new.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
-        if is_rolled_back or not shared_source(next(written), next(written)):
+        if is_rolled_back or not shared_source(
+            state.claims, written_keys(new.spec.task, self._find)
+        ):
             return f"{text}it starts again if {after} fails"
         return (
             f"{text}if {after} starts and then fails, {before} stays down, unless {after} has "
