@@ -37,6 +37,7 @@ LOCAL_DRIVER = "docker"
 """The only buildx driver that reads and writes the engine's images."""
 _RUN = re.compile(r"^\s*RUN\s", re.IGNORECASE | re.MULTILINE)
 _VARIABLE_IMAGE = re.compile(r"^\s*FROM\s+(--\S+\s+)*(?!-)[^\s:]*\$", re.IGNORECASE | re.MULTILINE)
+_IMAGE_LINE = re.compile(r"^\s*(?:FROM|ARG)\s.*|\bfrom=\S+", re.IGNORECASE | re.MULTILINE)
 _OWN_PLATFORM = re.compile(r"^\s*FROM\s+--platform", re.IGNORECASE | re.MULTILINE)
 
 
@@ -108,11 +109,11 @@ def plan_builds(
             if job.platforms == platforms and _unnamed(job.builds[0]) == _unnamed(build):
                 job.builds += [] if build in job.builds else [build]
                 return index
-        after.update(index for index, job in enumerate(jobs) if _may_use(build, text, job))
+        after.update(index for index, job in enumerate(jobs) if _may_use(build, text, job.builds))
         jobs.append(BuildJob([build], platforms, {k: v.image for k, v in bases.items()}, after))
         return len(jobs) - 1
 
-    for build in builds:
+    for build in _bases_first(builds, dockerfiles):
         add(build, chosen[build.image], dockerfiles[build.image])
     return jobs
 
@@ -160,16 +161,39 @@ def _as_base(build: ImageBuild, platforms: Sequence[str]) -> ImageBuild:
     return replace(build, image=f"{repository_of(build.image)}-{suffix}", is_named=False, tags=())
 
 
-def _may_use(build: ImageBuild, dockerfile: str | None, earlier: BuildJob) -> bool:
+def _bases_first(
+    builds: Sequence[ImageBuild], dockerfiles: Mapping[str, str | None]
+) -> list[ImageBuild]:
+    """Order each build after those whose image it names as a base, except in a cycle."""
+    ordered: list[ImageBuild] = []
+    visited: set[int] = set()
+
+    def visit(index: int) -> None:
+        if index not in visited:
+            visited.add(index)
+            lines = "\n".join(_IMAGE_LINE.findall(dockerfiles[builds[index].image] or ""))
+            for other in (i for i, one in enumerate(builds) if _names(builds[index], lines, [one])):
+                visit(other)
+            ordered.append(builds[index])
+
+    for index in range(len(builds)):
+        visit(index)
+    return ordered
+
+
+def _may_use(build: ImageBuild, dockerfile: str | None, earlier: Sequence[ImageBuild]) -> bool:
     """Return whether a build may name the image of an earlier one, as in `FROM shop-base`."""
-    if dockerfile is None:
+    if dockerfile is None or _VARIABLE_IMAGE.search(dockerfile):
         return True
+    return _names(build, dockerfile, earlier)
+
+
+def _names(build: ImageBuild, dockerfile: str, others: Sequence[ImageBuild]) -> bool:
     options = (build.options.get(key, ()) for key in ("build-arg", "build-context", "cache-from"))
     text = "\n".join((dockerfile, *(value for values in options for value in values)))
-    images = (image for one in earlier.builds for image in (one.image, *one.tags))
+    images = (image for one in others for image in (one.image, *one.tags))
     names = (re.escape(repository_of(image).rpartition("/")[2]) for image in images)
-    is_named = re.search(rf"(?<![\w.])({'|'.join(names)})(?![\w-])", text)
-    return bool(is_named or _VARIABLE_IMAGE.search(dockerfile))
+    return bool(re.search(rf"(?<![\w.])({'|'.join(names)})(?![\w-])", text))
 
 
 def _platforms(

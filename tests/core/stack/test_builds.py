@@ -177,3 +177,14 @@ def test_a_base_needs_the_engines_own_builder(plan):
 def test_a_build_that_may_name_an_earlier_image_waits_for_it(plan, dockerfile, after):
     jobs = plan("a: {build: a, image: 'team/common:1'}, b: {build: b}", dockerfile=dockerfile)
     assert jobs[1].after == after
+
+
+@pytest.mark.parametrize(
+    "dockerfile",
+    ["FROM common:1", "ARG BASE=common:1\nFROM $BASE", "FROM scratch\nCOPY --from=common:1 /a /a"],
+)
+def test_a_base_is_built_first_wherever_the_file_has_it(load, dockerfile):
+    loaded = load("app: {build: app}, base: {build: base, image: 'common:1'}")
+    texts = {"shop-app": dockerfile, "common:1": "FROM debian\nRUN make shop-app"}
+    jobs = plan_builds(loaded.builds, loaded.spec, nodes_of("amd64"), MAC, texts)
+    assert summary(jobs) == [(["common:1"], set()), (["shop-app"], {0})]
