@@ -71,7 +71,11 @@ def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:
             volume.engine_name
         ):
             name = engine_name(volume)
-            detail = f"; a volume {name} that the swarm did not create stays on {', '.join(places)}"
+            detail = (
+                f" from the swarm; a volume {name} that the swarm did not create stays on "
+                f"{', '.join(places)}, and a new deployment uses its data; to delete that, run "
+                f"there: docker volume rm {name}"
+            )
         elif nonlocal_data_reason(volume.spec):
             detail = f" from {', '.join(places)}; its driver decides what happens to the data"
         else:
