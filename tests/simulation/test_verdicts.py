@@ -178,6 +178,31 @@ async def test_a_late_crash_loop_gets_the_failure_action(
     assert "keeps crashing" in (await client.stack_revisions("shop"))[1].outcome_message
 
 
+@pytest.mark.parametrize("action", [FAILURE_ACTION_ROLLBACK, FAILURE_ACTION_PAUSE])
+@simulated
+async def test_a_late_crash_stops_an_unfinished_update(client, swarm, action):
+    options = {"replicas": 12, "action": action, "stop_s": 2}
+    await deploy(client, app(1, **options))
+    with pytest.raises(Unhealthy, match="rolled back" if action else "paused"):
+        await deploy(client, app(2, life_s=7, **options))
+    tasks = swarm.newest_view().tasks
+    assert len({task.slot for task in tasks if task.spec.containers[0].image == "web:2"}) <= 3
+    await swarm.run_for(60)
+    assert (serving(swarm), await history(client)) == (["web:1"] * 12, ["succeeded", "failed"])
+
+
+@simulated
+async def test_an_update_continues_when_a_crashed_task_has_recovered(client, swarm):
+    await deploy(client, app(1, replicas=12, stop_s=2))
+    script(swarm, lambda image: CRASHES if image == "web:2" else {})
+    deploying = asyncio.create_task(deploy(client, app(2, replicas=12, stop_s=2)))
+    await swarm.run_for(4)
+    script(swarm, lambda _: {})
+    await deploying
+    assert any(task.status.exit_code == 1 for task in swarm.newest_view().tasks)
+    assert (serving(swarm), await history(client)) == (["web:2"] * 12, ["succeeded"] * 2)
+
+
 @simulated
 async def test_every_stack_revision_with_the_crashing_version_fails(client, swarm):
     await deploy(client, app(1), app(1, name="db"))

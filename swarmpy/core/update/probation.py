@@ -9,7 +9,8 @@ A false rollback is worse than a late one. A crash therefore does not count if
 - the previous version crashed too, and did not stay up at least twice as long.
 
 The rest fail the version only if one replica has crashed twice or is not restarted, most replicas
-and every node have crashed, and the managers have had time to notice another cause.
+and every node have crashed, and the managers have had time to notice another cause. An unfinished
+update waits meanwhile, and fails as soon as one replica has failed the deployment.
 """
 
 from __future__ import annotations
@@ -34,7 +35,8 @@ from swarmpy.core.network.paths.broken import has_broken_path
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.status.crashes import Neighbor, has_crashed, is_healthy_node
 from swarmpy.core.status.replicas import Replicas, ReplicaState
-from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
+from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, MAX_RECOVERY_MS, has_health_check
+from swarmpy.core.update.update import stops_at_crashes
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 
@@ -51,6 +53,12 @@ REPORT_SKEW_MS = 2_000
 def recovery_ms(crashed_after_ms: int) -> int:
     """Return how long a task must stay up to rule out the crashes before it."""
     return max(CONFIRM_MS, 2 * crashed_after_ms)
+
+
+def awaits_recovery(verdict: Verdict) -> bool:
+    """Return whether crashes count against a version that will soon have recovered or failed."""
+    is_soon = recovery_ms(verdict.crashed_after_ms) <= MAX_RECOVERY_MS
+    return bool(verdict.crashes) and is_soon and not verdict.has_crash_loop
 
 
 def available_since_ms(other: Replicas, needed_since_ms: int) -> float:
@@ -124,6 +132,10 @@ class Probation:
             for task in self._replicas.tasks:  # a pod restarts its containers in place
                 if message := crash_loop_message(task.status.containers):
                     return f"{task_name(task)}: {message}"
+        for replica in self._replicas.slots if self._holds_update else ():
+            own = [task for task in self.crashes if slot_key(task) == slot_key(replica.task)]
+            if own and (failure := replica.failure(own)):
+                return failure
         if self._due_ms > self._now_ms:
             return ""
         last, verb = self.crashes[-1], "keeps crashing, last" if self.crashes[1:] else "crashed"
@@ -132,6 +144,10 @@ class Probation:
             f"{task_name(last)} {verb} after {round(ran_ms(last) / 1000)} s: "
             f"{termination_reason(last)}{OUTSIDE_CAUSE if had_worked else ''}"
         )
+
+    @property
+    def _holds_update(self) -> bool:
+        return stops_at_crashes(self._replicas.service) and any(map(_has_worked, self.crashes))
 
     @property
     def requeue_at_ms(self) -> int | None:

@@ -67,7 +67,7 @@ from swarmpy.core.update.strategies import (
     start_first,
     stop_first,
 )
-from swarmpy.core.update.update import Update, current_update, deadline_ms
+from swarmpy.core.update.update import Update, current_update, deadline_ms, stops_at_crashes
 from swarmpy.pb.objects_pb2 import Node, RolloutStatus, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
@@ -85,6 +85,8 @@ class ClusterLookup(NamedTuple):
     check_fit: Callable[[Update, Sequence[Replacement]], Fit]
     calm_since_ms: Callable[[Service], float]
     """Since when the services in its `depends_on` have been available."""
+    has_crashes: Callable[[Service], bool] = lambda _: False
+    """Whether probation.py holds crashes against its current version, and has yet to decide."""
 
 
 NO_LOOKUP = ClusterLookup(
@@ -132,6 +134,8 @@ def _continue(
 ) -> Decision:
     if update.has_failed and not is_stalled(update.status):
         return batch_steps((*cleanup, fail_update(update)))
+    if update.outdated and stops_at_crashes(update.service) and lookup.has_crashes(update.service):
+        return batch_steps((*cleanup, *_record_status(update)), update.progress.next_ms)
     fit = lookup.check_fit(update, due_replacements(update))
     if fit.obstacle:
         return _await_node(update, fit, cleanup)

@@ -167,6 +167,16 @@ def waits_for_pods(service: Service, config: UpdateConfig) -> bool:
     return follows_kubernetes_rules(service.spec.task) and not is_native
 
 
+def stops_at_crashes(service: Service) -> bool:
+    """Return whether an update is in progress that must not spread a version which crashes late.
+
+    It starts no batch until the crashed tasks have recovered, and fails if one keeps crashing.
+    """
+    config = service.spec.update
+    is_tolerant = config.max_failure_ratio or config.failure_action == FAILURE_ACTION_CONTINUE
+    return service.rollout.state == ROLLOUT_STATE_UPDATING and not is_tolerant
+
+
 def batch_size(config: UpdateConfig) -> int:
     """Return how many slots are updated at a time."""
     return config.parallelism or 1

@@ -45,7 +45,7 @@ from swarmpy.core.storage.volumes.relocation import delays_update
 from swarmpy.core.update.canary import canary_obstacle
 from swarmpy.core.update.fit import Capacity, Fit, check_fit
 from swarmpy.core.update.image_pull import nodes_to_pull
-from swarmpy.core.update.probation import available_since_ms
+from swarmpy.core.update.probation import available_since_ms, awaits_recovery
 from swarmpy.core.update.rollout import ClusterLookup, is_rollout_idle, roll_out
 from swarmpy.core.update.strategies import Replacement
 from swarmpy.core.update.update import Update
@@ -62,6 +62,7 @@ from swarmpy.manager.controllers.service_base import (
     tasks_of,
 )
 from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.storage.users import volumes_of
 from swarmpy.pb.objects_pb2 import Service
@@ -254,10 +255,11 @@ class RolloutController(ServiceController):
         return super().keys(view)
 
     def affected_keys(self, change: RowChange) -> Iterable[str]:
-        if change.table == "revisions":  # see `awaits_successor`
+        if change.table == "revisions":  # see `awaits_successor` and `_has_crashes`
             services = self.store.view.services
             row = services.find((change.new or change.old).service_id)
-            return [one.id for one in services.by("retiring_in", row.stack_id)] if row else []
+            own = [row] if row and change.old and change.old.verdict.crashes else []
+            return [x.id for x in (*own, *services.by("retiring_in", row.stack_id))] if row else []
         if change.table == "services" and change.new is None:
             self._converged.discard(change.id)
         return super().affected_keys(change)
@@ -291,6 +293,7 @@ class RolloutController(ServiceController):
             partial(_canary_obstacle, view),
             partial(_check_fit, view),
             partial(_calm_since_ms, view),
+            partial(_has_crashes, view),
         )
         decision = roll_out(service, tasks, nodes, now_ms, is_delayed=is_delayed, lookup=lookup)
         if not decision.actions and (fallback := fall_back(service, tasks, nodes, now_ms)).actions:
@@ -307,6 +310,11 @@ def _calm_since_ms(view: View, service: Service) -> float:
     others = (lookup.find(one.service) for one in dependencies_of(service, lookup.find))
     found = (lookup.replicas_of(row) for row in others if row is not None)
     return max((available_since_ms(one, 0) for one in found if one.desired), default=0)
+
+
+def _has_crashes(view: View, service: Service) -> bool:
+    verdict = verdict_of(view, service)
+    return verdict.spec_version == service.spec_version and awaits_recovery(verdict)
 
 
 def _nodes_to_pull(view: View, service: Service, slots: Sequence[Slot]) -> list[str]:
