@@ -82,6 +82,9 @@ def test_anonymous_volumes_keep_their_data_as_under_compose(tmp_path):
         assert found == expected
         assert len(volumes() - before) == 2
         swarm.must("stack", "rm", "journal")
+        swarm.must("stack", "deploy", "-c", str(file), "journal")
+        assert journal("swarmpy.service=journal_db") == ["1", "1", "2", "2"] * 2
+        swarm.must("stack", "rm", "--volumes", "journal")
         until(lambda: volumes() == before, TIMEOUT_S, "its volumes are removed")
     docker("rmi", IMAGE)
 
