@@ -226,9 +226,11 @@ def test_the_previous_run_of_a_task_and_of_a_container_in_a_pod(page, client) ->
     expect(log).to_contain_text("last words")
 
     [pod] = [task.id for task in client.tasks() if task.name.endswith("speaker")]
-    run_in(client, pod, "touch /tmp/crash", "second")
+    # A page that opens after the restart shows only the new run.
     go(page, f"tasks/{pod}?tab=logs")
     page.get_by_label("Container").select_option("second")
+    expect(log.locator(".text")).to_have_text([re.compile("run")])
+    run_in(client, pod, "touch /tmp/crash", "second")
     expect(log.locator(".text")).to_have_text([re.compile("run"), "bye", re.compile("run")])
     page.get_by_label("Previous run").check()
     expect(log.locator(".text")).to_have_text([re.compile("run"), "bye"])
