@@ -192,8 +192,9 @@ def _names(build: ImageBuild, dockerfile: str, others: Sequence[ImageBuild]) -> 
     options = (build.options.get(key, ()) for key in ("build-arg", "build-context", "cache-from"))
     text = "\n".join((dockerfile, *(value for values in options for value in values)))
     images = (image for one in others for image in (one.image, *one.tags))
-    names = (re.escape(repository_of(image).rpartition("/")[2]) for image in images)
-    return bool(re.search(rf"(?<![\w.])({'|'.join(names)})(?![\w-])", text))
+    names = (repository_of(image).rpartition("/")[2] for image in images)
+    found = (re.escape(name) for name in names if name in text)  # compiling a pattern is slow
+    return any(re.search(rf"(?<![\w.]){name}(?![\w-])", text) for name in found)
 
 
 def _platforms(
