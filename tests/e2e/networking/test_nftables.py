@@ -356,7 +356,7 @@ def test_changing_a_load_balancers_selector_fails_no_request(cluster: Cluster) -
     assert {output[0] for at, output in answers if at < moved - 2} <= blue
     assert {output[0] for at, output in answers if at > moved + 2} == green
     assert {
-        request_from_outside(host, 8090)[0] for host in cluster.hosts for _ in range(4)
+        request_from_outside(host, 8090)[0] for host in cluster.hosts for _ in range(14)
     } == green
 
 
