@@ -499,6 +499,18 @@ async def test_a_service_keeps_its_anonymous_volume_while_another_one_mounts_it(
 
 
 @simulated
+async def test_removing_a_stack_keeps_an_anonymous_volume_that_its_file_calls_external(scene):
+    await scene.apply(user(ANONYMOUS))
+    scene.fill()
+    [row] = scene.anonymous()
+    reader = user(row.spec.name, "reader", read_only=True)
+    await scene.apply(user(ANONYMOUS), reader)
+    await scene.remove_stack(volumes=True)
+    await scene.apply(reader)
+    assert scene.files("reader") == ROW
+
+
+@simulated
 async def test_a_service_that_gets_its_name_back_does_not_start_empty(scene):
     await scene.apply(user(ANONYMOUS))
     scene.fill()

@@ -176,8 +176,8 @@ def reconcile(
         node, changed = nodes.get(owner_id(row)), _copy(row)
         is_named, is_in_use = row.spec.name in mounted_by_name, row.engine_name in named
         is_unused = task is None and not (is_in_use or is_named or is_moving(row))
-        may_return = not one.superseded and any(may_mount(spec, one.target) for spec in specs)
-        if is_named and not (is_in_use or may_return):
+        is_wanted = not one.superseded and any(may_mount(spec, one.target) for spec in specs)
+        if is_named and not (is_in_use or is_wanted):
             changed.ClearField("anonymous")  # from now on, it is an ordinary volume
         elif is_unused and _is_gone(row) and (one.superseded or workload is None):
             yield (DeleteRow("volumes", row.id),)
@@ -186,7 +186,7 @@ def reconcile(
             yield (RemoveVolume(row.id),)
             continue
         else:
-            is_mounted = workload is None or may_return or is_in_use
+            is_mounted = workload is None or is_wanted or is_in_use
             is_needed = one.slot == needed_slot and is_mounted
             _update(changed, node, task, is_needed=is_needed, is_superseded=row.id in superseded)
         if changed != row:
