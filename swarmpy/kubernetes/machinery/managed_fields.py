@@ -117,7 +117,7 @@ def track_update(  # noqa: PLR0913
 
     Both objects must be defaulted; for a subresource, pass the whole parent object. Valid
     managedFields in `new` replace the stored ones, and `[{}]` clears them. An object without
-    managedFields stays untracked until its first apply.
+    managedFields stays untracked until its first apply, and so does a scale that has no owner.
     """
     schema = schema_of(new, schema)
     result = _without_entries(new)
@@ -131,7 +131,9 @@ def track_update(  # noqa: PLR0913
             _writable(one, subresource, schema, has_status) for one in (before, result)
         )
         updater = _Manager(manager, "Update", subresource, new["apiVersion"])
-        _record_update(entries, updater, fieldset.compare(before, after, schema), now)
+        comparison = fieldset.compare(before, after, schema)
+        if subresource != "scale" or any(e.paths & comparison.changed for e in entries.values()):
+            _record_update(entries, updater, comparison, now)
     return _with_entries(copy.deepcopy(result), entries)
 
 

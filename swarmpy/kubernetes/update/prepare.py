@@ -106,7 +106,7 @@ class Preparation:
 
     def server_side_apply(self, submitted: Object) -> KubernetesWrite:
         """Return the write for a server-side apply. Raises InvalidInput, ApplyConflict."""
-        applied = self._accept(submitted)
+        applied = self._accept(submitted, is_apply=True)
         new = server_side_apply(
             self._stored,
             _without_server_metadata(applied),
@@ -152,7 +152,7 @@ class Preparation:
         custom = self.resource.kind.custom_versions
         return custom[self._version].has_status if custom else True
 
-    def _accept(self, submitted: Object) -> Object:
+    def _accept(self, submitted: Object, *, is_apply: bool = False) -> Object:
         """Check the fields and types of a submitted object, and convert it to `_version`."""
         kind, version = self.resource.kind, submitted["apiVersion"]
         if version not in versions_of(kind):
@@ -175,7 +175,9 @@ class Preparation:
             error = InvalidObject.from_causes(obj, causes)
             has_comment = any(" //" in str(get_path(obj, cause.field)) for cause in causes)
             remedy = "// is part of the value; write comments with #" if has_comment else ""
-            raise error if kind.custom_versions else UndecodableObject(error.message, remedy=remedy)
+            if kind.custom_versions and not is_apply:
+                raise error
+            raise UndecodableObject(error.message, remedy=remedy)
         obj = to_current(_with_legacy_defaults(obj), self._version)
         metadata = obj.setdefault("metadata", {}) | {"name": self.resource.name}
         metadata.pop("namespace", None)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import random
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -369,8 +370,11 @@ class _Session:
         url = f"{path}?{urlencode(request.query)}"
         return self._server(request.method, url, json.loads(text), request.content_type)
 
-    def changes(self, kind: Kind) -> list[Any]:
-        """Return the watch events since the start, without those about computed fields."""
+    def changes(self, kind: Kind, *, is_reference: bool) -> list[Any]:
+        """Return the watch events since the start, without those about computed fields.
+
+        kube-apiserver also sends an unchanged custom resource when it first stores a default.
+        """
         last = manifest(kind.api_version, kind.name, "last", **kind.content(random.Random(0)))
         self._server.must("POST", self._path, last)
         events = self._server.watch(
@@ -379,13 +383,14 @@ class _Session:
             until=lambda event: event["object"]["metadata"]["name"] == "last",
         )
         changes, latest = [], {}
+        may_repeat = kind.name in {"Deployment", "Service"}
+        may_repeat |= is_reference and kind.name == "Gadget"
         for event in _comparable(normalized(events)):
             obj = event["object"]
             for name in ("clusterIP", "clusterIPs"):  # it is assigned after the write
                 obj.get("spec", {}).pop(name, None)
             name = obj["metadata"].get("name")
-            is_computed = kind.name in {"Deployment", "Service"} and obj == latest.get(name)
-            if event["type"] != "MODIFIED" or not is_computed:
+            if event["type"] != "MODIFIED" or not may_repeat or obj != latest.get(name):
                 changes.append(event)
             latest[name] = obj
         return changes
@@ -409,6 +414,10 @@ def _comparable(value: Any) -> Any:
     return result
 
 
+_REPEATED = re.compile(r"\[0\]$|(?<=^metadata\.finalizers)\[\d+\]$")
+"""The index with which kube-apiserver repeats the cause of a list."""
+
+
 def _outcome(request: Request, reply: Reply) -> Any:
     outcome = _comparable(reply.outcome())
     if reply.ok and ("dryRun" in request.query or "dryRun" in (request.body or ())):
@@ -416,7 +425,7 @@ def _outcome(request: Request, reply: Reply) -> Any:
         for name in ("clusterIP", "clusterIPs") if reply.code == 201 else ():
             outcome[1].get("spec", {}).pop(name, None)
     if reply.code == 422:  # kube-apiserver repeats some causes, and adds those of CEL and scale
-        causes = {(reason, path.removesuffix("[0]")) for reason, path in outcome[3]}
+        causes = {(reason, _REPEATED.sub("", path)) for reason, path in outcome[3]}
         outcome[3] = sorted(one for one in causes if not one[1].startswith((".", "<nil>")))
     if reply.code == 409 and request.method == "DELETE":
         del outcome[2]["kind"]  # kube-apiserver names the kind here, and the resource elsewhere
@@ -443,5 +452,6 @@ def run_sequence(
         expected, actual = (session.send(request) for session in sessions)
         if found := compare_replies(request, expected, actual):
             yield request, found, expected, actual
-    if found := list(differences(*(session.changes(kind) for session in sessions))):
+    expected = sessions[0].changes(kind, is_reference=True)
+    if found := list(differences(expected, sessions[1].changes(kind, is_reference=False))):
         yield "watch", found, None, None

@@ -3,7 +3,7 @@
 import json
 
 from tests.e2e.cluster import until
-from tests.kubernetes.reference.client import manifest
+from tests.kubernetes.reference.client import APPLY, MERGE, manifest
 from tests.kubernetes.reference.probes import WORKLOAD, Api
 from tests.kubernetes.reference.sequences import GROUP
 
@@ -77,3 +77,25 @@ def test_an_old_deployment_keeps_the_rollout_defaults_of_its_version(servers, na
     spec = Api(servers.swarmpy, namespace).get("Deployment", "a").body["spec"]
     assert spec["strategy"]["rollingUpdate"] == {"maxSurge": 1, "maxUnavailable": 1}
     assert spec["progressDeadlineSeconds"] == 2**31 - 1
+
+
+def test_a_write_to_scale_takes_only_a_field_that_has_an_owner(servers, gadgets, namespace):
+    def owners(server, name, spec):
+        url = f"/apis/{GROUP}/v1/namespaces/{namespace}/gadgets/{name}"
+        gadget = manifest(f"{GROUP}/v1", "Gadget", name, spec=spec)
+        server.must("PATCH", f"{url}?fieldManager=first", gadget, APPLY)
+        server.must("PATCH", f"{url}/scale?fieldManager=scaler", {"spec": {"replicas": 5}}, MERGE)
+        entries = server.must("GET", url)["metadata"]["managedFields"]
+        return sorted(one["manager"] for one in entries)
+
+    assert servers.agree(lambda server: owners(server, "a", {"color": "red"})) == ["first"]
+    assert servers.agree(lambda server: owners(server, "b", {"size": 2})) == ["scaler"]
+
+
+def test_a_wrong_type_in_an_apply_is_a_bad_request(servers, gadgets, namespace):
+    url = f"/apis/{GROUP}/v1/namespaces/{namespace}/gadgets"
+    gadget = manifest(f"{GROUP}/v1", "Gadget", "a", spec={"size": "2"})
+    assert [server("POST", url, gadget).code for server in servers] == [422, 422]
+    reply = servers.swarmpy("PATCH", f"{url}/a?fieldManager=first", gadget, APPLY)
+    assert reply.code == 400
+    assert "spec.size" in reply.body["message"]
