@@ -19,10 +19,11 @@ def test_a_swarm_survives_this_seed(seed: int) -> None:
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])
 
 
-def test_a_seed_has_the_same_trace_in_every_process() -> None:
+@pytest.mark.parametrize("seed", [10, 11], ids=["with a host path", "with a volume move"])
+def test_a_seed_has_the_same_trace_in_every_process(seed: int) -> None:
     script = (
         "from swarmpy.testing.seed import run_seed;"
-        f"print(run_seed(11, trouble_s={SHORT_S}, quiet_s=5).digest)"
+        f"print(run_seed({seed}, trouble_s={SHORT_S}, quiet_s=5).digest)"
     )
     digests = {
         subprocess.run(
@@ -34,7 +35,7 @@ def test_a_seed_has_the_same_trace_in_every_process() -> None:
         ).stdout.strip()
         for hash_seed in ("1", "2")
     }
-    here = run_seed(11, trouble_s=SHORT_S, quiet_s=5).digest
+    here = run_seed(seed, trouble_s=SHORT_S, quiet_s=5).digest
     assert digests == {here}
 
 

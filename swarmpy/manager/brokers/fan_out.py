@@ -46,7 +46,7 @@ class FanOut(Generic[Report]):
         round_id = self._ctx.ids.new_id()
         current = self._rounds[round_id] = _Round[Report](set(node_ids))
         try:
-            for node_id in list(current.pending):
+            for node_id in sorted(current.pending):  # a fixed order lets simulations replay
                 try:
                     self._sessions.send_request(node_id, build_request(round_id, node_id))
                 except Unavailable:
