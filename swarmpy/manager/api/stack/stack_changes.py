@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from swarmpy.core.container.images import NO_DIGESTS
-from swarmpy.core.model.service import reports_rollback
+from swarmpy.core.model.service import dependency_wait, reports_rollback
 from swarmpy.core.model.volumes import is_derived
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
@@ -37,7 +37,7 @@ from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.manager.queries.image_pins import record_platforms
 from swarmpy.manager.queries.route_status import validate_route_certificates
-from swarmpy.manager.queries.service_revisions import record_revision
+from swarmpy.manager.queries.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.stack_state import (
     PRUNE_ALL,
     Pruning,
@@ -133,6 +133,10 @@ class StackChanges:
                 retry_update(service, self.ctx.now_ms)
         update_followers(self.ctx, self.tx, [*planned.create_configs, *planned.create_secrets])
         _order(self.tx, spec, [*stored, *planned.create_services], is_rollback=is_rollback)
+        updated = dict(planned.update_services)
+        for row in stored:  # one that only failed to get its dependencies has another chance
+            if dependency_wait(row) and row.id not in updated:
+                reopen_verdict(self.tx, row, self.ctx.now_ms)
         return planned
 
     def remove(self, stack: Stack, *, volumes: bool) -> None:
