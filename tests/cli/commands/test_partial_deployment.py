@@ -175,3 +175,11 @@ def test_an_earlier_failure_of_another_service_is_named_and_fails_the_revision(o
     assert "shop_migrate failed in an earlier deployment" in output
     ok("stack deploy --service web", ("web:1", "web:2"), exit_code=4)
     assert "to revision 2" in ok("stack rollback")
+
+
+def test_a_dependency_that_is_not_deployed_must_be_named_too(ok, swarm):
+    edits = (WORKER, WORKER + '  cache: {image: "cache:1"}\n'), ("[db]", "[db, cache]")
+    assert "add --service shop_cache" in ok("stack deploy --service web", *edits, exit_code=1)
+    assert newest(swarm).number == 1
+    ok("stack deploy --service web --service shop_cache")
+    assert running(swarm) == ["cache:1", "db:1", "web:1", "worker:1"]

@@ -22,7 +22,7 @@ from swarmpy.core.storage.binds.plan import without_node_ids
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source
-from swarmpy.errors import StateConflict
+from swarmpy.errors import NotFound, StateConflict
 from swarmpy.manager.api.workloads.stop import targets, workloads_in
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.queries.service_revisions import verdict_of
@@ -86,6 +86,18 @@ def reject_pending_removals(view: View, stack_id: str, part: StackSpec) -> None:
             "of it, so single services cannot be deployed",
             remedy=f"deploy the whole file, or: swarmpy stack rollback {part.name}",
         )
+
+
+def reject_undeployed_dependencies(view: View, part: StackSpec) -> None:
+    """Raise NotFound if a selected workload depends on a service that does not exist yet."""
+    own = workloads_of(part)
+    for name, spec in own.items():
+        for needed in (one.service for one in spec.depends_on):
+            if needed not in own and not view.services.by("name", needed):
+                raise NotFound(
+                    f"{name!r} depends on {needed!r}, which is not deployed",
+                    remedy=f"add --service {needed}, or deploy the whole file",
+                )
 
 
 def reject_shared_writes(view: View, file: StackSpec, part: StackSpec, whole: StackSpec) -> None:
