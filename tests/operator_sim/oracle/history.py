@@ -227,7 +227,14 @@ class History:
 def _with_service(base: File, file: File, name: str) -> File:
     """Return what is deployed after `stack deploy --service`."""
     new = {one.name: one for one in file.services if one.name == name}
-    return replace(base, services=tuple(({x.name: x for x in base.services} | new).values()))
+    sources = {mount.source for one in new.values() for mount in one.mounts}
+    volumes = {one.name: one for one in file.volumes if one.name in sources}
+    return replace(
+        base,
+        services=tuple(({x.name: x for x in base.services} | new).values()),
+        volumes=tuple(({x.name: x for x in base.volumes} | volumes).values()),
+        profile=base.profile if base.services else file.profile,
+    )
 
 
 def adds_writer(period: Period) -> bool:

@@ -203,7 +203,7 @@ def _shared_host(history: History) -> Iterator[Violation]:
 
 
 def _half_applied(history: History, period: Period) -> Iterator[Violation]:
-    """A command that fails with an error creates no volume."""
+    """A command that fails with an error creates no volume. A cron run may get its own."""
     earlier = last_result(history.run, period.started_s)
     if period.command.exit_code not in {1, 2, 6} or earlier is None:
         return
@@ -211,7 +211,10 @@ def _half_applied(history: History, period: Period) -> Iterator[Violation]:
         {row["volume"]["spec"]["name"] for row in result.volumes or ()}
         for result in (earlier, period.result)
     )
-    if earlier.volumes is not None and (left := sorted(after - before)):
+    deployed = period.before.file.active if period.before.file else ()
+    of_runs = tuple(f"{STACK}_{one.name}." for one in deployed if one.role == "cron")
+    left = sorted(name for name in after - before if not name.startswith(of_runs))
+    if earlier.volumes is not None and left:
         message = f"{period.step.action} failed, but left the volume {left[0]}"
         yield Violation(
             5, "half-applied", period.started_s, message, circumstances(period.step.action)
