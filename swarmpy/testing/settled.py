@@ -97,7 +97,9 @@ def false_health(view: View, now_ms: int) -> Iterator[str]:
     is_counted = totals.services_healthy > len(services) - len(lacking)
     if is_counted or totals.replicas_ready >= totals.replicas_desired:
         yield f"a replica of {', '.join(lacking.values())} is missing, but is reported as healthy"
-    newest_ms = max(row.updated_at_ms for row in (*services, *view.tasks))  # clocks are skewed
+    times = [row.updated_at_ms for row in (*services, *view.tasks)]
+    times += (max(task.created_at_ms, task.status.since_ms) for task in view.tasks)
+    newest_ms = max(times)  # clocks are skewed, so any of them can be the latest
     reported = {item.id for item in _health(view, newest_ms + STARTUP_GRACE_MS).problems}
     for service_id in lacking.keys() - reported:
         yield f"a replica of {lacking[service_id]} is missing, and would never be a problem"

@@ -42,3 +42,9 @@ def test_a_seed_has_the_same_trace_in_every_process(seed: int) -> None:
 def test_different_seeds_have_different_traces() -> None:
     one, other = (run_seed(seed, trouble_s=5, quiet_s=1).digest for seed in (1, 2))
     assert one != other
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [163, 270])
+def test_a_task_with_times_from_a_fast_clock_still_becomes_a_problem(seed: int) -> None:
+    assert not run_seed(seed).fault
