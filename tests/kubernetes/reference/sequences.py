@@ -370,11 +370,8 @@ class _Session:
         url = f"{path}?{urlencode(request.query)}"
         return self._server(request.method, url, json.loads(text), request.content_type)
 
-    def changes(self, kind: Kind, *, is_reference: bool) -> list[Any]:
-        """Return the watch events since the start, without those about computed fields.
-
-        kube-apiserver also sends an unchanged custom resource when it first stores a default.
-        """
+    def changes(self, kind: Kind) -> list[Any]:
+        """Return the watch events since the start, without those about computed fields."""
         last = manifest(kind.api_version, kind.name, "last", **kind.content(random.Random(0)))
         self._server.must("POST", self._path, last)
         events = self._server.watch(
@@ -383,14 +380,13 @@ class _Session:
             until=lambda event: event["object"]["metadata"]["name"] == "last",
         )
         changes, latest = [], {}
-        may_repeat = kind.name in {"Deployment", "Service"}
-        may_repeat |= is_reference and kind.name == "Gadget"
         for event in _comparable(normalized(events)):
             obj = event["object"]
             for name in ("clusterIP", "clusterIPs"):  # it is assigned after the write
                 obj.get("spec", {}).pop(name, None)
             name = obj["metadata"].get("name")
-            if event["type"] != "MODIFIED" or not may_repeat or obj != latest.get(name):
+            is_computed = kind.name in {"Deployment", "Service"} and obj == latest.get(name)
+            if event["type"] != "MODIFIED" or not is_computed:
                 changes.append(event)
             latest[name] = obj
         return changes
@@ -452,6 +448,5 @@ def run_sequence(
         expected, actual = (session.send(request) for session in sessions)
         if found := compare_replies(request, expected, actual):
             yield request, found, expected, actual
-    expected = sessions[0].changes(kind, is_reference=True)
-    if found := list(differences(expected, sessions[1].changes(kind, is_reference=False))):
+    if found := list(differences(*(session.changes(kind) for session in sessions))):
         yield "watch", found, None, None
