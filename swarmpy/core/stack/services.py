@@ -322,7 +322,8 @@ def reject_unknown_dependencies(
             if dependency.service not in names:
                 raise NotFound(
                     f"{owner!r} depends on {dependency.service!r}, but no such service exists",
-                    remedy="correct the name, or add that service",
+                    remedy="correct the name, or add that service; if you deploy single "
+                    f"services, add --service {dependency.service}",
                 )
 
 

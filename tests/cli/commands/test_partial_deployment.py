@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUCCEEDED
 
 COMPOSE = """
 name: shop
@@ -183,3 +183,17 @@ def test_a_dependency_that_is_not_deployed_must_be_named_too(ok, swarm):
     assert newest(swarm).number == 1
     ok("stack deploy --service web --service shop_cache")
     assert running(swarm) == ["cache:1", "db:1", "web:1", "worker:1"]
+
+
+@pytest.mark.parametrize("flags", ["", "--service migrate"])
+def test_a_corrected_migration_releases_the_service_that_waited(ok, swarm, flags):
+    labels = 'labels: {fake.exit_after_s: "1", fake.exit_code: "1"}'
+    job = f'  migrate: {{image: migrate, restart: "no", {labels}}}\n'
+    awaited = ("[db]", "{migrate: {condition: service_completed_successfully}}")
+    edits = (WORKER, WORKER + job), awaited, ("web:1", "web:2")
+    ok("stack deploy", *edits, exit_code=4)
+    ok(f"stack deploy --detach {flags}", ('exit_code: "1"', 'exit_code: "0"'))
+    for _ in range(60):
+        assert newest(swarm).outcome != REVISION_OUTCOME_FAILED
+        swarm.run_for(0.5)
+    assert newest(swarm).outcome == REVISION_OUTCOME_SUCCEEDED

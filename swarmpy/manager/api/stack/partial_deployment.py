@@ -13,7 +13,7 @@ from itertools import product
 
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.references import file_references
-from swarmpy.core.model.service import with_current_scale
+from swarmpy.core.model.service import dependency_wait, with_current_scale
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.history import restore_stack_spec
 from swarmpy.core.stack.plan import StackPlan
@@ -22,7 +22,7 @@ from swarmpy.core.storage.binds.plan import without_node_ids
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source
-from swarmpy.errors import NotFound, StateConflict
+from swarmpy.errors import StateConflict
 from swarmpy.manager.api.workloads.stop import targets, workloads_in
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.queries.service_revisions import verdict_of
@@ -88,18 +88,6 @@ def reject_pending_removals(view: View, stack_id: str, part: StackSpec) -> None:
         )
 
 
-def reject_undeployed_dependencies(view: View, part: StackSpec) -> None:
-    """Raise NotFound if a selected workload depends on a service that does not exist yet."""
-    own = workloads_of(part)
-    for name, spec in own.items():
-        for needed in (one.service for one in spec.depends_on):
-            if needed not in own and not view.services.by("name", needed):
-                raise NotFound(
-                    f"{name!r} depends on {needed!r}, which is not deployed",
-                    remedy=f"add --service {needed}, or deploy the whole file",
-                )
-
-
 def reject_shared_writes(view: View, file: StackSpec, part: StackSpec, whole: StackSpec) -> None:
     """Raise StateConflict if a part writes another workload's data, unless the file says so."""
     volumes, stored = {one.name: Volume(spec=one) for one in part.volumes}, volume_finder(view)
@@ -153,7 +141,9 @@ def warn_of_earlier_failures(view: View, stack_id: str, part: StackSpec, plan: S
     others = set(versions) - {one.name for one in plan.changes if one.kind == "service"}
     rows = (row for row in view.services.by("stack_id", stack_id) if row.spec.name in others)
     failed = (row for row in rows if verdict_of(view, row).outcome == REVISION_OUTCOME_FAILED)
-    if names := sorted(row.spec.name for row in failed if not row.removing):
+    if names := sorted(
+        row.spec.name for row in failed if not (row.removing or dependency_wait(row))
+    ):
         warn(
             f"{', '.join(names)} failed in an earlier deployment; the selected services are "
             "deployed, but until that is corrected, the command and the history report a failure"

@@ -133,10 +133,8 @@ class StackChanges:
                 retry_update(service, self.ctx.now_ms)
         update_followers(self.ctx, self.tx, [*planned.create_configs, *planned.create_secrets])
         _order(self.tx, spec, [*stored, *planned.create_services], is_rollback=is_rollback)
-        updated = dict(planned.update_services)
-        for row in stored:  # one that only failed to get its dependencies has another chance
-            if dependency_wait(row) and row.id not in updated:
-                reopen_verdict(self.tx, row, self.ctx.now_ms)
+        if reruns.verdict_of or is_rollback:
+            _retry_waiting(self.tx, stack_id, planned, self.ctx.now_ms)
         return planned
 
     def remove(self, stack: Stack, *, volumes: bool) -> None:
@@ -262,6 +260,17 @@ def _order(
         if service != written:
             with tx.services.edit(row.id) as edited:
                 edited.CopyFrom(service)
+
+
+def _retry_waiting(tx: Transaction, stack_id: str, planned: StackPlan, now_ms: int) -> None:
+    """Reopen the verdicts of unchanged services whose dependencies a deployment may correct."""
+    updated = dict(planned.update_services)
+    for row in tx.view.services.by("stack_id", stack_id):
+        if dependency_wait(row) and row.id not in updated:
+            reopen_verdict(tx, row, now_ms)
+            if row.dependencies.failure:
+                with tx.services.edit(row.id) as edited:
+                    edited.dependencies.failure = edited.dependencies.failed_task_id = ""
 
 
 def _write_volumes(tx: Transaction, planned: StackPlan, stack_id: str, now_ms: int) -> None:

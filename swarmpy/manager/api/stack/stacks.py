@@ -267,7 +267,6 @@ def _apply(
     if request.services:
         spec, pruning = selected(whole, request.services), Pruning(lambda *_: False, ())
         partial_deployment.reject_pending_removals(view, stack.id, spec)
-        partial_deployment.reject_undeployed_dependencies(view, spec)
     warnings = [
         *map(Risk, check_secrets(view, request, stack.id)),
         *encrypted_values(request),
