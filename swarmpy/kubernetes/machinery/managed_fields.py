@@ -117,7 +117,8 @@ def track_update(  # noqa: PLR0913
 
     Both objects must be defaulted; for a subresource, pass the whole parent object. Valid
     managedFields in `new` replace the stored ones, and `[{}]` clears them. An object without
-    managedFields stays untracked until its first apply, and so does a scale that has no owner.
+    managedFields stays untracked until its first apply. A write to `scale` takes over the replica
+    count only if a field manager already owns it.
     """
     schema = schema_of(new, schema)
     result = _without_entries(new)

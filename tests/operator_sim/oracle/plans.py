@@ -203,7 +203,7 @@ def _shared_host(history: History) -> Iterator[Violation]:
 
 
 def _half_applied(history: History, period: Period) -> Iterator[Violation]:
-    """A command that fails with an error creates no volume. A cron run may get its own."""
+    """A command that fails with an error creates no volume, but a cron run at that time can."""
     earlier = last_result(history.run, period.started_s)
     if period.command.exit_code not in {1, 2, 6} or earlier is None:
         return
@@ -212,7 +212,12 @@ def _half_applied(history: History, period: Period) -> Iterator[Violation]:
         for result in (earlier, period.result)
     )
     deployed = period.before.file.active if period.before.file else ()
-    of_runs = tuple(f"{STACK}_{one.name}." for one in deployed if one.role == "cron")
+    of_runs = tuple(
+        f"{task.stack}_{task.service}."
+        for task in history.run.tasks
+        if earlier.ended_s <= task.started_s <= period.result.ended_s
+        if (service := history.service_of(task)) in deployed and service.role == "cron"
+    )
     left = sorted(name for name in after - before if not name.startswith(of_runs))
     if earlier.volumes is not None and left:
         message = f"{period.step.action} failed, but left the volume {left[0]}"
