@@ -135,7 +135,10 @@ def _assess_service(  # noqa: PLR0911  one for each state of the service
         return Assessment(verdict.outcome, f"{name} was stopped") if is_open else SUCCEEDED
     replicas = Replicas(service, state.tasks[service.id], state.nodes)
     at_ms = now_ms + STEADY_MS if is_final else now_ms
-    found = Convergence(replicas, revision.created_at_ms, at_ms, state.services.get).assess()
+    has_failed = revision.outcome == REVISION_OUTCOME_FAILED
+    found = Convergence(
+        replicas, revision.created_at_ms, at_ms, state.services.get, has_failed=has_failed
+    ).assess()
     is_watched = verdict.outcome == REVISION_OUTCOME_IN_PROGRESS and not is_final
     if is_watched and found.outcome != REVISION_OUTCOME_IN_PROGRESS:
         return Assessment(REVISION_OUTCOME_IN_PROGRESS)

@@ -33,7 +33,7 @@ from swarmpy.core.orchestrator.task_factory import can_create_tasks
 from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
 from swarmpy.core.update.probation import CONFIRM_MS, Probation, recovery_ms
-from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, has_health_check
+from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, MAX_RECOVERY_MS, has_health_check
 from swarmpy.core.update.status import fail_update
 from swarmpy.core.update.update import current_update, deadline_ms
 from swarmpy.pb.objects_pb2 import (
@@ -208,6 +208,8 @@ class Convergence:
     find: Callable[[str], Service | None]
     verdict: Verdict | None = None
     """Set if the version is new, so that its tasks must also stay up for a while."""
+    has_failed: bool = False
+    """Whether the deployment has failed, so that a pause between two crashes is no recovery."""
 
     def assess(self) -> Assessment:
         service = self.replicas.service
@@ -270,11 +272,12 @@ class Convergence:
         return self._waiting(reason)
 
     def _steady_ms(self, crashes: Sequence[Task]) -> int:
-        """A task of a new version must clearly outlive the crashed ones before it."""
-        longest_ms = max(map(ran_ms, crashes), default=0) if self.verdict is not None else 0
+        """A task of a new version or a failed deployment must clearly outlive the crashed ones."""
+        longest_ms = max(map(ran_ms, crashes), default=0)
         if self.verdict is not None and self.verdict.has_crash_loop:
             return recovery_ms(longest_ms)
-        return max(STEADY_MS, min(2 * longest_ms, CONFIRM_MS))
+        limit_ms = MAX_RECOVERY_MS if self.has_failed else 0 if self.verdict is None else CONFIRM_MS
+        return max(STEADY_MS, min(2 * longest_ms, limit_ms))
 
     def _monitor(self) -> Assessment:
         """Require one task of a new version to stay up, also where no update has watched it."""
