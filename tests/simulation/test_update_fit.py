@@ -10,6 +10,7 @@ from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_UPDATING as UPDATING
 from swarmpy.pb.objects_pb2 import NodeFault
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, StackSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import (
+    FAILURE_ACTION_CONTINUE,
     MOUNT_TYPE_BIND,
     PUBLISH_MODE_HOST,
     UPDATE_ORDER_START_FIRST,
@@ -99,6 +100,21 @@ def test_an_update_without_a_node_fails_while_the_old_task_serves(both, new, rea
         await site.swarm.run_for(4)
         assert (site.rollout().state, reason in site.rollout().unplaceable) == (PAUSED, True)
         assert site.serving() == old != {}
+
+    simulate(scenario)
+
+
+def test_with_failure_action_continue_an_update_waits_for_a_node():
+    async def scenario(site):
+        options = {"on": "w1", "cpus": 1, "failure_action": FAILURE_ACTION_CONTINUE}
+        await site.deploy(app(1, **options), app(1, "other", on="w1", cpus=3))
+        old = site.serving()
+        new = app(2, **options | {"cpus": 2})
+        await site.deploy(new, app(1, "other", on="w1", cpus=3), wait_s=30)
+        assert (site.rollout().state, site.serving()) == (UPDATING, old)
+        assert "cpus" in site.rollout().unplaceable
+        await site.deploy(new, app(1, "other", on="w1", cpus=3, replicas=0), wait_s=0)
+        await site.completes()
 
     simulate(scenario)
 

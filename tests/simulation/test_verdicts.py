@@ -227,6 +227,20 @@ async def test_a_rollback_skips_a_version_that_was_replaced_after_one_crash(clie
 
 
 @simulated
+async def test_a_rollback_does_not_wait_for_the_restart_of_a_crashed_task(client, swarm):
+    options = {"replicas": 3, "action": FAILURE_ACTION_CONTINUE}
+    await deploy(client, app(1, **options))
+    crashing = app(2, life_s=20, **options)
+    crashing.task.restart.delay_s = 15
+    crashing.rollback.delay_s = 30
+    await deploy(client, crashing)
+    await swarm.until(lambda: not serving(swarm), 60, "every replica waits for its restart")
+    await client.rollback("shop_web")
+    await swarm.run_for(3)
+    assert serving(swarm) == ["web:1"] * 3
+
+
+@simulated
 async def test_a_version_that_recovers_beside_its_data_succeeds_again(client, swarm):
     await deploy(client, app(1, data=True))
     script(swarm, lambda _: CRASHES)

@@ -23,9 +23,9 @@
 All state is derived from the tasks and `service.rollout`, so a new leader resumes an update.
 
 A rollback is an update to the last known good revision (status.py), configured by `spec.rollback`.
-Tasks that had not been updated yet already match that revision and are left alone. It happens only
-once: if the rollback fails too, the rollout pauses. Jobs have no rollout; a new version is a new
-run.
+Tasks that had not been updated yet already match that revision and are left alone. A slot that
+waits for a restart does not wait for its batch. A rollback happens only once: if it fails too, the
+rollout pauses. Jobs have no rollout; a new version is a new run.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ from swarmpy.core.update.strategies import (
 )
 from swarmpy.core.update.update import Update, current_update, deadline_ms, stops_at_crashes
 from swarmpy.pb.objects_pb2 import Node, RolloutStatus, Service, Task
-from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_SHUTDOWN
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, TASK_STATE_READY, TASK_STATE_SHUTDOWN
 
 UNPLACEABLE_MS = 5000
 """How long a definite obstacle must last to fail an update. Other changes may be about to begin."""
@@ -168,7 +168,8 @@ def _await_node(update: Update, fit: Fit, cleanup: Iterable[tuple[Action, ...]])
     since_ms = max(update.status.unplaceable_since_ms, update.status.resumed_at_ms)
     waited_ms = update.now_ms - since_ms
     is_overdue = bool(update.outdated) and waited_ms >= deadline_ms(update.config)
-    is_failure = is_overdue or (fit.is_definite and waited_ms >= UNPLACEABLE_MS)
+    fails_early = fit.is_definite and update.config.failure_action != FAILURE_ACTION_CONTINUE
+    is_failure = is_overdue or (fails_early and waited_ms >= UNPLACEABLE_MS)
     if is_failure and not is_stalled(update.status):
         cause = f"the new version cannot be placed: {fit.obstacle}"
         return batch_steps((*cleanup, fail_update(update, cause)))

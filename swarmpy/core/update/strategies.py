@@ -24,15 +24,15 @@ from typing import NamedTuple
 
 from swarmpy.core.model.actions import Action, CreateTask, SetDesiredState
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.model.service import resolve_budget
+from swarmpy.core.model.service import is_stateful, resolve_budget
 from swarmpy.core.model.slots import Slot
-from swarmpy.core.model.task import has_node, is_live, is_serving
+from swarmpy.core.model.task import has_node, is_live, is_serving, may_have_started
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, stop_deadline_ms
 from swarmpy.core.orchestrator.task_factory import near_data_of, new_task
 from swarmpy.core.scheduler.node_info import host_ports
 from swarmpy.core.update.progress import SlotProgress, UpdateStage
 from swarmpy.core.update.update import Update, batch_size
-from swarmpy.pb.objects_pb2 import ImagePull, Task
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_ROLLING_BACK, ImagePull, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, UPDATE_ORDER_START_FIRST, UpdateConfig
 
 MAX_PREFERRED_NODES = 32
@@ -50,10 +50,18 @@ def due_replacements(update: Update) -> list[Replacement]:
     if has_budgets(config):
         return list(_within_budgets(update))
     batch_ms = update.next_batch_ms
-    if batch_ms is None or batch_ms > update.now_ms:
-        return []
-    batch = update.ordered_slots[: batch_size(config)]
-    return [Replacement(slot, config.order == UPDATE_ORDER_START_FIRST) for slot in batch]
+    is_due = batch_ms is not None and batch_ms <= update.now_ms
+    batch = update.ordered_slots[: batch_size(config)] if is_due else []
+    due = {slot.key: Replacement(slot, config.order == UPDATE_ORDER_START_FIRST) for slot in batch}
+    if update.status.state == ROLLOUT_STATE_ROLLING_BACK and not is_stateful(update.service):
+        for slot in filter(_awaits_restart, update.outdated):
+            due[slot.key] = Replacement(slot, starts_first=False)
+    return list(due.values())
+
+
+def _awaits_restart(slot: Slot) -> bool:
+    """Return whether a slot serves nothing, and is about to start its crashed version again."""
+    return all(task.previous.task_id and not may_have_started(task) for task in slot.holders)
 
 
 def spare_stops(update: Update, planned: int) -> int:
