@@ -291,6 +291,16 @@ def test_a_port_and_a_route_move_to_another_service_once_that_works(flaw, served
         assert answers(run, entry, run.results[1].started_s) == {"web v1", *served_by}
 
 
+@pytest.mark.parametrize("entry", [{"published": 0}, {"host": ""}], ids=["route", "port"])
+def test_requests_wait_if_the_service_that_had_their_port_or_route_is_scaled_to_0(entry):
+    web = replace(WEB, **entry)
+    green = replace(web, name="green", start_s=9)
+    run = operate(deploy(web), deploy(replace(web, published=0, host="", replicas=0), green))
+    assert "shop_web is scaled to 0 at once" in run.results[1].command.stderr
+    (served,) = web.entries
+    assert answers(run, served, run.results[1].started_s) - {"web v1"} == {"green v1"}
+
+
 def test_a_port_and_a_route_stay_if_the_service_that_took_them_is_rolled_back():
     spare = Service("green", has_health_check=True, failure_action="rollback")
     green = replace(spare, published=WEB.published, host=WEB.host, flaw="crash")

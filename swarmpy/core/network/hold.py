@@ -36,8 +36,11 @@ START_S = 60.0
 """The default hold time allows this long for a start, beyond the delay that its check declares."""
 
 
-def hold_s(service: Service, tasks: Collection[Task]) -> float:
-    """Return how long traffic to a service should wait from now on, or 0 if it should not."""
+def hold_s(service: Service, tasks: Collection[Task], takes_over: bool = False) -> float:
+    """Return how long traffic to a service should wait from now on, or 0 if it should not.
+
+    A first start is held only if the service `takes_over` traffic that another one has served.
+    """
     if service.removing or is_job(service) or is_bare(service) or any(map(is_serving, tasks)):
         return 0.0
     has_served = any(task.status.started_at_ms and not should_run(task) for task in tasks)
@@ -45,7 +48,7 @@ def hold_s(service: Service, tasks: Collection[Task]) -> float:
     is_replacing = any(
         _may_become_ready(task) and (is_stopping or not is_unschedulable(task) or awaits_data(task))
         for task in tasks
-        if should_run(task) and (has_served or _follows_a_run(task))
+        if should_run(task) and (has_served or takes_over or _follows_a_run(task))
     )
     return hold_time_s(service) if is_replacing else 0.0
 

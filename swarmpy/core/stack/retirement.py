@@ -27,6 +27,7 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.events import port_name, service_event
 from swarmpy.core.model.node import is_down
+from swarmpy.core.model.service import desired_replicas
 from swarmpy.core.model.task import (
     has_node,
     is_live,
@@ -92,6 +93,14 @@ def stays_during_rollout(service: Service) -> bool:
     return service.HasField("retirement") and not (
         service.retirement.successors or has_reservations
     )
+
+
+def takes_unserved_port(new: Service, old: Service) -> bool:
+    """Return whether a service may take over a port or route from one that is scaled to 0."""
+    if new.id == old.id or desired_replicas(old) != 0:
+        return False
+    dropped = {(port.protocol, port.mode, port.published) for port in old.retiring_ports}
+    return any((x.protocol, x.mode, x.published) in dropped for x in new.spec.endpoint.ports)
 
 
 @dataclass(frozen=True)

@@ -23,6 +23,7 @@ from swarmpy.core.network.hold import hold_s
 from swarmpy.core.network.manual_endpoints import add_manual_backends
 from swarmpy.core.network.task_names import are_peers, has_started_unready
 from swarmpy.core.network.task_ports import any_encrypted
+from swarmpy.core.stack.retirement import takes_unserved_port
 from swarmpy.manager.dispatcher.network_policies import NetworkPolicyCache
 from swarmpy.manager.queries.manual_endpoints import balancers_of, manual_backends, manual_endpoints
 from swarmpy.manager.queries.selectors import selected_tasks
@@ -216,8 +217,16 @@ def _longest_hold_s(view: View, tasks: Iterable[Task]) -> float:
     for task in tasks:
         by_service.setdefault(task.service_id, []).append(task)
     services = filter(None, map(view.services.find, by_service))
-    holds = (hold_s(row, [*by_service[row.id], *_replaced_tasks(view, row)]) for row in services)
+    holds = (
+        hold_s(row, [*by_service[row.id], *_replaced_tasks(view, row)], _takes_over(view, row))
+        for row in services
+    )
     return max(holds, default=0.0)
+
+
+def _takes_over(view: View, service: Service) -> bool:
+    others = view.services.by("retiring_in", service.stack_id)
+    return any(takes_unserved_port(service, old) for old in others)
 
 
 def _replaced_tasks(view: View, service: Service) -> Iterator[Task]:

@@ -5,7 +5,7 @@ manager/controllers/retirement.py removes it when the deployment has succeeded.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from swarmpy.core.allocator.ports import dropped_ports
@@ -14,11 +14,11 @@ from swarmpy.core.model.actions import DeleteRow
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.references import files_of, networks_of
-from swarmpy.core.model.service import is_job, runs_to_completion
+from swarmpy.core.model.service import desired_replicas, is_job, runs_to_completion
 from swarmpy.core.model.task import is_live, may_have_started
 from swarmpy.core.network.endpoints import is_cluster_wide
 from swarmpy.core.stack.plan import StackPlan
-from swarmpy.core.stack.retirement import claims_of, needed_claim
+from swarmpy.core.stack.retirement import claims_of, needed_claim, takes_unserved_port
 from swarmpy.core.stack.route_succession import match_set, previous_backends, remainder
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source, written_by
@@ -29,7 +29,7 @@ from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import Retirement, Route, Service
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PortConfig
-from swarmpy.rpc.call_warnings import warn
+from swarmpy.rpc.call_warnings import Risk, warn
 from swarmpy.store.transaction import Transaction
 
 
@@ -102,11 +102,24 @@ class Deferral:
                     del service.retiring_ports[:]
                     service.retiring_ports.extend(ports)
         found = (self._tx.services.find(x.id) for x in (*stored, *self._planned.create_services))
-        declared = list(filter(None, found)) if self._retiring else []
+        declared = list(filter(None, found))
         for old in self._retiring.values():
             self._retire(old, declared)
         self._write_routes(ids)
         self._announce(stored)
+        self._warn_of_unserved_ports(declared)
+
+    def _warn_of_unserved_ports(self, declared: Sequence[Service]) -> None:
+        """A port or route has no service to return to if the same file scales that to 0."""
+        for old in (row for row in declared if row.retiring_ports):
+            had_tasks = desired_replicas(self._view.services.get(old.id)) != 0
+            if had_tasks and any(takes_unserved_port(new, old) for new in declared):
+                warn(
+                    Risk(
+                        f"{old.spec.name} is scaled to 0 at once, so what it served stays down if "
+                        "this deployment fails; to avoid that, scale it with a later deployment"
+                    )
+                )
 
     def _announce(self, stored: Iterable[Service]) -> None:
         """Mark the deferred changes, and warn of what an earlier deployment has left."""
@@ -213,7 +226,7 @@ class Deferral:
             state.claims, written_keys(new.spec.task, self._find)
         ):
             return f"{text}it starts again if {after} fails"
-        return (
+        return Risk(
             f"{text}if {after} starts and then fails, {before} stays down, unless {after} has "
             "failure_action: rollback"
         )

@@ -259,7 +259,7 @@ def _apply(
     digests: Mapping[str, str],
     request: DeployStackRequest,
 ) -> tuple[StackPlan, list[str]]:
-    """Write a deployment's changes. Return them, and the warnings that are not about data."""
+    """Write a deployment's changes. Return them, and the warnings that the data preview lacks."""
     tx, view, is_commit = changes.tx, changes.tx.view, COMMIT_GUARD.get() is not None
     revisions = stack_revisions.revisions_of(view, stack.id)
     previous = revisions[-1].spec if revisions else StackSpec()
@@ -299,7 +299,7 @@ def _apply(
         *warnings,
         *broken_calls(view, planned),
         *(() if request.remove_now else immediate_removals(planned)),
-        *missing_fallbacks(view, spec, planned),
+        *map(Risk, missing_fallbacks(view, spec, planned)),
         *hidden_ipv6_clients(view, planned),
     ]
 
