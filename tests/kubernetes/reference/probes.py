@@ -225,6 +225,15 @@ def _(api: Api) -> Any:
     return api.patch("Gadget", "a/scale?fieldManager=other", scale, APPLY).code
 
 
+@probe("Writes that change nothing")
+def _(api: Api) -> Any:
+    labeled = manifest(f"{GROUP}/v1", "Gadget", "a", {"labels": {"tier": "db"}})
+    api.create("Gadget", metadata={"name": "a", "labels": {"tier": "web"}})
+    api.patch("Gadget", "a?fieldManager=a&force=true", labeled, APPLY)
+    bare = api.patch("Gadget", "a?fieldManager=a", manifest(f"{GROUP}/v1", "Gadget", "a"), APPLY)
+    return api.patch("Gadget", "a", {}).version == bare.version
+
+
 @probe("Dry run of a create")
 def _(api: Api) -> Any:
     body = api.create("Service", query="?dryRun=All").body

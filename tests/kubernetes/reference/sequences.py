@@ -392,6 +392,21 @@ class _Session:
         return changes
 
 
+def _without_rewrites(events: list[Any]) -> Iterator[Any]:
+    """Omit an event that only repeats the removal of a custom resource's last label.
+
+    After such an apply, kube-apiserver stores `labels: null`, which the next write removes.
+    """
+    states: dict[str, list[Any]] = {}
+    for event in events:
+        obj = event["object"]
+        earlier = states.setdefault(obj["metadata"]["name"], [])
+        labeled = ["labels" in one["metadata"] for one in earlier[-2:]]
+        if not (event["type"] == "MODIFIED" and labeled == [True, False] and obj == earlier[-1]):
+            yield event
+        earlier.append(obj)
+
+
 def _comparable(value: Any) -> Any:
     """Remove what the swarm computes or adds. kube-apiserver runs without controllers."""
     if isinstance(value, list | tuple):
@@ -448,5 +463,8 @@ def run_sequence(
         expected, actual = (session.send(request) for session in sessions)
         if found := compare_replies(request, expected, actual):
             yield request, found, expected, actual
-    if found := list(differences(*(session.changes(kind) for session in sessions))):
+    reference, own = (session.changes(kind) for session in sessions)
+    if kind.name == "Gadget":
+        reference = list(_without_rewrites(reference))
+    if found := list(differences(reference, own)):
         yield "watch", found, None, None
