@@ -923,8 +923,8 @@ class RolloutStatus(_message.Message):
     has_crash_loop: _builtins.bool
     """it is paused because tasks that had worked keep crashing"""
     stalled_at_ms: _builtins.int
-    """When a Kubernetes workload's new pods began to fail. Such an update is PAUSED for its clients,
-    but continues within its budgets. 0 if it is paused until a user acts.
+    """When a Kubernetes workload's new pods began to fail, or an update with the failure action
+    CONTINUE found no node. It is PAUSED for its clients, but goes on. 0 if a user must act.
     """
     deadline_exceeded: _builtins.bool
     """a stalled update, or a first version, has missed its deadline"""

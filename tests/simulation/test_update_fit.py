@@ -104,16 +104,17 @@ def test_an_update_without_a_node_fails_while_the_old_task_serves(both, new, rea
     simulate(scenario)
 
 
-def test_with_failure_action_continue_an_update_waits_for_a_node():
+def test_with_failure_action_continue_an_update_goes_on_once_it_has_a_node():
     async def scenario(site):
         options = {"on": "w1", "cpus": 1, "failure_action": FAILURE_ACTION_CONTINUE}
         await site.deploy(app(1, **options), app(1, "other", on="w1", cpus=3))
         old = site.serving()
         new = app(2, **options | {"cpus": 2})
-        await site.deploy(new, app(1, "other", on="w1", cpus=3), wait_s=30)
-        assert (site.rollout().state, site.serving()) == (UPDATING, old)
+        await site.deploy(new, app(1, "other", on="w1", cpus=3), wait_s=12)
+        assert (site.rollout().state, site.serving()) == (PAUSED, old)
         assert "cpus" in site.rollout().unplaceable
-        await site.deploy(new, app(1, "other", on="w1", cpus=3, replicas=0), wait_s=0)
+        request = api.RemoveServiceRequest(service="s_other")
+        await site.swarm.client().RemoveService(request, timeout=15)
         await site.completes()
 
     simulate(scenario)

@@ -268,7 +268,7 @@ def reports_rollback(service: Service) -> bool:
 
 
 def is_stalled(rollout: RolloutStatus) -> bool:
-    """Return whether an update is paused only until its new pods become ready."""
+    """Return whether an update is paused only until its new tasks are ready or have a node."""
     return rollout.state == ROLLOUT_STATE_PAUSED and bool(rollout.stalled_at_ms)
 
 

@@ -58,7 +58,7 @@ from swarmpy.core.update.image_pull import (
     required_pull,
 )
 from swarmpy.core.update.progress import UpdateProgress
-from swarmpy.core.update.status import complete_update, fail_update, review_stall
+from swarmpy.core.update.status import complete_update, end_stall, fail_update, review_stall
 from swarmpy.core.update.strategies import (
     Replacement,
     due_replacements,
@@ -140,6 +140,8 @@ def _continue(
     if fit.obstacle:
         return _await_node(update, fit, cleanup)
     update = _with_obstacle(update, "")
+    if is_stalled(update.status) and update.config.failure_action == FAILURE_ACTION_CONTINUE:
+        return batch_steps((*cleanup, (end_stall(update),)))
     if update.is_finished:
         return batch_steps((*cleanup, complete_update(update)))
     stops = may_stop_first(update) or not all(one.starts_first for one in fit.replacements)
@@ -168,8 +170,7 @@ def _await_node(update: Update, fit: Fit, cleanup: Iterable[tuple[Action, ...]])
     since_ms = max(update.status.unplaceable_since_ms, update.status.resumed_at_ms)
     waited_ms = update.now_ms - since_ms
     is_overdue = bool(update.outdated) and waited_ms >= deadline_ms(update.config)
-    fails_early = fit.is_definite and update.config.failure_action != FAILURE_ACTION_CONTINUE
-    is_failure = is_overdue or (fails_early and waited_ms >= UNPLACEABLE_MS)
+    is_failure = is_overdue or (fit.is_definite and waited_ms >= UNPLACEABLE_MS)
     if is_failure and not is_stalled(update.status):
         cause = f"the new version cannot be placed: {fit.obstacle}"
         return batch_steps((*cleanup, fail_update(update, cause)))

@@ -31,7 +31,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Verdict,
 )
-from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE, FAILURE_ACTION_ROLLBACK
 
 
 def is_known_good(service: Service, tasks: Iterable[Task], verdict: Verdict) -> bool:
@@ -93,6 +93,11 @@ def fail_update(
     if waits_for_pods(service, update.config) and not must_roll_back:
         message += "; the update continues when the new pods become ready"
         return pause_update(update, message, stalled_at_ms=update.now_ms)
+    is_tolerant = update.config.failure_action == FAILURE_ACTION_CONTINUE
+    lacks_node = update.status.unplaceable and update.status.state == ROLLOUT_STATE_UPDATING
+    if is_tolerant and lacks_node and not must_roll_back:
+        message += "; the update continues when a node can run it"
+        return pause_update(update, message, stalled_at_ms=update.now_ms)
     wants_rollback = must_roll_back or update.config.failure_action == FAILURE_ACTION_ROLLBACK
     if not wants_rollback or service.proven_revision in {0, service.revision}:
         return pause_update(update, message)
@@ -124,13 +129,17 @@ def review_stall(update: Update) -> Decision:
     stable_ms = (entry.stable_at_ms for entry in update.progress.slots if entry.is_stable)
     progress_ms = max(status.started_at_ms, status.resumed_at_ms, *stable_ms)
     if progress_ms > status.stalled_at_ms and not update.has_failed:
-        return Decision((SetRollout(service.id, _with_state(update, ROLLOUT_STATE_UPDATING, "")),))
+        return Decision((end_stall(update),))
     due_ms = progress_ms + deadline_ms(update.config)
     if status.deadline_exceeded or update.now_ms < due_ms:
         return Decision(requeue_at_ms=None if status.deadline_exceeded else due_ms)
     overdue = RolloutStatus(deadline_exceeded=True)
     overdue.MergeFrom(status)
     return Decision((SetRollout(service.id, overdue),))
+
+
+def end_stall(update: Update) -> Action:
+    return SetRollout(update.service.id, _with_state(update, ROLLOUT_STATE_UPDATING, ""))
 
 
 def complete_update(update: Update) -> tuple[Action, ...]:
