@@ -301,6 +301,14 @@ def test_requests_wait_if_the_service_that_had_their_port_or_route_is_scaled_to_
     assert answers(run, served, run.results[1].started_s) - {"web v1"} == {"green v1"}
 
 
+def test_a_service_that_is_scaled_to_0_gets_no_warning_if_its_route_is_only_removed():
+    web = replace(WEB, published=0)
+    other = replace(web, name="other", host="other.example")
+    run = operate(deploy(web, other), deploy(replace(web, host="", replicas=0), other))
+    assert run.results[1].command.exit_code == 0
+    assert "scaled to 0" not in run.results[1].command.stderr
+
+
 def test_a_port_and_a_route_stay_if_the_service_that_took_them_is_rolled_back():
     spare = Service("green", has_health_check=True, failure_action="rollback")
     green = replace(spare, published=WEB.published, host=WEB.host, flaw="crash")

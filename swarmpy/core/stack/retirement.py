@@ -96,7 +96,10 @@ def stays_during_rollout(service: Service) -> bool:
 
 
 def takes_unserved_port(new: Service, old: Service) -> bool:
-    """Return whether a service may take over a port or route from one that is scaled to 0."""
+    """Return whether a service may take over a port or route from one that is scaled to 0.
+
+    Ports for routes have no published number, so any two of them match.
+    """
     if new.id == old.id or desired_replicas(old) != 0:
         return False
     dropped = {(port.protocol, port.mode, port.published) for port in old.retiring_ports}

@@ -18,7 +18,7 @@ from swarmpy.core.model.service import desired_replicas, is_job, runs_to_complet
 from swarmpy.core.model.task import is_live, may_have_started
 from swarmpy.core.network.endpoints import is_cluster_wide
 from swarmpy.core.stack.plan import StackPlan
-from swarmpy.core.stack.retirement import claims_of, needed_claim, takes_unserved_port
+from swarmpy.core.stack.retirement import claims_of, needed_claim
 from swarmpy.core.stack.route_succession import match_set, previous_backends, remainder
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source, written_by
@@ -110,16 +110,26 @@ class Deferral:
         self._warn_of_unserved_ports(declared)
 
     def _warn_of_unserved_ports(self, declared: Sequence[Service]) -> None:
-        """A port or route has no service to return to if the same file scales that to 0."""
-        for old in (row for row in declared if row.retiring_ports):
+        """Warn if a port or route moves away from a service that this deployment scales to 0."""
+        for old in (row for row in declared if row.retiring_ports and desired_replicas(row) == 0):
             had_tasks = desired_replicas(self._view.services.get(old.id)) != 0
-            if had_tasks and any(takes_unserved_port(new, old) for new in declared):
+            if had_tasks and self._hands_over_traffic(old, declared):
                 warn(
                     Risk(
-                        f"{old.spec.name} is scaled to 0 at once, so what it served stays down if "
-                        "this deployment fails; to avoid that, scale it with a later deployment"
+                        f"{old.spec.name} is scaled to 0 at once, so the ports and routes that it "
+                        "hands over stay down if this deployment fails; to avoid that, scale it "
+                        "down with a later deployment"
                     )
                 )
+
+    def _hands_over_traffic(self, old: Service, declared: Sequence[Service]) -> bool:
+        """Return whether another service gets one of its published ports or routes."""
+        numbers = {(port.protocol, port.published) for port in old.retiring_ports if port.published}
+        ports = (port for new in declared if new.id != old.id for port in new.spec.endpoint.ports)
+        backends = (one for _, row in self._tx.routes.written() for one in row.previous_backends)
+        return any((port.protocol, port.published) in numbers for port in ports) or any(
+            one.service == old.spec.name for one in backends
+        )
 
     def _announce(self, stored: Iterable[Service]) -> None:
         """Mark the deferred changes, and warn of what an earlier deployment has left."""
