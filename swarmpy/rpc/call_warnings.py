@@ -27,7 +27,7 @@ _HANDLER: ContextVar[Callable[[str], None] | None] = ContextVar("warning_handler
 
 
 class Risk(str):
-    """A warning about data or a lasting outage. An unattended Git commit needs an approval."""
+    """A warning about data or a lasting outage. It holds a Git commit until approved."""
 
     __slots__ = ()
 

@@ -276,7 +276,9 @@ class Convergence:
         longest_ms = max(map(ran_ms, crashes), default=0)
         if self.verdict is not None and self.verdict.has_crash_loop:
             return recovery_ms(longest_ms)
-        limit_ms = MAX_RECOVERY_MS if self.has_failed else 0 if self.verdict is None else CONFIRM_MS
+        if self.verdict is None and not self.has_failed:
+            return STEADY_MS
+        limit_ms = MAX_RECOVERY_MS if self.has_failed else CONFIRM_MS
         return max(STEADY_MS, min(2 * longest_ms, limit_ms))
 
     def _monitor(self) -> Assessment:

@@ -259,7 +259,7 @@ def _apply(
     digests: Mapping[str, str],
     request: DeployStackRequest,
 ) -> tuple[StackPlan, list[str]]:
-    """Write a deployment's changes. Return them, and the warnings that the data preview lacks."""
+    """Write a deployment's changes. Return them and their warnings, except those of mounts."""
     tx, view, is_commit = changes.tx, changes.tx.view, COMMIT_GUARD.get() is not None
     revisions = stack_revisions.revisions_of(view, stack.id)
     previous = revisions[-1].spec if revisions else StackSpec()
