@@ -86,6 +86,8 @@ class NodeImages:
         self._users = Counter[str]()
         """The operations in progress by namespace. A sweep removes nothing while there are any."""
         self._sweeping = asyncio.Lock()
+        self._to_keep: dict[TransferStream, set[str]] = {}
+        """The subjects that each sweep in progress must keep."""
         self._progress: dict[str, str] = {}
         """By subject."""
         self._awaited: dict[str, str] = {}
@@ -230,24 +232,35 @@ class NodeImages:
             await send_layers(stream, self._directory, subject, config)
 
     async def _serve_sweep(self, stream: TransferStream, _subject: str) -> None:
-        """Remove the images that the leader does not list, and report those that are here."""
-        data = bytearray()
-        while (frame := await stream.receive()) is not None:
-            data += frame
-        request, report = ImageSweep.FromString(bytes(data)), ImageSweepReport(complete=True)
-        if not request.complete:
-            raise Unavailable("the list of images to keep is incomplete")
-        for namespace in await on_disk(self._directory.namespaces):
-            await self._sweep(namespace, request, report)
+        """Remove the images that the leader does not list, and report those that are here.
+
+        The leader makes its list once the stream is open. An image that is used after that may be
+        newer than the list, so it is left for the next sweep.
+        """
+        keep = self._to_keep[stream] = set[str]()
+        try:
+            data = bytearray()
+            while (frame := await stream.receive()) is not None:
+                data += frame
+            request, report = ImageSweep.FromString(bytes(data)), ImageSweepReport(complete=True)
+            if not request.complete:
+                raise Unavailable("the list of images to keep is incomplete")
+            keep.update(request.keep)
+            for namespace in await on_disk(self._directory.namespaces):
+                await self._sweep(namespace, keep, report, dry_run=request.dry_run)
+        finally:
+            del self._to_keep[stream]
         answer = report.SerializeToString()
         for start in range(0, len(answer), MAX_FRAME_BYTES):
             await stream.send(answer[start : start + MAX_FRAME_BYTES])
 
-    async def _sweep(self, namespace: str, request: ImageSweep, report: ImageSweepReport) -> None:
-        keep, now_s = frozenset(request.keep), self._clock.now()
+    async def _sweep(
+        self, namespace: str, keep: set[str], report: ImageSweepReport, *, dry_run: bool
+    ) -> None:
+        now_s = self._clock.now()
         async with self._sweeping:
-            is_postponed = bool(self._users[namespace]) and not request.dry_run
-            dry_run = request.dry_run or is_postponed
+            is_postponed = bool(self._users[namespace]) and not dry_run
+            dry_run = dry_run or is_postponed
             swept = await on_disk(
                 lambda: self._directory.sweep(namespace, keep, now_s, dry_run=dry_run)
             )
@@ -343,6 +356,8 @@ class NodeImages:
         namespace = split_subject(subject)[0]
         async with self._sweeping:
             self._users[namespace] += 1
+            for keep in self._to_keep.values():
+                keep.add(subject)
         try:
             yield
         finally:

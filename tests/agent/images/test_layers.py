@@ -19,7 +19,7 @@ from swarmpy.core.container.pushed_images import GRACE_S, engine_reference
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import InvalidInput, StorageCorrupt, Unavailable
 from swarmpy.image_archive import ImageArchive
-from swarmpy.pb.images_pb2 import ImageOffer, ImageSweep, MissingLayers
+from swarmpy.pb.images_pb2 import ImageOffer, ImageSweep, ImageSweepReport, MissingLayers
 from swarmpy.pb.transaction_pb2 import Changes
 from tests.agent.images.make_golden import GOLDEN, IMAGE, ROW, SUBJECT
 from tests.images import FakeImageStore, digest
@@ -103,6 +103,26 @@ async def test_a_truncated_list_of_images_to_keep_removes_nothing(directory, tmp
     with pytest.raises(Unavailable):
         await handlers(tmp_path, FakeImageStore())["image.sweep"](Script(ImageSweep()), "")
     assert directory.missing(SUBJECT, IMAGE.config) == []
+
+
+async def test_a_sweep_keeps_an_image_that_arrived_after_its_list_was_made(tmp_path):
+    engine, tag = FakeImageStore(), f"swarmpy.invalid/upload:{'0' * 32}"
+    engine.archives[tag] = IMAGE.archive()
+    serve = handlers(tmp_path, engine)
+
+    class OvertakenByPush(Script):
+        async def receive(self):
+            if self._frames:
+                offer = ImageOffer(config=IMAGE.config, layer_sizes=[1, 1], engine_tag=tag)
+                await serve["image.push"](Script(offer), SUBJECT)
+            return await super().receive()
+
+    await serve["image.sweep"](overtaken := OvertakenByPush(ImageSweep(complete=True)), "")
+    assert ImageSweepReport.FromString(overtaken.sent[0]).held == [SUBJECT]
+    assert engine_reference(SUBJECT) in engine.archives
+
+    await serve["image.sweep"](later := Script(ImageSweep(complete=True)), "")
+    assert ImageSweepReport.FromString(later.sent[0]).removed == [SUBJECT]
 
 
 async def test_an_image_from_the_nodes_own_engine_is_copied_only_for_another_node(tmp_path):
