@@ -24,6 +24,7 @@ from swarmpy.daemon.supervise import RESTART_SIGNAL
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.observe.logging import configure
 from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.rpc.event_loop import GrpcEventLoop
 
 OPEN_FILES = 65_536
 SWITCH_INTERVAL_S = 0.001
@@ -95,7 +96,9 @@ def main() -> int:
     _raise_open_file_limit()
     environment = dict(os.environ)  # with the supervisor's variables
     try:
-        if asyncio.run(run(Path(sys.argv[1]))):
+        with asyncio.Runner(loop_factory=GrpcEventLoop) as runner:
+            has_moved = runner.run(run(Path(sys.argv[1])))
+        if has_moved:
             os.execve(sys.executable, sys.orig_argv, environment)
     except SwarmPyError as error:
         sys.stderr.write(f"error: {error.message}\nhint: {error.remedy}\n")
