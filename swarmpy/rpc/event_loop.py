@@ -33,7 +33,7 @@ class GrpcEventLoop(asyncio.SelectorEventLoop):
             super().add_reader(fd, callback, *args)
 
 
-def _handle_all(wakeups: socket.socket, handler: Callable[..., Any], *args: Any) -> None:
+def _handle_all(wakeups: socket.socket, handler: Callable[[*Ts], Any], *args: *Ts) -> None:
     """Leave one byte for the handler to read. It then takes every queued event."""
     with suppress(BlockingIOError):  # the loop of another thread was faster
         if surplus := len(wakeups.recv(MAX_WAKEUPS, socket.MSG_PEEK)[1:]):
