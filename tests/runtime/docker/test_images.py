@@ -178,6 +178,7 @@ async def test_an_image_pulled_with_a_namespaces_login_runs_only_there(
         with pytest.raises(ImageMissing, match="the pull failed"):
             await run("b", 2, image, own_login("a"), **fields)
     await run("b", 2, image, own_login("b"))
+    await run("c", 5, image, own_login("c"), digest=digest)
     registry.requests.clear()
     registry.login, registry.refused = "nobody:else", 0
     for number, namespace in ((3, "a"), (4, "b")):

@@ -41,7 +41,7 @@ from swarmpy.runtime.docker.images.local import LocalImage, ensure_pause_image, 
 from swarmpy.runtime.docker.images.logins import LoginRefused, is_refusal
 from swarmpy.runtime.docker.images.pull import Puller, PullProgress, RateLimited, pull_error
 from swarmpy.runtime.docker.images.records import PullRecords
-from swarmpy.runtime.docker.images.registry import is_at_registry
+from swarmpy.runtime.docker.images.registry import is_at_registry, look_up
 
 log = structlog.get_logger()
 
@@ -311,4 +311,9 @@ class Images:
         present = self._puller.pull(client, reference, credential, progress)
         if (pulled := find_image(client, reference)) is not None:
             is_new, namespace = pulled.id not in present, credential.namespace if credential else ""
+            record = self._records.all().get(pulled.id)
+            owners = record.namespaces if record else ()
+            if "@" in reference and owners and namespace not in owners:
+                # Engine 20.10 answers a pull by digest from its cache, which proves no access.
+                look_up(client, reference, credential)
             self._records.add(pulled.id, reference, is_new=is_new, namespace=namespace)
