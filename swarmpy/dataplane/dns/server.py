@@ -60,6 +60,8 @@ class DnsServer:
         )
         self._handlers: dict[str, _NetworkHandler] = {}
         self._group: TaskGroup | None = None
+        self._opening = asyncio.Lock()
+        """Held while a listener is opened, so that the group outlives the call."""
 
     async def run(self) -> None:
         """Serve the networks added by `serve`, until cancelled."""
@@ -69,7 +71,8 @@ class DnsServer:
                 await asyncio.Event().wait()
             finally:
                 self._group = None
-                await self.keep(())
+                async with self._opening:
+                    await self.keep(())
 
     def install(self, book: Zone, pid_of: PidLookup | None = None) -> None:
         """Replace the zone from which queries are answered."""
@@ -93,7 +96,8 @@ class DnsServer:
         handler = _NetworkHandler(
             network_id, address, self._responder, self._forwarder, self._group
         )
-        return await self._open_or_share(network_id, handler)
+        async with self._opening:
+            return await self._open_or_share(network_id, handler)
 
     async def _open_or_share(self, network_id: str, handler: _NetworkHandler) -> str:
         address = handler.address

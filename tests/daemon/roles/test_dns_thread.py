@@ -71,3 +71,14 @@ async def test_shutdown_during_a_call_does_not_hang(tmp_path: Path) -> None:
             running.cancel()
             async with asyncio.timeout(5):
                 await serving
+
+
+async def test_a_listener_that_is_opening_during_the_shutdown_is_closed(tmp_path: Path) -> None:
+    server = make(tmp_path, free_port())._server
+    async with TaskGroup() as group:
+        running = group.create_task(server.run())
+        serving = group.create_task(server.serve(NETWORK, GATEWAY))
+        await asyncio.sleep(0)
+        running.cancel()
+    assert serving.result() == ""
+    assert not server.serves(NETWORK, GATEWAY)
