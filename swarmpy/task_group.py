@@ -1,13 +1,15 @@
-"""A TaskGroup that never loses a cancellation."""
+"""Cancellation: a TaskGroup that never loses one, and ways to protect work from one."""
 
 from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Iterable
 from contextlib import asynccontextmanager
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
+
+T = TypeVar("T")
 
 _RECANCELS = sys.version_info >= (3, 13)
 
@@ -57,3 +59,28 @@ async def cancel_and_wait(tasks: Iterable[asyncio.Task[Any]]) -> None:
     """Cancel tasks of a TaskGroup and wait until they have ended. The group gets their errors."""
     if pending := [task for task in tasks if task.cancel()]:
         await asyncio.wait(pending)
+
+
+async def shielded(work: Awaitable[T]) -> T:
+    """Await `work`. If the caller is cancelled, it goes on, and this caller discards its outcome.
+
+    `asyncio.shield` logs a later error as unhandled. Since Python 3.14 it does so even if another
+    caller handles that error.
+    """
+    future = asyncio.ensure_future(work)  # noqa: TID251  it must outlive a cancelled caller
+    try:
+        if not future.done():
+            await asyncio.wait([future])
+    except asyncio.CancelledError:
+        future.add_done_callback(lambda done: done.cancelled() or done.exception())
+        raise
+    return future.result()
+
+
+async def uninterrupted(future: asyncio.Future[T]) -> T:
+    """Await `future`, and delay a cancellation of the caller until it is done."""
+    try:
+        return await shielded(future)
+    except asyncio.CancelledError:
+        await asyncio.wait([future])
+        raise

@@ -1,8 +1,9 @@
 import asyncio
+import gc
 
 import pytest
 
-from swarmpy.task_group import TaskGroup
+from swarmpy.task_group import TaskGroup, shielded, uninterrupted
 
 
 async def fail(at: asyncio.Event) -> None:
@@ -63,3 +64,31 @@ async def test_a_group_inside_another_fails_alone() -> None:
         with pytest.raises(ExceptionGroup):
             async with TaskGroup() as inner:
                 inner.create_task(fail(at))
+
+
+@pytest.mark.parametrize("protect", [shielded, uninterrupted])
+async def test_protected_work_gives_its_result_or_error(protect):
+    loop = asyncio.get_running_loop()
+    assert await protect(loop.run_in_executor(None, int, "7")) == 7
+    with pytest.raises(ValueError, match="seven"):
+        await protect(loop.run_in_executor(None, int, "seven"))
+
+
+@pytest.mark.parametrize(("protect", "waits"), [(shielded, False), (uninterrupted, True)])
+async def test_protected_work_outlives_its_caller_and_fails_silently(protect, waits):
+    loop, logged = asyncio.get_running_loop(), []
+    loop.set_exception_handler(lambda _, context: logged.append(context["message"]))
+    work = loop.create_future()
+    caller = loop.create_task(protect(work))
+    await asyncio.sleep(0)
+
+    caller.cancel()
+    await asyncio.wait([caller], timeout=0.05)
+    assert (caller.done(), work.done()) == (not waits, False)
+    work.set_exception(OSError("broken"))
+    await asyncio.wait([work, caller])
+
+    assert caller.cancelled()
+    del work, caller
+    gc.collect()
+    assert logged == []

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 from swarmpy.client.client import Client
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.task_group import TaskGroup
+from swarmpy.task_group import TaskGroup, shielded
 
 CHUNK_BYTES: Final = 64 * 1024
 
@@ -40,7 +40,7 @@ class PodPorts:
         self.relays.add(relay)
         relay.add_done_callback(self.relays.discard)
         with caller_socket:
-            error = await asyncio.shield(opened)
+            error = await shielded(opened)
             if error is None:
                 return await asyncio.open_connection(sock=caller_socket.dup())
         raise error

@@ -38,6 +38,7 @@ from swarmpy.store.read_write_sets import WriteSet
 from swarmpy.store.store import Store
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import TrackedView, View
+from swarmpy.task_group import shielded
 
 T = TypeVar("T")
 
@@ -96,7 +97,7 @@ class WriteBatch:
         self._size += 1
         self._waiting += 1
         try:
-            await asyncio.shield(self.task)
+            await shielded(self.task)
         except (InvalidInput, WrongState) as error:
             if self._size > 1:
                 raise Conflict("a batch of writes was rejected") from error

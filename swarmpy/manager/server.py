@@ -24,6 +24,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from swarmpy.errors import Unavailable
 from swarmpy.rpc.peer import Peer
+from swarmpy.task_group import shielded
 
 Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
 Send: TypeAlias = Callable[[Any], Awaitable[None]]
@@ -151,23 +152,18 @@ class ResponseWriter:
         self.has_responded = True
         writing = asyncio.create_task(self._write(data))  # noqa: TID251  awaited right here
         try:
-            error = await asyncio.shield(writing)
+            await shielded(writing)
         except asyncio.CancelledError:
             # gRPC cannot send the final status while a write is in flight. Without this wait, the
             # caller would hang forever.
             await asyncio.wait([writing], timeout=LAST_MESSAGE_TIMEOUT_S)
             writing.cancel()
             raise
-        if error is not None:
+        except grpc.aio.BaseError as error:
             raise Unavailable("the caller disconnected") from error
 
-    async def _write(self, data: bytes) -> grpc.aio.BaseError | None:
-        """Return the error, because Python 3.14 logs one that is raised behind a shield."""
-        try:
-            await self._context.write(data)
-        except grpc.aio.BaseError as error:
-            return error
-        return None
+    async def _write(self, data: bytes) -> None:
+        await self._context.write(data)
 
 
 async def complete_stream(requests: AsyncIterator[bytes], context: Context) -> AsyncIterator[bytes]:

@@ -16,6 +16,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, Final
 
+from swarmpy.task_group import shielded
+
 READ_BYTES: Final = 64 << 10
 """Maximum bytes per socket read."""
 RECORD_BYTES: Final = 16 << 10
@@ -145,7 +147,7 @@ class TlsTransport(asyncio.Transport):
 
     async def wait_closed(self) -> None:
         """Wait until the socket is closed and the protocol has been notified."""
-        await asyncio.shield(self._closed)
+        await shielded(self._closed)
 
     # --- receiving
 

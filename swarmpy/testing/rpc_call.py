@@ -9,6 +9,7 @@ from typing import Any
 
 import grpc
 
+from swarmpy.task_group import shielded
 from swarmpy.testing.connection import Socket
 from swarmpy.testing.memory_network import ConnectFailed
 from swarmpy.testing.rpc_frames import (
@@ -97,13 +98,13 @@ class Call:
             self._done_callbacks.append(callback)
 
     async def code(self) -> grpc.StatusCode:
-        return (await asyncio.shield(self._status)).code
+        return (await shielded(self._status)).code
 
     async def details(self) -> str:
-        return (await asyncio.shield(self._status)).details
+        return (await shielded(self._status)).details
 
     async def trailing_metadata(self) -> grpc.aio.Metadata:
-        return grpc.aio.Metadata(*(await asyncio.shield(self._status)).trailing_metadata)
+        return grpc.aio.Metadata(*(await shielded(self._status)).trailing_metadata)
 
     async def initial_metadata(self) -> grpc.aio.Metadata:
         return grpc.aio.Metadata(*self._initial_metadata)
@@ -230,7 +231,7 @@ class Call:
     async def _response(self) -> Any:
         """Return the response of a unary-response method."""
         data = await self._or_cancel(self._inbox.get())
-        await self._or_cancel(asyncio.shield(self._status))
+        await self._or_cancel(shielded(self._status))
         self._raise_unless_ok()
         assert data is not None, f"{self._begin.method} succeeded without a response"
         return self._method.deserialize(data)

@@ -15,6 +15,7 @@ from swarmpy.core.container.pushed_images import parse_config, split_subject
 from swarmpy.errors import InvalidInput, StorageCorrupt, StorageFull, TimedOut, Unavailable
 from swarmpy.interfaces.transfer import TransferStream
 from swarmpy.pb.images_pb2 import ImageOffer, LayerChunk, MissingLayers
+from swarmpy.task_group import uninterrupted
 
 M = TypeVar("M", bound=Message)
 T = TypeVar("T")
@@ -42,11 +43,7 @@ async def on_disk(work: Callable[..., T], *arguments: object) -> T:
     """Run `work` in a thread. If the caller is cancelled, it still waits for `work` to end."""
     running = asyncio.get_running_loop().run_in_executor(None, work, *arguments)
     with disk_errors():
-        try:
-            return await asyncio.shield(running)
-        except asyncio.CancelledError:
-            await asyncio.gather(running, return_exceptions=True)
-            raise
+        return await uninterrupted(running)
 
 
 @contextmanager

@@ -20,6 +20,7 @@ from typing import Any, TypeVar
 from swarmpy.core.dns.zone import DOMAIN, Zone
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.interfaces import PidLookup
+from swarmpy.task_group import shielded
 
 T = TypeVar("T")
 
@@ -131,7 +132,7 @@ async def _run_on(
 
     loop.call_soon_threadsafe(begin)
     try:
-        await asyncio.shield(done)
+        await shielded(done)
     except asyncio.CancelledError:
         loop.call_soon_threadsafe(cancel)
         await done

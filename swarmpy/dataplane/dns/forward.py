@@ -30,6 +30,7 @@ from swarmpy.dataplane.dns.wire import SIZE_MAX_BYTES, Question
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.interfaces import Clock, PidLookup
 from swarmpy.pb.dispatcher_pb2 import ServiceMember
+from swarmpy.task_group import shielded
 
 log = structlog.get_logger()
 
@@ -103,7 +104,7 @@ class Forwarder:
         """Return the result of `ask`, or of the call with this key that is in flight."""
         pending = self._in_flight.get(key)
         if pending is not None:
-            return await asyncio.shield(pending)
+            return await shielded(pending)
         pending = asyncio.get_running_loop().create_future()
         self._in_flight[key] = pending
         response = None

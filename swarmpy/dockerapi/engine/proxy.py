@@ -24,7 +24,7 @@ from swarmpy.dockerapi.engine.client import (
 )
 from swarmpy.dockerapi.request_body import read_body
 from swarmpy.dockerapi.target import engine_target
-from swarmpy.task_group import TaskGroup
+from swarmpy.task_group import TaskGroup, shielded
 
 HIJACKING = re.compile(r"/(containers/.+/attach(/ws)?|exec/.+/start|session|grpc)")
 """Only these may take over a connection: afterwards, its content is not inspected."""
@@ -149,7 +149,7 @@ async def _copy_input(
         await _copy(reader, engine)
         if engine.can_write_eof():
             engine.write_eof()
-    await asyncio.shield(client.wait_closed())
+    await shielded(client.wait_closed())
 
 
 async def disconnected(receive: Receive) -> None:

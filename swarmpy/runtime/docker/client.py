@@ -30,6 +30,7 @@ from requests.exceptions import RequestException, Timeout
 from swarmpy.errors import EngineUnavailable, SwarmPyError, TaskRefused
 from swarmpy.runtime.engine_address import engine_address
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping, engine_mapping
+from swarmpy.task_group import uninterrupted
 
 PING_TIMEOUT_S = 5
 
@@ -281,13 +282,7 @@ class Engine:
             TaskRefused: the engine rejects the operation.
         """
         future = asyncio.wrap_future(self.submit(pool or self.calls, action, work, TaskRefused))
-        try:
-            return await asyncio.shield(future)
-        except asyncio.CancelledError:
-            await asyncio.wait([future])
-            if not future.cancelled():
-                future.exception()  # mark the exception as retrieved; the caller was cancelled
-            raise
+        return await uninterrupted(future)
 
     def submit(
         self,

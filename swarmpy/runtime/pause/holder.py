@@ -9,9 +9,8 @@ from __future__ import annotations
 import asyncio
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from functools import partial
 from pathlib import Path
 
 import structlog
@@ -20,6 +19,7 @@ from swarmpy.errors import EngineUnavailable, WrongState
 from swarmpy.linux import outside_unit
 from swarmpy.runtime.pause import holder_main
 from swarmpy.runtime.pause.pauses import limit_passed
+from swarmpy.task_group import uninterrupted
 
 log = structlog.get_logger()
 
@@ -63,7 +63,9 @@ class Holder:
             yield
         finally:
             process.stdin.close()
-            code = await _uninterrupted(partial(self._finish, process, records))
+            loop = asyncio.get_running_loop()
+            # Even if the caller is cancelled, the next pause must not overlap this one.
+            code = await uninterrupted(loop.run_in_executor(None, self._finish, process, records))
         if code:
             raise limit_passed(limit_s) if code == holder_main.LIMIT_PASSED else interrupted()
 
@@ -105,13 +107,3 @@ def _remove(records: Sequence[Path]) -> None:
     for path in records:
         with suppress(OSError):
             path.unlink()
-
-
-async def _uninterrupted(work: Callable[[], int]) -> int:
-    """Delay a cancellation until the work is done, so that the next pause cannot overlap it."""
-    future = asyncio.get_running_loop().run_in_executor(None, work)
-    try:
-        return await asyncio.shield(future)
-    except asyncio.CancelledError:
-        await asyncio.wait([future])
-        raise

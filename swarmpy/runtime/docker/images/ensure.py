@@ -42,6 +42,7 @@ from swarmpy.runtime.docker.images.logins import LoginRefused, is_refusal
 from swarmpy.runtime.docker.images.pull import Puller, PullProgress, RateLimited, pull_error
 from swarmpy.runtime.docker.images.records import PullRecords
 from swarmpy.runtime.docker.images.registry import is_at_registry, look_up
+from swarmpy.task_group import shielded
 
 log = structlog.get_logger()
 
@@ -290,7 +291,7 @@ class Images:
             self._pulls[key] = _Pull(done, progress, credential.namespace if credential else "")
         pull = self._waiting[task.id] = self._pulls[key]
         try:
-            await asyncio.shield(asyncio.wrap_future(pull.done))
+            await shielded(asyncio.wrap_future(pull.done))
         except ImageMissing as error:  # the remedy is per task, because namespaces share pulls
             namespace = task.stack_name or NO_STACK
             raise pull_error(reference, error.message, credential, namespace) from error
