@@ -23,6 +23,8 @@ PROGRAM = os.environ.get("SWARMPY_TEST_DOCKER_COMPOSE", "")
 STACK = "shop"
 _UNITS_S = {"h": 3600, "m": 60, "s": 1, "ms": 1e-3, "µs": 1e-6, "ns": 1e-9}
 _HEALTH_DURATIONS = ("interval", "timeout", "start_period", "start_interval")
+SCTP_WARNING = "is not published: SCTP does not work on a loopback address"
+"""Stands for the ports that the loader drops with this warning."""
 _LOOPBACK = {"127.0.0.1", "::1"}
 
 
@@ -52,14 +54,16 @@ def _seconds(duration: str) -> float:
     return round(sum(float(number) * _UNITS_S[unit] for number, unit in parts), 9)
 
 
-def _reference_ports(service: Mapping[str, Any]) -> set[tuple[object, ...]]:
-    ports: set[tuple[object, ...]] = set()
+def _reference_ports(service: Mapping[str, Any]) -> set[object]:
+    ports: set[object] = set()
     for port in service.get("ports", ()):
         address = port.get("host_ip", "")
         protocol, mode = port["protocol"].lower(), port["mode"].lower()
         first, _, last = port.get("published", "0").partition("-")
         for published in range(int(first), int(last or first) + 1):
-            if address in _LOOPBACK:
+            if address in _LOOPBACK and protocol == "sctp":
+                ports.add(SCTP_WARNING)
+            elif address in _LOOPBACK:
                 ports.add((address, published, port["target"], protocol, "host"))
             else:
                 host = "" if address in {"0.0.0.0", "::"} else address
@@ -157,7 +161,7 @@ def _enum_name(enum: Any, number: int) -> str:
     return str(enum.Name(number)).rpartition("_")[2].lower()
 
 
-def loaded_values(spec: ServiceSpec) -> dict[str, Any]:
+def loaded_values(spec: ServiceSpec, warnings: Sequence[str]) -> dict[str, Any]:
     """Return the same values as `reference_values` for one of our services."""
     container, task = spec.task.containers[0], spec.task
     health, host = container.health_check, container.host
@@ -180,7 +184,8 @@ def loaded_values(spec: ServiceSpec) -> dict[str, Any]:
                 _enum_name(types_pb2.PublishMode, port.mode),
             )
             for port in (*spec.endpoint.ports, *spec.endpoint.loopback_ports)
-        },
+        }
+        | {SCTP_WARNING for text in warnings if SCTP_WARNING in text},
         "mounts": {
             posixpath.normpath(mount.target): (
                 _enum_name(types_pb2.MountType, mount.type),

@@ -96,11 +96,11 @@ def resolve_batch(directory: Path, cases: Mapping[str, Case]) -> dict[str, dict[
 def compare(files: list[Path], name: str, expected: Mapping[str, Any]) -> object:
     """Return how our result for one service differs from `expected`; falsy if it does not."""
     try:
-        stack = load_stack(files, name=STACK, environment=ENVIRONMENT).spec
+        loaded = load_stack(files, name=STACK, environment=ENVIRONMENT)
     except InvalidManifest as error:
         return error.message
-    [spec] = [service for service in stack.services if service.name == f"{STACK}_{name}"]
-    return differences(expected, loaded_values(spec))
+    [spec] = [service for service in loaded.spec.services if service.name == f"{STACK}_{name}"]
+    return differences(expected, loaded_values(spec, loaded.warnings))
 
 
 @pytest.mark.slow
