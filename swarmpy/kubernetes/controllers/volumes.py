@@ -76,6 +76,22 @@ def derive_claim(row: KubernetesObject, objects: ObjectSet) -> Derivation:
     return Derivation(request, warnings=warnings, volumes=changes)
 
 
+def is_bound(claim: KubernetesObject, objects: ObjectSet) -> bool:
+    """Return whether a claim's native volume has its storage, or gets it in the current write.
+
+    Being able to bind is not enough. The controller binds later, or is refused, and a pod that
+    started before would keep its data in a local volume instead of the PersistentVolume.
+    """
+    request = derive_claim(claim, objects).request
+    if request is None:
+        return False
+    volume = find_volume(native_name(claim), objects)
+    if volume is None:
+        return key_of(claim) in objects.written and not claim.waiting
+    wanted = request.stacks[0].volumes[0]
+    return volume.spec.labels.get(BOUND_LABEL) == wanted.labels.get(BOUND_LABEL)
+
+
 def _add_class_policies(
     spec: VolumeSpec,
     state: ClaimState,

@@ -38,7 +38,7 @@ from swarmpy.kubernetes.controllers.stored import (
     pod_template,
 )
 from swarmpy.kubernetes.controllers.volume_matching import find_volume
-from swarmpy.kubernetes.controllers.volumes import derive_claim
+from swarmpy.kubernetes.controllers.volumes import is_bound
 from swarmpy.kubernetes.decode.context import PriorityClass
 from swarmpy.kubernetes.decode.pod.placement import BUILT_IN_CLASSES, DEFAULT_CLASS
 from swarmpy.kubernetes.decode.request import add_undeclared_ports
@@ -250,7 +250,7 @@ def _claim_problem(namespace: str, name: str, objects: ObjectSet) -> str:
     if (row := objects.get("", "PersistentVolumeClaim", namespace, name)) is not None:
         if row.deleted_at_ms and not objects.view.volumes.by("name", stored_name):
             return "is being deleted"
-        return "is not bound" if derive_claim(row, objects).waiting else ""
+        return "" if is_bound(row, objects) else "is not bound"
     volume = find_volume(stored_name, objects)
     exists = volume is not None and not volume.claim.released
     return "" if exists and not _is_left_over("volume", stored_name, objects) else "not found"

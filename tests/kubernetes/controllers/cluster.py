@@ -24,8 +24,7 @@ class Cluster:
 
     async def put(self, *objects, settle_s=SETTLE_S):
         for obj in objects:
-            data = json.dumps(apply_defaults(obj)).encode()
-            await self.client.write_kubernetes_objects([KubernetesWrite(**_key(obj), json=data)])
+            await self.client.write_kubernetes_objects([write_of(obj)])
         await self.swarm.run_for(settle_s)
 
     async def delete(self, *objects):
@@ -60,6 +59,10 @@ def with_cluster(scenario, managers=1):
                 await client.close()
 
     return run(main, 1)
+
+
+def write_of(obj):
+    return KubernetesWrite(**_key(obj), json=json.dumps(apply_defaults(obj)).encode())
 
 
 def _key(obj):

@@ -89,6 +89,24 @@ def test_any_order_reaches_the_same_state(expected, objects, pause_s):
     assert state_after(objects, pause_s) == expected
 
 
+@pytest.mark.parametrize("fields", [{"storageClassName": "manual"}, {}], ids=["waits", "local"])
+@pytest.mark.parametrize("together", [False, True])
+def test_no_pod_starts_before_its_claim_has_the_volume_that_just_arrived(fields, together):
+    async def scenario(cluster):
+        await cluster.put(*REFERENCED[:3], k.claim(**fields))
+        if together:
+            await cluster.client.write_kubernetes_objects(
+                [k.write_of(WEB), k.write_of(k.volume(**fields))]
+            )
+            await cluster.swarm.run_for(k.SETTLE_S)
+        else:
+            await cluster.put(k.volume(**fields), WEB)
+        assert cluster.native("volumes", "data").spec.options["device"] == "/srv/disk"
+        assert (cluster.waiting(), len(cluster.pods())) == ({}, 2)
+
+    with_cluster(scenario)
+
+
 def versions(cluster):
     tables = (*TABLES, "kubernetes_objects")
     return {row.id: row.version for table in tables for row in cluster.view.table(table)}

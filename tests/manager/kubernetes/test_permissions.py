@@ -109,6 +109,21 @@ async def test_a_claim_from_a_template_is_admitted_for_the_author(swarm, source)
         assert not bound()
 
 
+async def test_a_pod_waits_for_a_claim_whose_binding_is_refused(swarm):
+    await enforce_baseline(swarm)
+    manual = {"storageClassName": "manual"}
+    await write(swarm.ed, new("v1", "PersistentVolumeClaim", "data", spec=manual))
+    disk = new("v1", "PersistentVolume", "disk", "", spec=manual | {"hostPath": {"path": "/x"}})
+    await write(swarm.admin, disk)
+    await until(swarm, lambda: "host path" in row(swarm, "PersistentVolumeClaim", "data").waiting)
+    app = deployment(container={"volumeMounts": [{"name": "d", "mountPath": "/d"}]})
+    volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]
+    app["spec"]["template"]["spec"]["volumes"] = volumes
+    await write(swarm.ed, app)
+    assert row(swarm, "Deployment", "app").waiting == 'persistentvolumeclaim "data" is not bound'
+    assert not swarm.store.view.services.by("name", "a_app")
+
+
 async def test_native_deletes_need_their_permission(swarm):
     with pytest.raises(PermissionDenied):
         await write(swarm.ed, native_deletes=[ObjectName(kind="secret", name="b_pw")])
