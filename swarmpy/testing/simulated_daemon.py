@@ -185,6 +185,7 @@ class Daemon:
             clock=host.clock,
             ids=self._ids,
             rng=self._rng,
+            settings=self._world.manager_settings,
             neighbours=self._neighbours,
             kubernetes=LazyBackend(),
             backup_engine=lambda: host.backup_engine,

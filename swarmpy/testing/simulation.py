@@ -18,6 +18,7 @@ from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, Self
 
 from swarmpy.errors import SwarmPyError
+from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.control_pb2_grpc import ControlStub
 from swarmpy.pb.types_pb2 import NODE_STATE_READY
 from swarmpy.rpc.peer import Peer
@@ -46,12 +47,21 @@ LINES_SHOWN = 60
 class Swarm:
     """Managers m1, m2, … and workers w1, w2, …; every node runs tasks."""
 
-    def __init__(self, seed: int, managers: int = 3, workers: int = 5) -> None:
+    def __init__(
+        self,
+        seed: int,
+        managers: int = 3,
+        workers: int = 5,
+        *,
+        settings: ManagerSettings | None = None,
+    ) -> None:
         names = tuple(f"m{n + 1}" for n in range(managers))
         self.story = Story(asyncio.get_running_loop())
         self.invariants = Invariants(self.story, self.running_on)
         self.network = MemoryNetwork(random.Random(f"{seed}/network"))
-        self.world = World(seed, self.network, self.story, self.invariants, names)
+        self.world = World(
+            seed, self.network, self.story, self.invariants, names, manager_settings=settings
+        )
         self.network.add_host(PEOPLE)
         all_names = (*names, *(f"w{n + 1}" for n in range(workers)))
         self.hosts = {name: SimulatedHost(self.world, name) for name in all_names}

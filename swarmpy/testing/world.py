@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass, field
 
+from swarmpy.manager.settings import ManagerSettings
 from swarmpy.testing._fake_git import FakeGit
 from swarmpy.testing.fake_sender import Inbox
 from swarmpy.testing.invariants import Invariants
@@ -30,6 +31,7 @@ class World:
     """The destinations of notifications by URL, which every host can reach."""
     lease_ports: dict[str, MemoryLeasePort] = field(default_factory=dict)
     """By host name."""
+    manager_settings: ManagerSettings | None = None
     _git: FakeGit = field(default_factory=FakeGit, init=False)
     """The Git repositories, which every host can reach."""
 

@@ -67,6 +67,9 @@ class Swarm(Protocol):
     async def request(self, node: str, entry: str) -> tuple[str, str]:
         """Send a request to a node's port or route. Return the task's id, and the error."""
 
+    async def routing_change(self) -> str:
+        """Return the next node whose ports or routes change, if that can be observed."""
+
     async def break_node(self, fault: str, node: str) -> None:
         """Start one of the `FAULTS` that name a node."""
 
@@ -106,6 +109,7 @@ class Driver:
         async with asyncio.TaskGroup() as observers:
             loops = [
                 observers.create_task(self._send_requests()),
+                observers.create_task(self._send_requests_at_changes()),
                 observers.create_task(self._poll_status()),
             ]
             async with asyncio.TaskGroup() as background:
@@ -235,24 +239,32 @@ class Driver:
             self._run.statuses.append(await self._swarm.swarmpy(["status", "--format", "json"]))
 
     async def _send_requests(self) -> None:
-        """Take turns among the nodes. Like a load balancer, skip those that are down."""
+        """Take turns among the nodes."""
         async with asyncio.TaskGroup() as requests:
             for turn in itertools.count():
-                down = {
-                    one.node
-                    for one in self._active_faults()
-                    if one.kind not in {"firewall", "flush"}
-                }
-                nodes = [name for name in self._scenario.nodes if name not in down]
+                nodes = self._balanced_nodes()
                 for entry in self._entries if nodes else ():
-                    requests.create_task(self._request(nodes[turn % len(nodes)], entry))
+                    node = nodes[turn % len(nodes)]
+                    requests.create_task(self._request(node, entry, self._run.requests))
                 await asyncio.sleep(REQUEST_INTERVAL_S)
 
-    async def _request(self, node: str, entry: str) -> None:
+    async def _send_requests_at_changes(self) -> None:
+        async with asyncio.TaskGroup() as requests:
+            while True:
+                node = await self._swarm.routing_change()
+                for entry in self._entries if node in self._balanced_nodes() else ():
+                    requests.create_task(self._request(node, entry, self._run.requests_at_changes))
+
+    def _balanced_nodes(self) -> list[str]:
+        """Like a load balancer, skip the nodes that are down."""
+        down = {one.node for one in self._active_faults() if one.kind not in {"firewall", "flush"}}
+        return [name for name in self._scenario.nodes if name not in down]
+
+    async def _request(self, node: str, entry: str, results: list[Request]) -> None:
         sent_s = self._swarm.now()
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 task_id, error = await self._swarm.request(node, entry)
         except TimeoutError:
             task_id, error = "", "timeout"
-        self._run.requests.append(Request(entry, node, sent_s, self._swarm.now(), task_id, error))
+        results.append(Request(entry, node, sent_s, self._swarm.now(), task_id, error))

@@ -158,6 +158,9 @@ class Run:
     results: list[StepResult] = field(default_factory=list)
     tasks: list[Task] = field(default_factory=list)
     requests: list[Request] = field(default_factory=list)
+    """Sent at regular intervals."""
+    requests_at_changes: list[Request] = field(default_factory=list)
+    """Sent whenever a node's routing changed. They find the gaps that are shorter than that."""
     statuses: list[Command] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
     crash: str = ""

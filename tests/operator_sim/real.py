@@ -257,6 +257,9 @@ class RealSwarm:
 
     # --- requests
 
+    async def routing_change(self) -> str:
+        return await asyncio.Future()  # not observable
+
     async def request(self, node: str, entry: str) -> tuple[str, str]:
         address = self._hosts[node].address
         port, host = (int(entry), address) if entry.isdecimal() else (80, entry)

@@ -13,6 +13,7 @@ from swarmpy.client.connection import Connection
 from swarmpy.core.network.ports import NO_ANSWER
 from swarmpy.core.network.routing import Listener
 from swarmpy.daemon.roles.host_network import OUTBOUND_NAT_LOST
+from swarmpy.manager.settings import ManagerSettings
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe
 from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import Peer
@@ -37,6 +38,10 @@ RESTART_S = 2.0
 CONNECT_S, CONNECT_ATTEMPTS = 5.0, 2
 """The ingress gives up on an unreachable task after about 10 s."""
 DEPENDENCY_TIMEOUT_S = 7
+UNBATCHED = ManagerSettings(diff_delay_s=0, diff_delay_per_session_s=0)
+"""Nodes see each commit by itself, as they do if the leader is slow. In virtual time, a batch hides
+the states between the commits of the controllers.
+"""
 LIMIT_S = 3600
 """No scenario takes this long, unless a command never returns."""
 
@@ -76,7 +81,12 @@ class SimulatedSwarm:
     repository = "/backups"
 
     def __init__(self, scenario: Scenario) -> None:
-        self.cluster = simulation.Swarm(scenario.seed, scenario.managers, scenario.workers)
+        self.cluster = simulation.Swarm(
+            scenario.seed,
+            scenario.managers,
+            scenario.workers,
+            settings=UNBATCHED if scenario.seed % 2 else None,
+        )
         self.tasks: list[Task] = []
         self._hosts = self.cluster.hosts
         self._running: dict[str, _App] = {}
@@ -86,8 +96,11 @@ class SimulatedSwarm:
         self._unplugged: set[str] = set()
         self._is_provided = False
         self._rng = self.cluster.world.rng("requests")
+        self._routing_changes: asyncio.Queue[str] = asyncio.Queue()
         for host in self._hosts.values():
             host.ingress = FakeIngress()
+            for router in (host.ingress, host.data_plane):
+                router.install = functools.partial(self._install, host.name, router.install)
             host.path_prober = FakePathProber(functools.partial(self._probe, host.name))
             runtime = host.runtime
             runtime.has_other_paths = False
@@ -181,6 +194,14 @@ class SimulatedSwarm:
                 app.host.runtime.kill(task_id)
 
     # --- requests
+
+    async def _install(self, node: str, install, table):
+        failures = await install(table)
+        self._routing_changes.put_nowait(node)
+        return failures
+
+    async def routing_change(self) -> str:
+        return await self._routing_changes.get()
 
     async def request(self, node: str, entry: str) -> tuple[str, str]:
         """Follow the tables that the node's agent has installed, as the kernel and ingress do."""

@@ -57,7 +57,9 @@ def _tasks(run: Run) -> Iterator[Event]:
 
 def _requests(run: Run) -> Iterator[Event]:
     versions = {task.id: f"{task.stack}_{task.service} v{task.version}" for task in run.tasks}
-    ordered = sorted(run.requests, key=lambda one: (one.entry, one.sent_s))
+    ordered = sorted(
+        [*run.requests, *run.requests_at_changes], key=lambda one: (one.entry, one.sent_s)
+    )
     results = itertools.groupby(
         ordered, lambda one: (one.entry, one.error or versions[one.task_id])
     )

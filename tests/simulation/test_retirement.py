@@ -309,6 +309,17 @@ def test_a_service_that_is_scaled_to_0_gets_no_warning_if_its_route_is_only_remo
     assert "scaled to 0" not in run.results[1].command.stderr
 
 
+@pytest.mark.parametrize("is_running", [False, True])
+def test_no_request_fails_if_the_old_service_stops_before_the_new_one_is_set_up(is_running):
+    green = replace(WEB, name="green", start_s=9)
+    idle_web, idle_green = (replace(x, published=0, host="", replicas=0) for x in (WEB, green))
+    first = deploy(WEB, replace(idle_green, replicas=1)) if is_running else deploy(WEB)
+    steps = first, deploy(idle_web, green), deploy(WEB, idle_green)
+    run = simulate(with_versions(Scenario(steps, workers=1, seed=1)))  # without batching
+    assert run.requests_at_changes
+    assert [str(one) for one in check(run)] == []
+
+
 def test_a_port_and_a_route_stay_if_the_service_that_took_them_is_rolled_back():
     spare = Service("green", has_health_check=True, failure_action="rollback")
     green = replace(spare, published=WEB.published, host=WEB.host, flaw="crash")

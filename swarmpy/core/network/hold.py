@@ -10,18 +10,19 @@ its own clock, so a hold also ends without a leader.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from swarmpy.core.container.step import drain_timeout_s, stop_grace_period_s
 from swarmpy.core.model.diff import changed_keys, patched
 from swarmpy.core.model.pod import restarts_of
-from swarmpy.core.model.service import is_bare, is_job
+from swarmpy.core.model.service import desired_replicas, is_bare, is_job
 from swarmpy.core.model.task import (
     is_being_stopped,
     is_running,
     is_serving,
     is_terminated,
     is_unschedulable,
+    occupies_slot,
     ran_ms,
     should_run,
 )
@@ -36,11 +37,8 @@ START_S = 60.0
 """The default hold time allows this long for a start, beyond the delay that its check declares."""
 
 
-def hold_s(service: Service, tasks: Collection[Task], takes_over: bool = False) -> float:
-    """Return how long traffic to a service should wait from now on, or 0 if it should not.
-
-    A first start is held only if the service `takes_over` traffic that another one has served.
-    """
+def hold_s(service: Service, tasks: Collection[Task]) -> float:
+    """Return how long traffic to a service should wait from now on, or 0 if it should not."""
     if service.removing or is_job(service) or is_bare(service) or any(map(is_serving, tasks)):
         return 0.0
     has_served = any(task.status.started_at_ms and not should_run(task) for task in tasks)
@@ -48,9 +46,22 @@ def hold_s(service: Service, tasks: Collection[Task], takes_over: bool = False) 
     is_replacing = any(
         _may_become_ready(task) and (is_stopping or not is_unschedulable(task) or awaits_data(task))
         for task in tasks
-        if should_run(task) and (has_served or takes_over or _follows_a_run(task))
+        if should_run(task) and (has_served or _follows_a_run(task))
     )
     return hold_time_s(service) if is_replacing else 0.0
+
+
+def handover_hold_s(successor: Service, tasks: Iterable[Task]) -> float:
+    """Return how long a service that is scaled to 0 holds the traffic that `successor` takes over.
+
+    The successor cannot hold it: at first it may lack the port or tasks, or serve without the port.
+    Nodes prefer a port with backends to a held one, so the hold may last beyond the handover.
+    """
+    if successor.removing or successor.stopped or desired_replicas(successor) == 0:
+        return 0.0
+    current = list(filter(occupies_slot, tasks))
+    may_serve = (is_serving(one) or (should_run(one) and _may_become_ready(one)) for one in current)
+    return hold_time_s(successor) if not current or any(may_serve) else 0.0
 
 
 def _follows_a_run(task: Task) -> bool:

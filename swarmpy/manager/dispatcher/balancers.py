@@ -19,7 +19,7 @@ from swarmpy.core.model.task import is_running, should_run
 from swarmpy.core.network.balancer import balancer_endpoints, is_published
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
 from swarmpy.core.network.gossip_endpoints import tasks_of
-from swarmpy.core.network.hold import hold_s
+from swarmpy.core.network.hold import handover_hold_s, hold_s
 from swarmpy.core.network.manual_endpoints import add_manual_backends
 from swarmpy.core.network.task_names import are_peers, has_started_unready
 from swarmpy.core.network.task_ports import any_encrypted
@@ -66,6 +66,8 @@ class Balancers:
         """Network id -> ids of the entries that have an address or a name on that network."""
         self._without_tasks: set[str] = set()
         """Ids of the entries without a ready task. Their hold depends on tasks in any state."""
+        self._handing_over: set[str] = set()
+        """Ids of those among them with retiring ports. Their hold depends on other services."""
         self._awaiting_peers: set[str] = set()
         """Ids of the entries whose `peer_ids` depend on the other services of their stack."""
         self._manual: dict[str, frozenset[str]] = {}
@@ -107,7 +109,7 @@ class Balancers:
                 named.update(row.id for row in stack if row.id in self._awaiting_peers)
         for _, _, old, new in changes_of(commits, "services"):
             named.update(key for row in (old, new) if row for key in row.retirement.successors)
-        named.update(self._manual_ids(view, commits, tasks))
+        named.update(self._handing_over, self._manual_ids(view, commits, tasks))
         return {*named, *_routing_to(view, filter(None, tasks), self._without_tasks)}
 
     def _manual_ids(
@@ -141,6 +143,8 @@ class Balancers:
             self._endpoints[row_id] = after
             if not tasks_of(after):
                 self._without_tasks.add(row_id)
+                if any(one.retiring for one in after.frontends):
+                    self._handing_over.add(row_id)
             if _awaits_peers(after):
                 self._awaiting_peers.add(row_id)
             if after.frontends:
@@ -152,6 +156,7 @@ class Balancers:
         balancer = self._endpoints.pop(row_id, None)
         self._everywhere.discard(row_id)
         self._without_tasks.discard(row_id)
+        self._handing_over.discard(row_id)
         self._awaiting_peers.discard(row_id)
         for network in () if balancer is None else balancer.networks:
             ids_on_network = self._on_network[network.network_id]
@@ -189,7 +194,7 @@ def compute_endpoints(
     else:
         return None
     if not tasks_of(balancer) and not balancer.external_endpoints:
-        balancer.hold_s = _longest_hold_s(view, selected)
+        balancer.hold_s = _longest_hold_s(view, selected) or _handover_hold_s(view, row)
     if balancer.frontends:
         # A service's own networks count too: nodes may learn of its new tasks by gossip first.
         used = {held.network_id for task in tasks for held in task.addresses}
@@ -217,16 +222,17 @@ def _longest_hold_s(view: View, tasks: Iterable[Task]) -> float:
     for task in tasks:
         by_service.setdefault(task.service_id, []).append(task)
     services = filter(None, map(view.services.find, by_service))
-    holds = (
-        hold_s(row, [*by_service[row.id], *_replaced_tasks(view, row)], _takes_over(view, row))
-        for row in services
-    )
+    holds = (hold_s(row, [*by_service[row.id], *_replaced_tasks(view, row)]) for row in services)
     return max(holds, default=0.0)
 
 
-def _takes_over(view: View, service: Service) -> bool:
-    others = view.services.by("retiring_in", service.stack_id)
-    return any(takes_unserved_port(service, old) for old in others)
+def _handover_hold_s(view: View, old: Service | LoadBalancer) -> float:
+    if not isinstance(old, Service) or not old.retiring_ports:
+        return 0.0
+    stack = view.services.by("stack_id", old.stack_id)
+    successors = (new for new in stack if takes_unserved_port(new, old))
+    holds = (handover_hold_s(new, view.tasks.by("service_id", new.id)) for new in successors)
+    return max(holds, default=0.0)
 
 
 def _replaced_tasks(view: View, service: Service) -> Iterator[Task]:

@@ -2,10 +2,11 @@
 
 import pytest
 
-from swarmpy.core.network.hold import HoldTimer, hold_s
+from swarmpy.core.network.hold import HoldTimer, handover_hold_s, hold_s
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints, ServiceMember
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import (
+    TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
     TASK_STATE_NEW,
     TASK_STATE_PENDING,
@@ -70,6 +71,24 @@ def test_traffic_is_held(tasks):
 @pytest.mark.parametrize("tasks", REFUSED.values(), ids=REFUSED)
 def test_traffic_is_not_held(tasks):
     assert hold_s(builders.service(), tasks) == 0
+
+
+@pytest.mark.parametrize(
+    ("tasks", "replicas", "is_held"),
+    [
+        ([], 1, True),
+        ([STOPPED], 1, True),
+        ([STARTING], 1, True),
+        ([SERVING], 1, True),
+        ([STOPPED], 0, False),
+        (REFUSED["a crash loop"], 1, False),
+        ([task(TASK_STATE_FAILED, TASK_STATE_COMPLETE, status=RAN)], 1, False),
+    ],
+)
+def test_a_handover_is_held_while_the_successor_may_serve(tasks, replicas, is_held):
+    successor = builders.service()
+    successor.spec.replicated.replicas = replicas
+    assert handover_hold_s(successor, tasks) == 100 * is_held
 
 
 def test_the_time_covers_the_drain_the_stop_and_the_start_unless_it_is_set():

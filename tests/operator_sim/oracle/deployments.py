@@ -99,7 +99,7 @@ def _good(history: History, period: Period) -> Iterator[Violation]:
         message = f"the history calls a good deployment {_outcome(period.last.history)}"
         yield Violation(2, "false-history", command.ended_s, message, facts)
     for entry, service in _working_entries(history, period, period.file):
-        requests = history.requests(entry, period.started_s, period.ended_s)
+        requests = history.requests(entry, period.started_s, period.ended_s, at_changes=True)
         if failed := [one for one in requests if one.error and one.ended_s < period.ended_s]:
             yield Violation(
                 2,

@@ -6,6 +6,7 @@ import math
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import chain
 
 from tests.operator_sim.commands import reason_of
 from tests.operator_sim.observations import Command, Fault, Request, Run, StepResult, Task
@@ -124,10 +125,12 @@ class History:
     def running(self, at_s: float) -> list[Task]:
         return [task for task in self.run.tasks if task.started_s <= at_s < task.ended_s]
 
-    def requests(self, entry: str, from_s: float, until_s: float) -> list[Request]:
-        """Return those that were sent in this time."""
-        found = (one for one in self.run.requests if one.entry == entry)
-        return [one for one in found if from_s <= one.sent_s < until_s]
+    def requests(
+        self, entry: str, from_s: float, until_s: float, *, at_changes: bool = False
+    ) -> list[Request]:
+        """Return those that were sent in this time; with `at_changes`, also the irregular ones."""
+        sent = chain(self.run.requests, self.run.requests_at_changes if at_changes else ())
+        return [one for one in sent if one.entry == entry and from_s <= one.sent_s < until_s]
 
     # --- time
 
