@@ -12,6 +12,7 @@ from swarmpy.core.model.service import (
     SETTLED_ROLLOUT_STATES,
     dependency_wait,
     is_job,
+    is_stalled,
     recorded_job_status,
     requests_ports,
     update_pause_reason,
@@ -100,6 +101,8 @@ class ServiceProgress:
     """Why one of them will not reach its condition without a correction."""
     unplaceable: str = field(default="", kw_only=True)
     """Why the update has ended before it stopped a task: the new one has no node."""
+    is_stalled: bool = field(default=False, kw_only=True)
+    """Whether the paused update continues by itself once its obstacle is gone."""
     has_outdated: bool = field(default=False, compare=False)
     """Whether tasks of an earlier version are still there."""
     failing_task_id: str = field(default="", compare=False)
@@ -213,6 +216,7 @@ def progress_of(
         rollout_message=update_pause_reason(service) if is_paused else pause_message(replicas),
         undone=undone,
         unplaceable=rollout.unplaceable if undone or rollout.state == ROLLOUT_STATE_PAUSED else "",
+        is_stalled=is_stalled(rollout),
         phase=describe_phase(service),
         canary=rollout.canary if has_canary else None,
         blocked=_blocked(replicas),

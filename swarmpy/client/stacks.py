@@ -93,6 +93,7 @@ class StackCalls(Calls):
 
     async def _deploy(self, request: DeployStackRequest, timeout_s: float) -> DeployStackResponse:
         """Send a deployment, again and again while the leader refuses it for a migration."""
+        request.reads_outcome = True
         loop, awaited = asyncio.get_running_loop(), ""
         until = loop.time() + timeout_s
         while True:

@@ -421,10 +421,14 @@ async def _next(changes: AsyncIterator[Changes], until: float) -> Changes | None
 def _raise_if_failed(progress: Progress) -> None:
     for service in progress.services:
         if service.unplaceable:
+            remedy = (
+                "the update continues when a node can run it"
+                if service.is_stalled
+                else "make room or change the service, and deploy again"
+            )
             raise CannotBePlaced(
                 f"the new version of {service.name} was not started: {service.unplaceable}",
-                remedy="its running tasks were left alone; make room or change the service, and "
-                "deploy again",
+                remedy=f"its running tasks were left alone; {remedy}",
             )
         if service.undone:
             raise RolledBack(

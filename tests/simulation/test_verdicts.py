@@ -6,7 +6,7 @@ import grpc
 import pytest
 
 from swarmpy.core.model.task import is_serving
-from swarmpy.errors import RolledBack, StateConflict, Unhealthy
+from swarmpy.errors import CannotBePlaced, RolledBack, StateConflict, Unhealthy
 from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import RevisionOutcome
@@ -542,3 +542,28 @@ async def test_what_fails_requests_between_services_is_announced(client, swarm, 
     expected = {"database": "alias db", "network": "another network", "ciphertext": "sops"}
     assert [key for key, text in expected.items() if text in " ".join(warnings)] == [change]
     assert serving(swarm) == ["web:1"]
+
+
+@pytest.mark.parametrize("action", [FAILURE_ACTION_PAUSE, FAILURE_ACTION_CONTINUE])
+@simulated
+async def test_the_error_says_whether_an_update_without_a_node_goes_on(client, swarm, action):
+    await deploy(client, app(1, action=action))
+    with pytest.raises(CannotBePlaced) as caught:
+        await deploy(client, on("nowhere", app(2, action=action)))
+    remedy = "the update continues" if action == FAILURE_ACTION_CONTINUE else "deploy again"
+    assert remedy in caught.value.remedy
+
+
+@simulated
+async def test_a_client_that_does_not_read_the_outcome_is_warned_of_new_services(client, swarm):
+    async def is_warned(*services):
+        call = swarm.client().DeployStack(DeployStackRequest(spec=shop(*services)), timeout=15)
+        await call
+        return "can still fail" in str(list(await call.trailing_metadata()))
+
+    warnings = []
+    with call_warnings.handled_by(warnings.append):
+        await deploy(client, app(1))
+    assert warnings == []
+    assert not await is_warned(app(2))
+    assert await is_warned(app(2, name="renamed"))

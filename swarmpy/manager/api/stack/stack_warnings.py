@@ -156,6 +156,15 @@ def immediate_removals(planned: StackPlan) -> Iterator[str]:
         )
 
 
+def unawaited_outcome(request: DeployStackRequest, planned: StackPlan) -> Iterator[str]:
+    """Warn a client that reports success as soon as the tasks of a new service run."""
+    if planned.create_services and not (request.reads_outcome or request.dry_run):
+        yield (
+            "a client before 0.4 reports success while a new service can still fail; upgrade it, "
+            f"or see the outcome with swarmpy stack history {request.spec.name}"
+        )
+
+
 def encrypted_values(request: DeployStackRequest) -> Iterator[str]:
     """Warn of ciphertext from a client that is too old to decrypt it."""
     if request.refuse_emptied_secrets:

@@ -35,6 +35,7 @@ from swarmpy.manager.api.stack.stack_warnings import (
     immediate_removals,
     missing_fallbacks,
     shared_hosts,
+    unawaited_outcome,
     warn_of_removed_workloads,
 )
 from swarmpy.manager.api.workloads.cron_jobs import pin_cron_jobs
@@ -298,6 +299,7 @@ def _apply(
     return planned, [
         *warnings,
         *broken_calls(view, planned),
+        *unawaited_outcome(request, planned),
         *(() if request.remove_now else immediate_removals(planned)),
         *map(Risk, missing_fallbacks(view, spec, planned)),
         *hidden_ipv6_clients(view, planned),
