@@ -10,6 +10,7 @@ from swarmpy.core.storage.leases import decision
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.update import probation
 from swarmpy.manager.api.stack import stack_changes, stack_preview
+from swarmpy.manager.controllers import allocator
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.git import attempt
 from swarmpy.manager.health import summary
@@ -38,7 +39,10 @@ GUARDS = {
         lambda *args, **_: remove_stack(*args, volumes=True),
     ),
     "a host path keeps its tasks": (1, host_paths, "keeps_own_model", lambda _: True),
-    "a departing writer is awaited": (1, affinity.DepartingWriters, "wait_reason", lambda *_: ""),
+    "a departing writer is awaited": (
+        1, affinity.DepartingWriters, "wait_reason", lambda *_: "",
+        allocator, "wait_reason", lambda *_: "",
+    ),
     "a slot gets its anonymous volume": (1, anonymous, "may_mount", lambda *_: False),
     "a changed source is announced": (1, preview, "data_warnings", lambda _: ()),
     HOLD: (1, attempt.Attempt, "_require_accepted", lambda _: None),
