@@ -62,7 +62,7 @@ async def create(ctx: ManagerContext, spec: ServiceSpec) -> list[str]:
 @pytest.mark.parametrize("dry_run", [False, True])
 async def test_a_deployment_and_its_plan_warn(dry_run: bool) -> None:
     request = DeployStackRequest(
-        spec=StackSpec(name="shop", services=[hardened()]), dry_run=dry_run
+        reads_outcome=True, spec=StackSpec(name="shop", services=[hardened()]), dry_run=dry_run
     )
     assert await warnings_of(Stacks(await cluster()).deploy_stack(request)) == [WARNING]
 

@@ -57,7 +57,7 @@ class DataScene(Scene):
         self.warnings = []
         with convert_grpc_errors(), call_warnings.handled_by(self.warnings.append):
             call = self.swarm.client().DeployStack(
-                api.DeployStackRequest(spec=spec, dry_run=dry_run), timeout=30
+                api.DeployStackRequest(spec=spec, dry_run=dry_run, reads_outcome=True), timeout=30
             )
             self.response = await call_warnings.received(call)
         self.warnings = list(filter(is_about_data, self.warnings))

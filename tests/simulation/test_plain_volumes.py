@@ -127,7 +127,9 @@ def simulated(scenario):
 @simulated
 async def test_an_external_volume_is_reported_until_the_swarm_knows_it(scene):
     async def warnings(**options):
-        request = api.DeployStackRequest(spec=StackSpec(name="s", services=[user()]), **options)
+        request = api.DeployStackRequest(
+            spec=StackSpec(name="s", services=[user()]), reads_outcome=True, **options
+        )
         found = []
         with call_warnings.handled_by(found.append):
             await call_warnings.received(scene.swarm.client().DeployStack(request, timeout=15))
