@@ -113,6 +113,20 @@ def test_the_number_is_bounded_and_all_get_503_when_the_hold_ends() -> None:
         assert worker.response(worker.request())[9:12] == b"503"
 
 
+@pytest.mark.parametrize(("is_same_route", "status"), [(True, b"200"), (False, b"503")])
+def test_held_requests_follow_their_route_to_another_service(is_same_route, status) -> None:
+    with backend() as task, stepped(held()) as worker:
+        clients = [worker.request() for _ in range(20)]
+        moved = table(task.port)
+        moved.pools["q"] = UpstreamPool(id="q", upstreams=moved.pools.pop("p").upstreams)
+        moved.routes[0].shares[0].pool_id = "q"
+        moved.routes[0].id += "" if is_same_route else "-other"
+        worker.install(moved)
+        worker.router.config.release_held()
+        assert {worker.response(one)[9:12] for one in clients} == {status}
+        assert [one.body for one in task.requests] == [b"hi"] * 20 * is_same_route
+
+
 def test_a_route_with_several_backends_holds_if_one_of_them_does() -> None:
     both = held()
     both.pools["q"] = UpstreamPool(id="q")

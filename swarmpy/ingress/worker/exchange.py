@@ -246,11 +246,20 @@ class Exchange(ResponseHandler):
                 can_continue = self._filter(self.route)
             else:
                 can_continue = self._apply_decision(self._auth, self.route)
+        elif self._queue_at_successor(self._pool):
+            return
         else:
             assert self._retry_buffer is not None
             can_continue = self._send(self._pool, self._retry_buffer)
         if can_continue:
             self._downstream.resume_request()
+
+    def _queue_at_successor(self, pool: Pool) -> bool:
+        """Follow the route if `pool` expects no upstream. Return whether the request is queued."""
+        if pool.upstreams or pool.is_holding or self.route is None:
+            return False
+        self._pool = other = self.router.config.successor_pool(self.route, self.request) or pool
+        return other.enqueue(self)
 
     @property
     def is_waiting(self) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from swarmpy.core.routes.filter import LocalReply
 from swarmpy.core.routes.matcher import SCHEMES, Matcher
 from swarmpy.core.routes.reports.stats import RequestStats
+from swarmpy.core.routes.request import Request
 from swarmpy.core.routes.trusted_proxies import TrustedProxies
 from swarmpy.errors import InvalidInput
 from swarmpy.ingress.http1.upstream import Upstream
@@ -111,7 +112,16 @@ class RouteConfig:
     def release_held(self) -> None:
         """Forward more of the requests whose hold has ended. Called at every sweep."""
         if self._releasing:
-            self._releasing = {pool for pool in self._releasing if pool.release_held()}
+            pools, self._releasing = self._releasing, set()  # a resumed request may add one
+            self._releasing.update([pool for pool in pools if pool.release_held()])
+
+    def successor_pool(self, route: Route, request: Request) -> Pool | None:
+        """Return the pool that the current version of a route has for a request that has waited."""
+        current = next((one for one in self.routes if one.id == route.id), None)
+        pool = None if current is None else current.pool(request)
+        if pool is not None:
+            self._releasing.add(pool)
+        return pool
 
     def end_holds(self) -> None:
         """Respond to all held requests with 503."""
