@@ -48,7 +48,7 @@ GUARDS = {
     HOLD: (1, attempt.Attempt, "_require_accepted", lambda _: None),
     "traffic is held": (2, balancers, "hold_s", lambda *_: 0.0),
     "the previous version returns": (2, replacement, "previous_version", lambda *_: None),
-    "a crash loop fails its revision": (2, probation, "_has_crashed", lambda _: False),
+    "a crash loop fails its revision": (2, probation, "has_crashed", lambda _: False),
     "a lost dependency excuses crashes": (2, probation.Probation, "_calm_since_ms", lambda *_: 0),
     "retention follows keep": (
         3, retention, "expired_ids", lambda snapshots, _: [one.id for one in snapshots[:-1]],
@@ -61,6 +61,13 @@ GUARDS = {
 }  # fmt: skip
 IN_DEFAULT_TIER = {promise: name for name, (promise, *_) in reversed(GUARDS.items())}.values()
 """The first of each promise."""
+
+
+def test_every_part_of_a_safeguard_exists():
+    """A rename would otherwise be noticed only in the long tier."""
+    for _, *patches in GUARDS.values():
+        for owner, name in zip(patches[::3], patches[1::3], strict=True):
+            assert callable(getattr(owner, name))
 
 
 @pytest.mark.parametrize(
