@@ -88,12 +88,12 @@ class StackCalls(Calls):
             refuse_emptied_secrets=not allow_empty_secrets,
             take_over=take_over,
             services=services,
+            reads_outcome=True,
         )
         return await self._deploy(request, migration_timeout_s)
 
     async def _deploy(self, request: DeployStackRequest, timeout_s: float) -> DeployStackResponse:
         """Send a deployment, again and again while the leader refuses it for a migration."""
-        request.reads_outcome = True
         loop, awaited = asyncio.get_running_loop(), ""
         until = loop.time() + timeout_s
         while True:
@@ -133,6 +133,7 @@ class StackCalls(Calls):
             remove_now=remove_now,
             refuse_emptied_secrets=not allow_empty_secrets,
             services=services,
+            reads_outcome=True,
         )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
         response = await self._connection.read(lambda c: c.DeployStack, request)
@@ -209,6 +210,7 @@ class StackCalls(Calls):
             reason=reason,
             dry_run=dry_run,
             take_over=take_over,
+            reads_outcome=True,
         )
         return await self._deploy(request, migration_timeout_s)
 
