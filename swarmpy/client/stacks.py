@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from swarmpy.client.calls import Calls
-from swarmpy.errors import InUse, NotFound, TimedOut, WrongState
+from swarmpy.errors import InUse, NotFound, PermissionDenied, TimedOut, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
@@ -228,7 +229,20 @@ class StackCalls(Calls):
 
         A namespace that has users, or that the caller may not delete, stays with its members,
         policies and standalone objects. Use `wait_gone` to wait until the stack can be deployed
-        again.
+        again. Workloads that are not from the stack's file are named in a warning beforehand.
         """
-        request = RemoveStackRequest(stack=name, volumes=volumes)
-        return await self._connection.write(lambda c: c.RemoveStack, request)
+        before: list[str] = []
+        after: list[str] = []
+        # The removal raises its own errors, and a role may allow it but not this read.
+        with suppress(NotFound, PermissionDenied), handled_by(before.append):
+            preview = GetStackRequest(stack=name, before_removal=True)
+            await self._connection.read(lambda c: c.GetStack, preview)
+        for text in before:
+            warn(text)
+        with handled_by(after.append):
+            request = RemoveStackRequest(stack=name, volumes=volumes)
+            response = await self._connection.write(lambda c: c.RemoveStack, request)
+        for text in after:
+            if text not in before:
+                warn(text)
+        return response

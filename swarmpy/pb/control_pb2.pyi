@@ -2947,15 +2947,19 @@ class GetStackRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     STACK_FIELD_NUMBER: _builtins.int
+    BEFORE_REMOVAL_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
+    before_removal: _builtins.bool
+    """also return the warnings that RemoveStack would give"""
     def __init__(
         self,
         *,
         stack: _builtins.str = ...,
+        before_removal: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before_removal", b"before_removal", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

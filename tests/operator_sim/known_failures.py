@@ -12,9 +12,7 @@ from tests.operator_sim.oracle import Violation
 
 EXAMPLES = Path(__file__).with_name("examples")
 
-KNOWN_FAILURES: dict[str, str] = {
-    "removal-hides-workloads": "bystander-stopped kubernetes same-namespace remove|remove-volumes",
-}
+KNOWN_FAILURES: dict[str, str] = {}
 """Name -> signature. Each word is a violation's kind or one of its circumstances. "a|b" is
 either, and "!a" must be absent.
 """

@@ -32,6 +32,7 @@ SAFE_TO_IGNORE = {
     "LogOptions.until_exit": "it follows a log until the task ends, as it always did",
     "NodeStatus.faults": "it neither reports them nor avoids the node",
     "DeployStackRequest.remove_now": "it always removes at once",
+    "GetStackRequest.before_removal": "the removal's response has the same warnings",
     "DeployStackRequest.reads_outcome": "it gives no client that warning",
     "VolumeRestore.history_start_ms": "it may use another owner's snapshot, as it always did",
     "CronJob.image_digests": "its runs use the tag, as they always did",

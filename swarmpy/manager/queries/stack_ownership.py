@@ -69,11 +69,11 @@ def from_kubernetes(view: View, keys: Collection[Key]) -> list[Key]:
     return [by_value[value] for value in view.kubernetes_objects.among("derived", by_value)]
 
 
-def undeclared_workloads(view: View, stack: Stack) -> Iterator[tuple[str, Any]]:
-    """Yield the table and row of each service and cron job that no deployment declared."""
+def undeclared_workloads(view: View, stack: Stack) -> Iterator[Any]:
+    """Yield each service and cron job that no deployment declared."""
     declared = declared_objects(view, stack)
     for kind in ("service", "cron job"):
         for row in view.table(_TABLES[kind]).by("stack_id", stack.id):
             is_run = kind == "service" and (row.cron_job_id or is_one_off(row))
             if not (is_run or row.removing or (kind, row.spec.name) in declared):
-                yield _TABLES[kind], row
+                yield row

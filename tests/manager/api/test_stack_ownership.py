@@ -15,7 +15,12 @@ from swarmpy.errors import InvalidInput
 from swarmpy.manager.api.objects import Objects
 from swarmpy.manager.api.stack.stacks import Stacks
 from swarmpy.manifest.load import load_stack_text
-from swarmpy.pb.control_pb2 import ApplyObjectsRequest, DeployStackRequest, RemoveStackRequest
+from swarmpy.pb.control_pb2 import (
+    ApplyObjectsRequest,
+    DeployStackRequest,
+    GetStackRequest,
+    RemoveStackRequest,
+)
 from swarmpy.pb.objects_pb2 import DerivedObject, KubernetesObject
 from swarmpy.pb.specs_pb2 import SecretSpec, StackSpec
 from swarmpy.rpc.call_warnings import handled_by
@@ -126,8 +131,12 @@ async def test_removing_a_stack_names_the_workloads_that_its_file_did_not_declar
     ctx = await leader_context()
     await deploy(ctx, everything("own"))
     await apply(ctx, everything("helm"))
+    with warnings() as announced:
+        await Stacks(ctx).get_stack(GetStackRequest(stack="shop"))
+        await Stacks(ctx).get_stack(GetStackRequest(stack="shop", before_removal=True))
     with warnings() as found:
         await Stacks(ctx).remove_stack(RemoveStackRequest(stack="shop"))
+    assert announced == found
     assert [text.partition(": ")[2] for text in found] == ["shop_helm, shop_helm-cron"]
 
 

@@ -22,7 +22,6 @@ from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
 from swarmpy.rpc.call_warnings import warn
-from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 NAMES_PER_WARNING = 7
@@ -180,13 +179,9 @@ def encrypted_values(request: DeployStackRequest) -> Iterator[str]:
         yield f"{name} gets a value that is still encrypted with sops; upgrade the client"
 
 
-def warn_of_removed_workloads(tx: Transaction, stack: Stack) -> None:
-    """Name the workloads that `tx` removes although no deployment of the stack declared them."""
-    names = sorted(
-        row.spec.name
-        for table, row in undeclared_workloads(tx.view, stack)
-        if getattr(tx.table(table).find(row.id), "removing", True)
-    )
+def warn_of_removed_workloads(view: View, stack: Stack) -> None:
+    """Name the workloads that go with a namespace although no deployment declared them."""
+    names = sorted(row.spec.name for row in undeclared_workloads(view, stack))
     for start in range(0, len(names), NAMES_PER_WARNING):
         part = ", ".join(names[start : start + NAMES_PER_WARNING])
         warn(f"also removing workloads that are not from the stack's file: {part}")

@@ -220,6 +220,8 @@ class Stacks:
     async def get_stack(self, request: GetStackRequest) -> GetStackResponse:
         view = await self._ctx.read()
         stack = view.stacks.resolve(request.stack)
+        if request.before_removal and not _keeps_namespace(view, stack):
+            warn_of_removed_workloads(view, stack)
         services = view.services.by("stack_id", stack.id)
         return GetStackResponse(
             stack=stack,
@@ -228,20 +230,15 @@ class Stacks:
         )
 
     async def remove_stack(self, request: RemoveStackRequest) -> RemoveStackResponse:
-        """Mark a stack for removal. It is deleted once its tasks have stopped. Idempotent.
-
-        It is emptied instead if the caller may not delete its namespace, or if that has users, who
-        would all need new invitations.
-        """
+        """Mark a stack for removal. It is deleted once its tasks have stopped. Idempotent."""
 
         def decide(tx: Transaction) -> RemoveStackResponse:
             found, changes = tx.view.stacks.resolve(request.stack), StackChanges(self._ctx, tx)
-            question = AccessQuestion(verb="delete", resource="namespaces", name=found.name)
-            accounts = tx.view.accounts.by("stack_id", found.id)
-            has_users = not found.removing and any(row.HasField("user") for row in accounts)
-            is_kept = has_users or not caller_may(tx.view, question)
-            (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
-            warn_of_removed_workloads(tx, found)
+            if is_kept := _keeps_namespace(tx.view, found):
+                changes.empty(found, volumes=request.volumes)
+            else:
+                changes.remove(found, volumes=request.volumes)
+                warn_of_removed_workloads(tx.view, found)
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
             return RemoveStackResponse(
@@ -251,6 +248,18 @@ class Stacks:
             )
 
         return await self._ctx.write(decide)
+
+
+def _keeps_namespace(view: View, stack: Stack) -> bool:
+    """Return whether removing a stack only empties it.
+
+    That is so if the caller may not delete its namespace, or if that has users, who would all need
+    new invitations.
+    """
+    question = AccessQuestion(verb="delete", resource="namespaces", name=stack.name)
+    accounts = view.accounts.by("stack_id", stack.id)
+    has_users = not stack.removing and any(row.HasField("user") for row in accounts)
+    return has_users or not caller_may(view, question)
 
 
 def _apply(
