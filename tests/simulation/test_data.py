@@ -49,11 +49,11 @@ class DataScene(Scene):
     def runtime(self, node):
         return self.swarm.hosts[node].runtime
 
-    async def apply(self, *services, dry_run=False, wait_s=10):
+    async def apply(self, *services, cron_jobs=(), dry_run=False, wait_s=10):
         """Deploy the stack, and return its notes and warnings as one text."""
         sources = {mount.source for one in services for mount in one.task.containers[0].mounts}
         volumes = [volume for volume in VOLUMES if volume.name in sources]
-        spec = s.StackSpec(name="s", services=services, volumes=volumes)
+        spec = s.StackSpec(name="s", services=services, volumes=volumes, cron_jobs=cron_jobs)
         self.warnings = []
         with convert_grpc_errors(), call_warnings.handled_by(self.warnings.append):
             call = self.swarm.client().DeployStack(
@@ -328,6 +328,33 @@ async def test_an_outage_leaves_an_anonymous_volume_behind_and_says_so(scene):
     await scene.reattach(old.spec.name, node)
     await scene.apply(user(ANONYMOUS))
     assert (scene.files(), scene.problems()) == (ROW, {})
+
+
+@for_each("written", "empty", "forbid")
+async def test_overlapping_cron_runs_are_announced_and_no_data_is_deleted(scene, kind):
+    spec = cron_job_spec("s_report", "@every 60s")
+    spec.job.task.CopyFrom(user(ANONYMOUS).task)
+    spec.concurrency_policy = s.CONCURRENCY_POLICY_FORBID
+    assert "overlaps" not in await scene.apply(cron_jobs=[spec], wait_s=0)
+    if kind != "forbid":
+        spec.concurrency_policy = s.CONCURRENCY_POLICY_ALLOW
+        assert "/data of s_report starts empty in a run" in await scene.apply(
+            cron_jobs=[spec], wait_s=0
+        )
+    await scene.swarm.run_for(65)
+    [first] = filter(is_live, scene.view.tasks)
+    runtime = scene.runtime(first.node_id)
+    written = {} if kind == "empty" else ROW
+    runtime.files_at(first.id, "/data").update(written)
+    await scene.swarm.run_for(60)
+    await scene.call("RemoveService", api.RemoveServiceRequest(service=first.service_id), 30)
+
+    [second] = filter(is_live, scene.view.tasks)
+    found = scene.runtime(second.node_id).files_at(second.id, "/data")
+    is_left = kind == "written"
+    assert found == ({} if is_left else written)
+    assert len(scene.events("DataLeftBehind")) == is_left
+    assert sum(row.anonymous.superseded for row in scene.anonymous()) == is_left
 
 
 @for_each("written", "empty")

@@ -9,7 +9,8 @@ a bound `Volume` with `anonymous`, and from then on names it in each new task of
 
 A single replica needs its volume, which therefore moves on a drain. It is `optional` while its node
 is down, and for a service with several replicas. A task that runs beside its predecessor, as in a
-start-first update, starts empty. Kubernetes pods and one-off tasks take no part.
+start-first update or an overlapping cron run, starts empty. Kubernetes pods and one-off tasks take
+no part.
 """
 
 from __future__ import annotations
@@ -192,7 +193,9 @@ def reconcile(
         if changed != row:
             is_released = changed.anonymous.optional and not one.optional
             stops = stop_waiting(row, by_id.values()) if is_released else ()
-            yield BindVolume(changed, ()), *stops, *_stranded_events(row, changed, node)
+            has_runs = any(other.workload for other in by_id.values())
+            events = _left_behind_events(row, changed, node, has_runs=has_runs)
+            yield BindVolume(changed, ()), *stops, *events
 
 
 def _is_gone(row: Volume) -> bool:
@@ -248,9 +251,18 @@ def is_left_behind(row: Volume) -> bool:
     return one.superseded and one.stranded and not is_dispensable(row)
 
 
-def _stranded_events(old: Volume, new: Volume, node: Node | None) -> Iterator[Action]:
-    if is_left_behind(new) and not is_left_behind(old):
-        one, where = new.anonymous, node_name(node, owner_id(new))
+def _left_behind_events(
+    old: Volume, new: Volume, node: Node | None, *, has_runs: bool
+) -> Iterator[Action]:
+    """Report a replica that its node has left without data, or a cron run that overlapped another.
+
+    No plan can announce the latter for an image's VOLUME.
+    """
+    one, where = new.anonymous, node_name(node, owner_id(new))
+    is_split = has_runs and one.superseded and not old.anonymous.superseded
+    if (is_left_behind(new) and not is_left_behind(old)) or (
+        is_split and not (one.empty or one.disposable)
+    ):
         message = (
             f"{one.workload} has started without its data at {path_of(one.target)}, on {where}"
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
@@ -28,6 +28,8 @@ class DataChange:
     kept: Sequence[Volume]
     """The anonymous volumes of these workloads and of earlier ones, and the stack's unused data."""
     nodes: Mapping[str, Node]
+    overlapping: Collection[str] = ()
+    """The cron jobs whose runs may overlap after the change."""
 
     def where(self, volume: Volume) -> str:
         names = [node_name(self.nodes.get(key), key) for key in volume.node_ids[:5]]
@@ -78,7 +80,8 @@ def data_warnings(change: DataChange) -> Iterator[str]:
         elif (row.host_path.path or row.spec.name) not in reported:
             yield from _unused(change, row, after)
     for name, service in change.after.items():
-        if name not in change.before or change.before[name].spec != service.spec:
+        is_changed = name not in change.before or change.before[name].spec != service.spec
+        if is_changed or name in change.overlapping:
             yield from _anonymous_limits(change, service)
 
 
@@ -281,6 +284,12 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[str]:
             f"{name} keeps {', '.join(paths)} in an anonymous volume: if a replica's node is "
             f"{when}, it starts on another node without that data; {remedy}"
         )
+        if name in change.overlapping:
+            yield (
+                f"{', '.join(paths)} of {name} starts empty in a run that overlaps another, and "
+                "later runs have the data of only one of them; set concurrency: forbid, or use a "
+                "named volume"
+            )
 
 
 def _overlaps_in_updates(service: Service) -> bool:

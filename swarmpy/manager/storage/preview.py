@@ -40,7 +40,7 @@ from swarmpy.manager.storage.users import (
     workloads_mounting,
 )
 from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, StackSpec
 from swarmpy.rpc.call_warnings import Risk, warn
 from swarmpy.store.view import View
 
@@ -57,6 +57,9 @@ class Preview:
         planned = (*(Service(spec=one) for one in spec.services),
                    *(as_service(CronJob(spec=one)) for one in spec.cron_jobs))  # fmt: skip
         self._after = {row.spec.name: row for row in planned}
+        self._overlapping = {
+            one.name for one in spec.cron_jobs if one.concurrency_policy == CONCURRENCY_POLICY_ALLOW
+        }
         self._before = {row.spec.name: row for row in self._stored_workloads()}
         for name in self._after.keys() & self._before.keys():
             self._after[name].id = self._before[name].id
@@ -191,7 +194,9 @@ class Preview:
         """Yield the warnings about mounts, as if only these workloads remained."""
         after = {name: row for name, row in self._after.items() if name in names}
         kept, nodes = self._kept(), self._view.nodes.by_id()
-        return data_warnings(DataChange(self._before, after, self._stored, self.find, kept, nodes))
+        return data_warnings(
+            DataChange(self._before, after, self._stored, self.find, kept, nodes, self._overlapping)
+        )
 
     def _kept(self) -> list[Volume]:
         """Return the stack's anonymous volumes, and its other data that no other stack uses."""

@@ -183,6 +183,8 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
             earlier.task.version != reader.task.version or has_new_ports
         ) and "start-first" in facts:
             topics.append("starts empty in this update")
+        if reader.service.role == "cron" and any(_overlaps(one, uses) for one in (earlier, reader)):
+            topics.append("run that overlaps another")
         if earlier.task.node != reader.task.node:
             # To the only manager, all other nodes are down while it is cut off.
             managers = {"m1"} if history.run.scenario.managers == 1 else set()
@@ -193,6 +195,11 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
                 topics.append("down, drained or unable")
         message = f"{reader} found {found} of the {expected} records of {earlier}"
         yield _missing_data(history, earlier, reader, message, "|".join(topics) or "$^")
+
+
+def _overlaps(use: Use, uses: list[Use]) -> bool:
+    own, others = use.task, (one.task for one in uses if one.task is not use.task)
+    return any(one.started_s < own.ended_s and own.started_s < one.ended_s for one in others)
 
 
 def _is_split(earlier: Use, later: Use) -> bool:
