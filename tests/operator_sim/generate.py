@@ -448,6 +448,7 @@ class _Operator:
         """A good release crashes during its first minutes, because another service is away."""
         servers = [one for one in self._file.active if one.role == "server"]
         if len(servers) < 2:
+            yield from self._lose_pinned_dependency()
             return
         user, dependency = self._rng.sample(servers, 2)
         self._new_code()
@@ -456,6 +457,21 @@ class _Operator:
         kind = self._rng.choice(("power-cut", "unplug"))
         yield Step(kind, node=f"@{dependency.key}", number=self._rng.choice((30, 90)), wait_s=45)
         self._change(user, needs="")
+        yield self._deploy()
+
+    def _lose_pinned_dependency(self):
+        """The dependency cannot move, and its user is on another node, so the crashes last."""
+        self._correct()
+        before = self._file
+        added = (
+            Service("broker", node=self._nodes[-1]),
+            Service("consumer", node=self._nodes[0], needs="broker"),
+        )
+        self._file = replace(before, services=(*before.services, *added))
+        yield self._deploy()
+        kind = self._rng.choice(("power-cut", "unplug"))
+        yield Step(kind, node=self._nodes[-1], number=90, wait_s=45)
+        self._file = before
         yield self._deploy()
 
     def _chaos(self):
