@@ -202,13 +202,20 @@ async def test_a_member_removes_the_stack_and_the_namespace_stays(swarm):
 async def test_a_removal_names_other_workloads_once_and_before_it_begins(swarm):
     await swarm.ed.deploy(compose())
     await swarm.ed.create_service(builders.service_spec("a_tool"))
+    await swarm.ed.apply_objects(stack(services=[builders.service_spec("a_helm")]))
     found = []
-    with handled_by(lambda text: found.append((text, swarm.service("a_tool").removing))):
-        await swarm.ed.remove_stack("a")  # the namespace stays, and so does a_tool
-        assert found == []
-        await swarm.admin.remove_stack("a")
-    assert found == [("also removing workloads that are not from the stack's file: a_tool", False)]
-    assert swarm.service("a_tool").removing
+
+    def record(text):
+        name = text.removeprefix("also removing workloads that are not from the stack's file: ")
+        found.append((name, swarm.service(name).removing))
+
+    # The member's removal keeps the namespace, and with it the standalone service.
+    for client, name in ((swarm.ed, "a_helm"), (swarm.admin, "a_tool")):
+        found.clear()
+        with handled_by(record):
+            await client.remove_stack("a")
+        assert found == [(name, False)]
+        assert swarm.service(name).removing
 
 
 async def test_what_a_member_creates_is_in_its_namespace_and_outlives_deployments(swarm):

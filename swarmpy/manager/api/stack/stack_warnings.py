@@ -179,9 +179,10 @@ def encrypted_values(request: DeployStackRequest) -> Iterator[str]:
         yield f"{name} gets a value that is still encrypted with sops; upgrade the client"
 
 
-def warn_of_removed_workloads(view: View, stack: Stack) -> None:
-    """Name the workloads that go with a namespace although no deployment declared them."""
-    names = sorted(row.spec.name for row in undeclared_workloads(view, stack))
+def warn_of_removed_workloads(view: View, stack: Stack, *, keeps_namespace: bool) -> None:
+    """Name the workloads that go with a stack although no deployment declared them."""
+    rows = undeclared_workloads(view, stack)
+    names = sorted(row.spec.name for row in rows if not (keeps_namespace and row.standalone))
     for start in range(0, len(names), NAMES_PER_WARNING):
         part = ", ".join(names[start : start + NAMES_PER_WARNING])
         warn(f"also removing workloads that are not from the stack's file: {part}")

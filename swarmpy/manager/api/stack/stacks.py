@@ -220,8 +220,8 @@ class Stacks:
     async def get_stack(self, request: GetStackRequest) -> GetStackResponse:
         view = await self._ctx.read()
         stack = view.stacks.resolve(request.stack)
-        if request.before_removal and not _keeps_namespace(view, stack):
-            warn_of_removed_workloads(view, stack)
+        if request.before_removal:
+            warn_of_removed_workloads(view, stack, keeps_namespace=_keeps_namespace(view, stack))
         services = view.services.by("stack_id", stack.id)
         return GetStackResponse(
             stack=stack,
@@ -234,11 +234,9 @@ class Stacks:
 
         def decide(tx: Transaction) -> RemoveStackResponse:
             found, changes = tx.view.stacks.resolve(request.stack), StackChanges(self._ctx, tx)
-            if is_kept := _keeps_namespace(tx.view, found):
-                changes.empty(found, volumes=request.volumes)
-            else:
-                changes.remove(found, volumes=request.volumes)
-                warn_of_removed_workloads(tx.view, found)
+            is_kept = _keeps_namespace(tx.view, found)
+            (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
+            warn_of_removed_workloads(tx.view, found, keeps_namespace=is_kept)
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
             return RemoveStackResponse(
