@@ -3,13 +3,12 @@
 import pytest
 
 from swarmpy.core.orchestrator import replacement
-from swarmpy.core.stack import services
 from swarmpy.core.status import service as service_status
 from swarmpy.core.storage import affinity, anonymous, host_paths, notes
 from swarmpy.core.storage.leases import decision
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.update import probation
-from swarmpy.manager.api.stack import stack_changes, stack_preview
+from swarmpy.manager.api.stack import stack_changes, stack_preview, stacks
 from swarmpy.manager.controllers import allocator
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.git import attempt
@@ -57,7 +56,10 @@ GUARDS = {
     "services have problems": (4, service_status, "_problems", lambda *_: []),
     "nodes have problems": (4, summary, "node_problems", lambda _: ()),
     "a plan lists its tasks": (5, stack_preview, "forecast", lambda *_: []),
-    "a stack removes only its own services": (5, services, "_is_own", lambda *_: True),
+    "a stack removes only its own services": (
+        5, stacks, "_take_ownership",
+        lambda tx, stack, *specs: stacks.deployment_pruning(tx.view, stack.id, *specs),
+    ),
 }  # fmt: skip
 IN_DEFAULT_TIER = {promise: name for name, (promise, *_) in reversed(GUARDS.items())}.values()
 """The first of each promise."""
