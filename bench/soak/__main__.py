@@ -13,6 +13,7 @@ import sys
 import tempfile
 import time
 import traceback
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -39,10 +40,17 @@ def start_nodes(swarm: LocalSwarm, probe_dir: Path) -> None:
 
 
 def run_cycle(workload: Workload, cycle: int) -> int:
-    """Run all steps at once, and return the number that failed."""
+    """Run all steps at once, print their durations, and return the number that failed."""
+
+    def run_step(step: Callable[[str], None]) -> str:
+        began_s = time.monotonic()
+        step(f"{step.__name__[:4]}{cycle}")
+        return f"{step.__name__} {time.monotonic() - began_s:.1f} s"
+
     steps = workload.steps(cycle)
     with ThreadPoolExecutor(len(steps)) as pool:
-        runs = [pool.submit(step, f"{step.__name__[:4]}{cycle}") for step in steps]
+        runs = [pool.submit(run_step, step) for step in steps]
+    print(", ".join(run.result() for run in runs if not run.exception()), file=sys.stderr)
     errors = [error for run in runs if (error := run.exception())]
     for error in errors:
         traceback.print_exception(error)

@@ -47,7 +47,7 @@ services:
     image: {image}
     stop_grace_period: 0s
     secrets: [key]
-    deploy: {{mode: global, update_config: {{parallelism: 0, monitor: 0s}}}}
+    deploy: {{mode: global, update_config: {{parallelism: 0, monitor: 1s}}}}
     x-swarmpy: {{ingress: {name}.example}}
 secrets: {{key: {{environment: KEY}}}}
 """
