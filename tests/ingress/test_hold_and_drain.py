@@ -12,6 +12,8 @@ import pytest
 
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.table_diff import diff_tables
+from swarmpy.ingress.worker.control import ControlConnection
+from swarmpy.ingress.worker.loop import IN
 from swarmpy.ingress.worker.pool import HELD_MAX, QUEUE_TIMEOUT_S, RELEASE_FIRST
 from swarmpy.ingress.worker.report import draining_traffic
 from swarmpy.pb.http_pb2 import BackendPolicy, PoolShare, UpstreamPool
@@ -90,6 +92,16 @@ def test_held_requests_outlast_the_queue_timeout_and_are_forwarded(max_in_flight
         worker.install(table(task.port, policy=policy))
         assert {worker.response(one)[9:12] for one in clients} == {b"200"}
         assert [one.body for one in task.requests] == [b"hi"] * 20
+
+
+def test_a_request_that_is_released_in_the_sweep_of_its_timeout_is_answered() -> None:
+    with backend() as task, stepped(held()) as worker:
+        own, _daemon = map(worker.sockets.enter_context, socket.socketpair())
+        worker.loop.add(ControlConnection(worker.router, own), IN)  # each sweep releases some
+        clients = [worker.request() for _ in range(4 * RELEASE_FIRST)]
+        worker.install(table(task.port))
+        worker.step(QUEUE_TIMEOUT_S + 1)
+        assert {worker.response(one)[9:12] for one in clients} == {b"200"}
 
 
 def test_a_body_that_arrives_during_the_hold_is_forwarded() -> None:

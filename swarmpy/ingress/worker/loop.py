@@ -150,7 +150,8 @@ class Loop:
     def _sweep_deadlines(self) -> None:
         now = self._last_sweep = self.now
         for handler in [one for one in self._handlers.values() if one.deadline <= now]:
-            if self._handlers.get(handler.fd) is handler:
+            # An earlier handler may have closed this one, or resumed its request.
+            if self._handlers.get(handler.fd) is handler and handler.deadline <= now:
                 try:
                     handler.on_deadline()
                 except Exception as error:  # noqa: BLE001 - isolate the failing connection
