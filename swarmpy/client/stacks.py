@@ -229,7 +229,8 @@ class StackCalls(Calls):
 
         A namespace that has users, or that the caller may not delete, stays with its members,
         policies and standalone objects. Use `wait_gone` to wait until the stack can be deployed
-        again. Workloads that are not from the stack's file are named in a warning beforehand.
+        again. Workloads, secrets and configs that are not from the stack's file are named in a
+        warning beforehand.
         """
         before: list[str] = []
         after: list[str] = []

@@ -26,10 +26,10 @@ def orphan_workload(tx: Transaction, row: KubernetesObject) -> None:
             elif part.kind == "service" and row.kind != "Pod":
                 with tx.services.edit(native.id) as service:
                     service.orphaned = True
-                _retain_claims(tx, native)
+                retain_claims(tx, native)
 
 
-def _retain_claims(tx: Transaction, service: Service) -> None:
+def retain_claims(tx: Transaction, service: Service) -> None:
     """`whenDeleted: Delete` no longer applies, even when the last pod is deleted."""
     for name in mounted_volumes(service.spec.task):
         for stored in (*tx.view.volumes.by("name", name), *tx.view.volumes.by("made_like", name)):

@@ -69,11 +69,14 @@ def from_kubernetes(view: View, keys: Collection[Key]) -> list[Key]:
     return [by_value[value] for value in view.kubernetes_objects.among("derived", by_value)]
 
 
-def undeclared_workloads(view: View, stack: Stack) -> Iterator[Any]:
-    """Yield each service and cron job that no deployment declared."""
+def removed_undeclared(
+    view: View, stack: Stack, *kinds: str, keeps_namespace: bool
+) -> Iterator[Any]:
+    """Yield the objects of these kinds that go with a stack, but that no deployment declared."""
     declared = declared_objects(view, stack)
-    for kind in ("service", "cron job"):
+    for kind in kinds:
         for row in view.table(_TABLES[kind]).by("stack_id", stack.id):
             is_run = kind == "service" and (row.cron_job_id or is_one_off(row))
-            if not (is_run or row.removing or (kind, row.spec.name) in declared):
+            is_unaffected = getattr(row, "removing", False) or (keeps_namespace and row.standalone)
+            if not (is_run or is_unaffected or (kind, name_of(row)) in declared):
                 yield row

@@ -137,7 +137,11 @@ async def test_removing_a_stack_names_the_workloads_that_its_file_did_not_declar
     with warnings() as found:
         await Stacks(ctx).remove_stack(RemoveStackRequest(stack="shop"))
     assert announced == found
-    assert [text.partition(": ")[2] for text in found] == ["shop_helm, shop_helm-cron"]
+    assert {text.split()[2]: text.partition(": ")[2] for text in found} == {
+        "workloads": "shop_helm, shop_helm-cron",
+        "secrets": "shop_helm",
+        "configs": "shop_helm",
+    }
 
 
 @pytest.mark.parametrize(

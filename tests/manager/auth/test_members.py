@@ -12,7 +12,7 @@ from swarmpy.errors import InUse, NotFound, PermissionDenied
 from swarmpy.manager.auth.rules import NETWORKS_MAX
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import ListNodesRequest, ObjectName
+from swarmpy.pb.control_pb2 import GetStackRequest, ListNodesRequest, ObjectName
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Event, RegistryCredential, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, StackSpec, VolumeSpec
@@ -216,6 +216,16 @@ async def test_a_removal_names_other_workloads_once_and_before_it_begins(swarm):
             await client.remove_stack("a")
         assert found == [(name, False)]
         assert swarm.service(name).removing
+
+
+async def test_a_removal_names_secrets_only_to_those_who_may_list_them(swarm):
+    await swarm.admin.apply_objects(stack("c", secrets=[{"name": "c_helm", "data": b"x"}]))
+    await swarm.bind("view", "c")
+    for client, is_named in ((swarm.admin, True), (swarm.ed, False)):
+        found, request = [], GetStackRequest(stack="c", before_removal=True)
+        with handled_by(found.append):
+            await client._connection.read(lambda c: c.GetStack, request)
+        assert any("c_helm" in text for text in found) == is_named
 
 
 async def test_what_a_member_creates_is_in_its_namespace_and_outlives_deployments(swarm):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.network.address_checks import has_ipv6, hides_ipv6_clients
 from swarmpy.core.routes.hosts.host_claims import ANY_HOST, common_hosts, patterns_of
@@ -14,8 +15,8 @@ from swarmpy.core.stack.reruns import is_running_migration
 from swarmpy.core.status.fallback import stays_down
 from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
-from swarmpy.manager.auth.namespaces import Namespaces
-from swarmpy.manager.queries.stack_ownership import undeclared_workloads
+from swarmpy.manager.auth.namespaces import Namespaces, name_of
+from swarmpy.manager.queries.stack_ownership import removed_undeclared
 from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DeployStackRequest
@@ -179,10 +180,23 @@ def encrypted_values(request: DeployStackRequest) -> Iterator[str]:
         yield f"{name} gets a value that is still encrypted with sops; upgrade the client"
 
 
-def warn_of_removed_workloads(view: View, stack: Stack, *, keeps_namespace: bool) -> None:
-    """Name the workloads that go with a stack although no deployment declared them."""
-    rows = undeclared_workloads(view, stack)
-    names = sorted(row.spec.name for row in rows if not (keeps_namespace and row.standalone))
-    for start in range(0, len(names), NAMES_PER_WARNING):
-        part = ", ".join(names[start : start + NAMES_PER_WARNING])
-        warn(f"also removing workloads that are not from the stack's file: {part}")
+def warn_of_removed_objects(view: View, stack: Stack, *, keeps_namespace: bool) -> None:
+    """Name the workloads, secrets and configs that go with a stack but are not from its file."""
+
+    def names_of(*kinds: str) -> set[str]:
+        rows = removed_undeclared(view, stack, *kinds, keeps_namespace=keeps_namespace)
+        return set(map(name_of, rows))
+
+    waiting = {
+        f"{stack.name}_{row.name}"
+        for row in (() if keeps_namespace else view.kubernetes_objects.by("namespace", stack.name))
+        if row.waiting and not row.tombstone and (row.group, row.kind) in TEMPLATE_PATHS
+    }
+    removed = {"workloads": sorted(names_of("service", "cron job") | waiting)}
+    for kind, resource in (("secret", "secrets"), ("config", "configmaps")):
+        if caller_may(view, AccessQuestion(verb="list", resource=resource, namespace=stack.name)):
+            removed[f"{kind}s"] = sorted(names_of(kind))
+    for noun, names in removed.items():
+        for start in range(0, len(names), NAMES_PER_WARNING):
+            part = ", ".join(names[start : start + NAMES_PER_WARNING])
+            warn(f"also removing {noun} that are not from the stack's file: {part}")

@@ -36,18 +36,24 @@ from swarmpy.manager.api.stack.stack_warnings import (
     missing_fallbacks,
     shared_hosts,
     unawaited_outcome,
-    warn_of_removed_workloads,
+    warn_of_removed_objects,
 )
 from swarmpy.manager.api.workloads.cron_jobs import pin_cron_jobs
 from swarmpy.manager.api.workloads.stop import keep_stopped, start_deployed
 from swarmpy.manager.auth.admission import COMMIT_GUARD
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.kubernetes.orphans import retain_claims
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.git_sources import git_state
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
-from swarmpy.manager.queries.stack_ownership import declared_objects, from_kubernetes, listed_in
+from swarmpy.manager.queries.stack_ownership import (
+    declared_objects,
+    from_kubernetes,
+    listed_in,
+    removed_undeclared,
+)
 from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
 from swarmpy.manager.storage.anonymous import kept_notes
 from swarmpy.manager.storage.backups.expiry import expiring_snapshots
@@ -221,7 +227,7 @@ class Stacks:
         view = await self._ctx.read()
         stack = view.stacks.resolve(request.stack)
         if request.before_removal:
-            warn_of_removed_workloads(view, stack, keeps_namespace=_keeps_namespace(view, stack))
+            warn_of_removed_objects(view, stack, keeps_namespace=_keeps_namespace(view, stack))
         services = view.services.by("stack_id", stack.id)
         return GetStackResponse(
             stack=stack,
@@ -236,7 +242,10 @@ class Stacks:
             found, changes = tx.view.stacks.resolve(request.stack), StackChanges(self._ctx, tx)
             is_kept = _keeps_namespace(tx.view, found)
             (changes.empty if is_kept else changes.remove)(found, volumes=request.volumes)
-            warn_of_removed_workloads(tx.view, found, keeps_namespace=is_kept)
+            warn_of_removed_objects(tx.view, found, keeps_namespace=is_kept)
+            if not request.volumes:  # neither the command nor the file asks to delete this data
+                for row in removed_undeclared(tx.view, found, "service", keeps_namespace=is_kept):
+                    retain_claims(tx, row)
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
             return RemoveStackResponse(
