@@ -39,6 +39,7 @@ SAFE_TO_IGNORE = {
     "CronJobSpec.resume": "its deployments always end a suspension",
     "DeployStackRequest.refuse_emptied_secrets": "it stores an empty secret, as it always did",
     "UpdateSecretRequest.refuse_emptied_secrets": "as above",
+    "Volume.removed_stack": "it takes the namespace from the volume's name, as it always did",
     "Volume.rewinds": "it does not report or repeat a migration that a restore has undone",
     "BackupStatus.keep_lowered_at_ms": "it applies a smaller keep after any backup",
     "Stack.dropped": "its deployments remove whatever the file does not list",

@@ -226,7 +226,7 @@ def _restore_repository(source: RestoreSource, flags: NodeFlags) -> None:
 
 def _wait_for_data(client: SyncClient, volume: Volume) -> str:
     """Follow a volume's restore, and return why its data is not back, or ""."""
-    name, shown = volume.spec.name, ""
+    shown = ""
     try:
         for state in client.follow_volume_restore(volume) if volume.restore.id else ():
             if state.restore.error and state.restore.failures >= FAILURES_AWAITED:
@@ -239,10 +239,10 @@ def _wait_for_data(client: SyncClient, volume: Volume) -> str:
         if not isinstance(error, NotFound | WrongState):
             raise
     try:
-        missing = client.volume(volume.id).volume.missing
+        row = client.volume(volume.id).volume
     except NotFound:
         return ""
-    return missing and missing_reason(name, missing)
+    return row.missing and missing_reason(row.spec, row.missing)
 
 
 def _start(prepared: PreparedNode, keys: KeyOptions, swarm_id: str, flags: NodeFlags) -> None:

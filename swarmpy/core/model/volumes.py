@@ -168,15 +168,31 @@ ON_DUPLICATE = "may be on the refused one of that node's two hosts"
 DUPLICATE_REMEDY = "delete and restore nothing; first resolve DuplicateNode in swarmpy status"
 
 
-def missing_reason(name: str, missing: str) -> str:
+def host_path_remedy(spec: VolumeSpec) -> str:
+    """Return how to recover a volume that binds a host path, or "" for any other volume."""
+    path = bound_path(spec)
+    return path and (
+        f"to use another node, put its data at {path} on each node that may run its tasks, and "
+        f"release it, which deletes no file there: swarmpy volume rm --force {spec.name}"
+    )
+
+
+def missing_reason(spec: VolumeSpec, missing: str) -> str:
     """Return why the tasks of a missing volume wait, with the remedies from the safest on."""
-    if missing.endswith(ON_DUPLICATE):
-        return f"volume {name} is missing: {missing}; {DUPLICATE_REMEDY}"
+    name = spec.name
+    if remedy := DUPLICATE_REMEDY if missing.endswith(ON_DUPLICATE) else host_path_remedy(spec):
+        return f"volume {name} is missing: {missing}; {remedy}"
     return (
         f"volume {name} is missing: {missing}; restore a backup: swarmpy volume restore {name} "
         f"FILE; or use the data that a node has: swarmpy volume reattach {name} NODE; or, as the "
         f"last resort, give up the data and start empty: swarmpy volume rm --force {name}"
     )
+
+
+def forget_last_backup(volume: Volume) -> None:
+    """Stop counting on a mutable volume's last snapshot, because no restore would find it."""
+    for name in ("repository", "snapshot_id", "snapshot_at_ms"):
+        volume.backup.ClearField(name)
 
 
 def has_external_storage(volume: Volume) -> bool:
@@ -351,6 +367,7 @@ def new_volume(use: VolumeUse, task: Task) -> Volume:
     """Return a task's slot volume, built from its template. Its id is empty."""
     volume = Volume(
         stack_id=use.declared.stack_id,
+        removed_stack=use.declared.removed_stack,
         service_id=task.service_id,
         slot=task.slot,
         made_like=use.source,
@@ -506,7 +523,7 @@ def _data_unavailable_reason(name: str, volume: Volume) -> str:
             "that has finished"
         )
     if volume.missing:
-        return missing_reason(name, volume.missing)
+        return missing_reason(volume.spec, volume.missing)
     if volume.candidate_node_ids and not volume.node_ids:
         return (
             f"{describe(volume)} has no node, but its data exists (swarmpy volume ls): "

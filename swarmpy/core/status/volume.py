@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
 from swarmpy.core.model.node import has_duplicate, is_down
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import DUPLICATE_REMEDY, is_per_node, is_single
+from swarmpy.core.model.volumes import DUPLICATE_REMEDY, host_path_remedy, is_per_node, is_single
 from swarmpy.core.status.backup import volume_backup_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.standby import standby_problems
@@ -90,8 +90,10 @@ def _data_problems(
     where = node_name(owner, owner_id)
     waiting = f"; waiting for it: {', '.join(users)}" if users else ""
     source = f"--repository {volume.backup.repository}" if volume.backup.repository else "FILE"
-    restore = f"swarmpy volume restore {name} {source}"
-    start_empty = f"or start empty and lose its data: swarmpy volume rm --force {name}"
+    recover = host_path_remedy(volume.spec) or (
+        f"restore a backup: swarmpy volume restore {name} {source}; or start empty and lose its "
+        f"data: swarmpy volume rm --force {name}"
+    )
     others = [node_name(nodes[key], key) for key in volume.candidate_node_ids if key in nodes]
     reattach = f"use a copy on {', '.join(others)}: swarmpy volume reattach {name} NODE; "
     reattach = reattach if others else ""
@@ -101,7 +103,7 @@ def _data_problems(
         failover = f"use its standby copy from {taken}: swarmpy volume failover {name}; or "
     if volume.missing and owner is not None and not is_down(owner):
         severity = SEVERITY_CRITICAL if users else SEVERITY_WARNING
-        remedy = f"{failover}{reattach}restore a backup: {restore}; {start_empty}"
+        remedy = f"{failover}{reattach}{recover}"
         cause = volume.missing
         if is_subvolume(volume) and owner_id not in volume.found_identities:
             cause += ", or its pool cannot be mounted"
@@ -113,12 +115,12 @@ def _data_problems(
     elif owner is not None and is_down(owner):
         remedy = (
             f"{failover}start {where} and wait; if it is lost, run {removal_commands(owner)}, and "
-            f"restore a backup: {restore}; {start_empty}"
+            f"{recover}"
         )
         cause = f"its data is on {where}, which is down{waiting}"
         yield Problem(SEVERITY_CRITICAL, "VolumeUnreachable", cause, remedy)
     elif owner is None and (owner_id or volume.candidate_node_ids or volume.missing):
         cause = "its node was removed" if owner_id else "it is not known which copy is current"
         cause = volume.missing or cause
-        remedy = f"{reattach or 'join its host again; '}restore a backup: {restore}; {start_empty}"
+        remedy = f"{reattach or 'join its host again; '}{recover}"
         yield Problem(SEVERITY_CRITICAL, "VolumeUnreachable", cause + waiting, failover + remedy)

@@ -264,7 +264,8 @@ def _left_behind_events(
         is_split and not (one.empty or one.disposable)
     ):
         message = (
-            f"{one.workload} has started without its data at {path_of(one.target)}, on {where}"
+            f"{one.workload} has started without its data at {path_of(one.target)}, which is on "
+            f"{where}"
         )
         yield volume_event(new, "DataLeftBehind", message, warning=True)
 

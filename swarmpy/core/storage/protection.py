@@ -9,6 +9,7 @@ from swarmpy.core.model.binds import sources_only_on
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import keeps_quorum
 from swarmpy.core.model.pod import mount_path
+from swarmpy.core.model.service import desired_slots, set_stateful_identity
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.model.volumes import (
     VolumeLookup,
@@ -17,6 +18,7 @@ from swarmpy.core.model.volumes import (
     is_per_node,
     nonlocal_data_reason,
     path_key,
+    volume_uses,
     workload_of,
 )
 from swarmpy.core.storage.model import Data, Location, classify, data_of
@@ -29,6 +31,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
+from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, Mount
 
 VOLUME: Final = "volume"
@@ -125,8 +128,23 @@ def unprotected(workloads: Iterable[Service], find: VolumeLookup) -> set[str]:
         data.key or anonymous_name(workload.spec.name, data.mount.target)
         for workload in workloads
         for data, row in local_writes(workload, find)
-        if not is_protected(row)
+        if row is None or not all(map(is_protected, _replica_volumes(workload, row, find) or [row]))
     }
+
+
+def _replica_volumes(workload: Service, row: Volume, find: VolumeLookup) -> list[Volume]:
+    """Return what a template stands for in each slot, because a claim can have its own settings."""
+    if row.spec.scope != VOLUME_SCOPE_SLOT:
+        return []
+    found: list[Volume] = []
+    task = Task(spec=workload.spec.task)
+    for slot in desired_slots(workload):
+        task.slot = slot
+        set_stateful_identity(task, workload)
+        found += (
+            use.volume or row for use in volume_uses(task, find) if use.source == row.spec.name
+        )
+    return found
 
 
 def anonymous_name(workload: str, target: str) -> str:

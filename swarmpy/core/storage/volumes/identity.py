@@ -68,7 +68,7 @@ def observe(
     if (missing, found) == (volume.missing, volume.found_identities.get(node.id, "")):
         return
     yield SetVolumeIdentity(volume.id, volume.identity, missing, found)
-    message = missing_reason(volume.spec.name, missing)
+    message = missing_reason(volume.spec, missing)
     yield volume_event(volume, "VolumeMissing", message, warning=True)
     # As in a hold, the replacements wait unassigned, so the volume can still change its node.
     for task in on_node(node.id):
@@ -132,6 +132,7 @@ def replacement_for(volume: Volume, volume_id: str) -> Volume:
         id=volume_id,
         spec=volume.spec,
         stack_id=volume.stack_id,
+        removed_stack=volume.removed_stack,
         has_sub_paths=volume.has_sub_paths,
         binding=volume.binding,
         implicit=volume.implicit,
