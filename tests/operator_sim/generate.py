@@ -252,7 +252,7 @@ class _Operator:
             return
         old = self._rng.choice(renamed)
         self._serial += 1
-        source = f"{old.source or 'cache'}{self._serial}"
+        source = f"{old.source or 'cache'}_{self._serial}"  # "_" also ends a namespace's prefix
         for service in self._file.services:
             changed = (
                 replace(m, source=source) if m.source == old.source else m for m in service.mounts

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from swarmpy.manager.auth.namespaces import Namespaces
 from tests.operator_sim import __main__ as command
 from tests.operator_sim import known_failures
 from tests.operator_sim.driver import FAULTS
@@ -20,6 +21,7 @@ from tests.operator_sim.scenario import (
     Scenario,
     Service,
     Step,
+    Volume,
     from_json,
     to_json,
     with_versions,
@@ -79,6 +81,21 @@ def test_stops_and_deployments_of_one_service_are_checked(kind, falsify):
     web = [task for task in run.tasks if task.service == "web"]
     falsify(web, [result.command.ended_s for result in run.results])
     assert kind in {violation.kind for violation in check(run)}
+
+
+def test_snapshots_are_checked_while_a_stack_is_removed(monkeypatch):
+    web = replace(WEB, mounts=(Mount("/mnt/data", "db_data"),))
+    deploy = Step("deploy", file=File((web,), volumes=(Volume("db_data", keep=5),)))
+    steps = (deploy, Step("backup", name="db_data"), Step("remove", wait_s=15), deploy)
+    scenario = with_versions(Scenario(steps))
+    assert check(simulate(scenario)) == []
+    of_object = Namespaces.of_object
+    monkeypatch.setattr(
+        Namespaces,
+        "of_object",
+        lambda self, row: "shop_db" if getattr(row, "removed_stack", "") else of_object(self, row),
+    )
+    assert "protection-shrinks" in {violation.kind for violation in check(simulate(scenario))}
 
 
 def commits(*steps, approves=False):

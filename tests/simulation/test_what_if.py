@@ -277,6 +277,70 @@ def test_a_directory_repository_is_lost_with_the_node_whose_disk_has_it(simulate
     simulate(scenario)
 
 
+@pytest.mark.parametrize("name", ["data", "db_data"])
+def test_a_volume_keeps_its_namespace_and_snapshots_after_its_stack_is_removed(simulate, name):
+    async def scenario(site):
+        async def snapshots():
+            return json.loads(await site.run("volume", "snapshots", volume, "--format", "json"))
+
+        volume = f"shop_{name}"
+        await site.add_repository()
+        await site.label("w1")
+        await site.deploy({"db": service(name)}, **{name: {"backup": {"schedule": "@yearly"}}})
+        await site.run("volume", "backup", volume)
+        assert (before := await snapshots())
+        await site.run("stack", "rm", "shop")
+        assert await snapshots() == before
+
+        await site.run("user", "add", "ann", "--namespace", "shop", "--role", "edit")
+        await site.swarm.accept("ann", "")
+        flags = ("-c", str(site.directory / "compose.yaml"), "--resolve-image", "never")
+        await site.run("stack", "deploy", *flags, "shop", user="ann")
+        assert site.recovered_at_ms("db", "/mnt/0")
+
+    simulate(scenario)
+
+
+def test_a_volume_that_a_renamed_stack_adopts_needs_a_new_backup(simulate):
+    async def scenario(site):
+        async def copies():
+            return len(by_name(await site.what_if("w1"))["shop_data"]["copies"])
+
+        await site.add_repository()
+        await site.label("w1")
+        await site.deploy({"db": service("data")}, data={"backup": {"schedule": "@yearly"}})
+        await site.run("volume", "backup", "shop_data")
+        await site.run("stack", "rm", "shop")
+        assert await copies() == 1
+        file = site.directory / "compose.yaml"
+        file.write_text(file.read_text().replace("  data:\n", "  data:\n    name: shop_data\n"))
+        flags = ("-c", str(file), "--resolve-image", "never", "store")
+        plan = await site.run("stack", "plan", *flags, exit_code=2)
+        output = await site.run("stack", "deploy", *flags)
+        assert await site.run("volume", "snapshots", "shop_data", "--format", "json") == "[]"
+        assert await copies() == 0
+        assert all("swarmpy volume backup shop_data" in text for text in (plan, output))
+        await site.run("volume", "backup", "shop_data")
+        assert await copies() == 1
+
+    simulate(scenario)
+
+
+def test_another_stack_adopts_only_the_volumes_that_it_declares(simulate):
+    async def scenario(site):
+        await site.label("w1")
+        await site.deploy({"db": service("kept", "taken")}, kept={}, taken={})
+        await site.run("stack", "rm", "shop")
+        other = {"services": {"app": service("it")}, "volumes": {"it": {"name": "shop_taken"}}}
+        (file := site.directory / "other.yaml").write_text(yaml.safe_dump(other))
+        await site.run("stack", "deploy", "-c", str(file), "--resolve-image", "never", "other")
+        await site.run("stack", "rm", "--volumes", "other")
+        await site.deploy({"db": service("kept")}, kept={})
+        assert site.recovered_at_ms("db", "/mnt/0")
+
+    simulate(scenario)
+
+
 def test_data_without_a_backup_is_one_note_for_those_who_may_read_it(simulate):
     async def scenario(site):
         await site.label("w1")

@@ -29,13 +29,14 @@ class Namespaces:
         return {NO_STACK, *(stack.name for stack in (*self._view.stacks, *self._written.values()))}
 
     def of_object(self, row: Any) -> str:
-        """Return an object's namespace. For a volume that outlived its stack, or that nobody has
-        declared, use its name prefix.
+        """Return an object's namespace. For a volume that nobody has declared, or whose stack was
+        removed before release 0.4, use its name prefix.
         """
         if not row.stack_id and not getattr(row, "implicit", False):
             return NO_STACK
-        stack = self.find(row.stack_id)
-        return self.candidates(name_of(row))[-1] if stack is None else stack.name
+        if (stack := self.find(row.stack_id)) is not None:
+            return stack.name
+        return getattr(row, "removed_stack", "") or self.candidates(name_of(row))[-1]
 
     def owner(self, name: str) -> Stack | None:
         """Return the existing namespace whose prefix a name has."""

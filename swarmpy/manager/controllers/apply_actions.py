@@ -334,8 +334,13 @@ def _create(tx: Transaction, action: CreateRun | RecordEvent | BindVolume, ids: 
 def _delete(tx: Transaction, action: DeleteTask | DeleteRow) -> None:
     if isinstance(action, DeleteTask):
         tx.tasks.delete(action.task_id)
-    else:
-        tx.table(action.table).delete(action.row_id)
+        return
+    if action.table == "stacks":  # volumes outlive their stack, and stay in its namespace
+        for row in tx.view.volumes.by("stack_id", action.row_id):
+            if tx.volumes.find(row.id) is not None:
+                with tx.volumes.edit(row.id) as volume:
+                    volume.removed_stack = tx.view.stacks.get(action.row_id).name
+    tx.table(action.table).delete(action.row_id)
 
 
 def _edit_retiring(

@@ -8,7 +8,7 @@ from functools import partial
 
 from swarmpy.core.container.images import NO_DIGESTS
 from swarmpy.core.model.service import dependency_wait, reports_rollback
-from swarmpy.core.model.volumes import is_derived
+from swarmpy.core.model.volumes import forget_last_backup, is_derived
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
@@ -44,7 +44,7 @@ from swarmpy.manager.queries.stack_state import (
     current_state,
     deployment_pruning,
 )
-from swarmpy.pb.objects_pb2 import Network, Service, Stack
+from swarmpy.pb.objects_pb2 import Network, Service, Stack, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
 from swarmpy.rpc.call_warnings import Risk, warn
 from swarmpy.store.transaction import Transaction
@@ -279,10 +279,33 @@ def _write_volumes(tx: Transaction, planned: StackPlan, stack_id: str, now_ms: i
     for volume_id, spec in planned.update_volumes:
         stored = tx.view.volumes.get(volume_id)
         redeclare_volume(tx, stored, spec, now_ms)
-        adopted = tx.view.volumes.by("stack_id", stored.stack_id) if stored.stack_id else [stored]
-        for row in adopted:
-            with tx.volumes.edit(row.id) as edited:
-                edited.stack_id = stack_id
+        if stored.stack_id == stack_id:
+            continue
+        stack = tx.stacks.find(stack_id) or Stack(id=stack_id)
+        for row in tx.view.volumes.by("stack_id", stored.stack_id) if stored.stack_id else [stored]:
+            if row.id == volume_id or row.made_like == spec.name or _was_in(row, stack.name):
+                with tx.volumes.edit(row.id) as edited:
+                    _adopt_volume(edited, stack)
+
+
+def _was_in(volume: Volume, stack: str) -> bool:
+    """Return whether a volume's removed stack had this name. Release 0.3 did not record that."""
+    recorded = volume.removed_stack
+    return recorded == stack if recorded else volume.spec.name.startswith(f"{stack}_")
+
+
+def _adopt_volume(volume: Volume, stack: Stack) -> None:
+    """Move a mutable volume to a stack. A namespace sees only its own snapshots."""
+    if volume.backup.snapshot_id and volume.removed_stack not in {"", stack.name}:
+        forget_last_backup(volume)
+        name = volume.spec.name
+        text = (
+            f"volume {name} gets less protection: its backups belong to the removed stack "
+            f"{volume.removed_stack}, so only restic itself can restore them; make a new one "
+            f"afterwards: swarmpy volume backup {name}"
+        )
+        warn(Risk(text))
+    volume.stack_id, volume.removed_stack = stack.id, ""
 
 
 def _write_rules(tx: Transaction, planned: ObjectPlan) -> None:

@@ -10,7 +10,7 @@ from typing import Final
 
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.volumes import is_discarded
+from swarmpy.core.model.volumes import forget_last_backup, is_discarded
 from swarmpy.core.storage.backups import transfers as kinds
 from swarmpy.core.storage.backups.repositories import (
     find_repository,
@@ -311,8 +311,7 @@ def _forget_backups_in(tx: Transaction, repository: Repository) -> None:
     rows = [row for row in tx.view.volumes if row.backup.repository == repository.name]
     for row in rows:
         with tx.volumes.edit(row.id) as volume:
-            for field in ("repository", "snapshot_id", "snapshot_at_ms"):
-                volume.backup.ClearField(field)
+            forget_last_backup(volume)
     if rows:
         call_warnings.warn(
             f"{repository.name} has the last backup of {name_list(row.spec.name for row in rows)}; "
