@@ -169,12 +169,19 @@ async def test_a_stacks_volumes_are_removed_only_on_request(remove_volumes: bool
 
 async def test_a_stack_adopts_the_volumes_of_a_removed_stack_with_its_name() -> None:
     ctx = await leader_context()
-    left = [Volume(id="v1", stack_id="gone", spec=DATA), slot_volume(stack_id="gone")]
+    left = [
+        Volume(id="v1", stack_id="gone", spec=DATA),
+        slot_volume(stack_id="gone", made_like="data"),
+        Volume(id="v2", stack_id="gone", spec={"name": "logs"}, removed_stack="shop"),
+        # Release 0.3 recorded no name, so only the prefix shows whose these were.
+        Volume(id="v3", stack_id="gone", spec={"name": "shop_old_data"}),
+        Volume(id="v4", stack_id="gone", spec={"name": "other_data"}),
+    ]
     await put(ctx.store, volumes=left)
     stack = StackSpec(name="shop", volumes=[DATA], services=[db_spec()])
     await Stacks(ctx).deploy_stack(DeployStackRequest(spec=stack))
     shop = ctx.store.view.stacks.resolve("shop").id
-    assert [row.stack_id for row in ctx.store.view.volumes] == [shop, shop]
+    assert [row.stack_id for row in ctx.store.view.volumes] == [shop] * 4 + ["gone"]
 
 
 async def test_a_stack_cannot_adopt_another_stacks_volume() -> None:
