@@ -23,7 +23,7 @@ IMMUTABLE_FIELDS = ("driver", "options")
 class VolumePlan:
     create: tuple[Volume, ...]
     update: tuple[tuple[str, VolumeSpec], ...]
-    """Includes volumes adopted from a removed stack of the same name."""
+    """Includes volumes adopted from a removed stack."""
     actions: dict[str, str]
     """Name -> "created", "updated" or "unchanged"."""
     find: VolumeLookup

@@ -133,7 +133,7 @@ def unprotected(workloads: Iterable[Service], find: VolumeLookup) -> set[str]:
 
 
 def _replica_volumes(workload: Service, row: Volume, find: VolumeLookup) -> list[Volume]:
-    """Return what a template stands for in each slot, because a claim can have its own settings."""
+    """Return each replica's volume, or else the template. A claim can have its own settings."""
     if row.spec.scope != VOLUME_SCOPE_SLOT:
         return []
     found: list[Volume] = []

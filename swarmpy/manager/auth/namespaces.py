@@ -29,7 +29,7 @@ class Namespaces:
         return {NO_STACK, *(stack.name for stack in (*self._view.stacks, *self._written.values()))}
 
     def of_object(self, row: Any) -> str:
-        """Return an object's namespace. For a volume that nobody has declared, or whose stack was
+        """Return an object's namespace. For an undeclared volume, or one whose stack was
         removed before release 0.4, use its name prefix.
         """
         if not row.stack_id and not getattr(row, "implicit", False):
