@@ -25,6 +25,8 @@ class FakeQuorum:
         """Whether proposals fail with OutcomeUnknown."""
         self.proposing: asyncio.Event | None = None
         """If not None, proposals block until this event is set."""
+        self.acknowledging: asyncio.Event | None = None
+        """If not None, proposals are applied, and return only once this event is set."""
         self.proposals = 0
 
     def member(self, node_id: str, machine: StateMachine) -> FakeConsensus:
@@ -78,6 +80,8 @@ class FakeConsensus:
         index = len(self._quorum.entries)
         for machine in self._quorum.machines.values():
             machine.apply(index, entry)
+        if self._quorum.acknowledging is not None:
+            await self._quorum.acknowledging.wait()
         return index
 
     async def read_barrier(self) -> None:

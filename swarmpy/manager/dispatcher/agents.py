@@ -94,8 +94,8 @@ class SessionHandler:
 
         with leader_state.sessions.opened(peer) as session:
             async with session.scope.enter():
-                await self._register(peer, hello)
-                leader_state.liveness.record_message(peer.node_id)
+                with leader_state.liveness.handling_message(peer.node_id):
+                    await self._register(peer, hello)
                 log.info("session_opened", node=peer.node_id)
                 await send(self._welcome(peer))
                 await run_until_first_done(

@@ -21,6 +21,7 @@ assignments and applies them once the engine responds.
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
@@ -61,7 +62,8 @@ class LivenessMonitor:
         self._check_due_at = self._checked_at + HEARTBEAT_S / 2
         self._overdue_s = 0.0
         """The total time by which checks have been late."""
-        self._handling: set[str] = set()
+        self._handling: Counter[str] = Counter()
+        """Messages in progress by node id. A new session overlaps the one that it replaces."""
         self._receiving_until: dict[str, float] = {}
         self._restarts: Mapping[str, Restart] = {}
         self._first_contact_by = self._checked_at + FIRST_CONTACT_S
@@ -70,11 +72,6 @@ class LivenessMonitor:
     def _now(self) -> float:
         """Return the monotonic time for timeouts, which pauses while a check is overdue."""
         return min(self._ctx.clock.monotonic(), self._check_due_at) - self._overdue_s
-
-    def record_message(self, node_id: str) -> None:
-        """Record that a message from a node has just arrived."""
-        self._last_seen_at[node_id] = self._now()
-        self._awaited.discard(node_id)
 
     async def unconfirmed_nodes(self) -> frozenset[str]:
         """Return the nodes that count as ready, but have not connected to this leader.
@@ -90,14 +87,14 @@ class LivenessMonitor:
 
     @contextmanager
     def handling_message(self, node_id: str) -> Iterator[None]:
-        """Count a node as alive during a block in which its next messages are not read."""
-        self.record_message(node_id)
-        self._handling.add(node_id)
+        """Keep a node up while the block handles its message, and then restart its timeout."""
+        self._handling[node_id] += 1
         try:
             yield
         finally:
-            self._handling.discard(node_id)
-        self.record_message(node_id)
+            self._handling[node_id] -= 1
+        self._last_seen_at[node_id] = self._now()
+        self._awaited.discard(node_id)
 
     def record_transfer(self, node_id: str, size_bytes: int) -> None:
         """Allow for late heartbeats while a node receives and stores large configs or secrets."""
@@ -141,6 +138,7 @@ class LivenessMonitor:
             for node_id, until in self._receiving_until.items()
             if now < until and node_id in self._sessions
         }
+        self._handling = +self._handling  # drops the zero counts
         self._restarts = next_restarts(self._restarts, nodes, now)
         changes = state_changes(
             nodes,
@@ -181,7 +179,8 @@ class LivenessMonitor:
                 return math.inf
         if node.id in self._restarts and not self._restarts[node.id].is_expired(now):
             return 0.0
-        if node.id in self._receiving_until or node.id in self._handling:
+        is_waiting = node.id in self._handling and node.status.state != NODE_STATE_DOWN
+        if is_waiting or node.id in self._receiving_until:
             return 0.0
         return now - self._last_seen_at[node.id]
 

@@ -114,26 +114,77 @@ async def test_time_by_which_the_leader_runs_late_does_not_count(swarm: Swarm) -
     assert state_of(swarm, "w1") == NODE_STATE_DOWN, "the time between the delays counts"
 
 
-async def test_a_node_stays_up_while_the_leader_stores_its_report() -> None:
+@pytest.fixture
+async def slow_leader():
+    """A swarm with the node w1, and the quorum with which a test delays its commits."""
     quorum = FakeQuorum()
     ctx = await leader_context(quorum=quorum)
     await put(ctx.store, nodes=[builders.node("w1")])
     swarm = Swarm(ctx)
-    try:
-        agent = await swarm.connect("w1")
-        quorum.proposing = slow_commit = asyncio.Event()
-        agent.send(disk={"pressure": "the disk is 95% full"})
-        await swarm.clock.advance(0)
-        quorum.proposing = None
-        for _ in range(5):
-            agent.heartbeat(ctx.now_ms)
-            await swarm.clock.advance(PERIOD_S)
-        assert state_of(swarm, "w1") == NODE_STATE_READY
-        slow_commit.set()
-        await swarm.clock.advance(4 * PERIOD_S)
-        assert event_reasons(swarm, "w1") == ["DiskPressure", "NodeDown"]
-    finally:
-        await swarm.close()
+    yield swarm, quorum
+    await swarm.close()
+
+
+async def test_a_node_stays_up_while_the_leader_stores_its_report(slow_leader) -> None:
+    swarm, quorum = slow_leader
+    agent = await swarm.connect("w1")
+    quorum.proposing = slow_commit = asyncio.Event()
+    agent.send(disk={"pressure": "the disk is 95% full"})
+    await swarm.clock.advance(0)
+    quorum.proposing = None
+    for _ in range(5):
+        agent.heartbeat(swarm.ctx.now_ms)
+        await swarm.clock.advance(PERIOD_S)
+    assert state_of(swarm, "w1") == NODE_STATE_READY
+    slow_commit.set()
+    await swarm.clock.advance(4 * PERIOD_S)
+    assert event_reasons(swarm, "w1") == ["DiskPressure", "NodeDown"]
+
+
+async def test_a_restarted_node_stays_up_while_the_leader_stores_its_hello(slow_leader) -> None:
+    swarm, quorum = slow_leader
+    (await swarm.connect("w1")).disconnect()
+    async with swarm.ctx.store.update() as tx:
+        with tx.nodes.edit("w1") as node:
+            node.status.restart_announced_ms = swarm.ctx.now_ms
+    await swarm.clock.advance(5 * PERIOD_S)
+    quorum.acknowledging = late_result = asyncio.Event()
+    await swarm.connect("w1")
+    quorum.acknowledging = None
+    assert not swarm.ctx.store.view.nodes.get("w1").status.restart_announced_ms
+    await swarm.clock.advance(PERIOD_S)
+    late_result.set()
+    await swarm.clock.advance(PERIOD_S)
+    assert event_reasons(swarm, "w1") == []
+    await swarm.clock.advance(3 * PERIOD_S)
+    assert event_reasons(swarm, "w1") == ["NodeDown"], "the usual timeout applies again"
+
+
+async def test_a_reconnecting_node_stays_up_until_its_hello_is_committed(slow_leader) -> None:
+    swarm, quorum = slow_leader
+    (await swarm.connect("w1")).disconnect()
+    await swarm.clock.advance(2 * PERIOD_S)
+    quorum.proposing = slow_commit = asyncio.Event()
+    await swarm.connect("w1", cpus=2)
+    quorum.proposing = None
+    await swarm.clock.advance(2 * PERIOD_S)
+    slow_commit.set()
+    await swarm.clock.advance(PERIOD_S)
+    assert event_reasons(swarm, "w1") == []
+
+
+async def test_a_down_node_is_not_ready_before_its_hello_is_committed(slow_leader) -> None:
+    swarm, quorum = slow_leader
+    (await swarm.connect("w1")).disconnect()
+    await swarm.clock.advance(4 * PERIOD_S)
+    quorum.proposing = slow_commit = asyncio.Event()
+    await swarm.connect("w1", cpus=2)
+    quorum.proposing = None
+    await swarm.clock.advance(PERIOD_S)
+    assert state_of(swarm, "w1") == NODE_STATE_DOWN
+    slow_commit.set()
+    await swarm.clock.advance(0)
+    assert state_of(swarm, "w1") == NODE_STATE_READY
 
 
 @pytest.mark.parametrize(
