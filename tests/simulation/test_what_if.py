@@ -301,6 +301,28 @@ def test_a_volume_keeps_its_namespace_and_snapshots_after_its_stack_is_removed(s
     simulate(scenario)
 
 
+def test_a_host_path_is_in_the_namespace_of_the_stack_that_writes_to_it(simulate):
+    async def scenario(site):
+        path = HOST_PATHS[0]
+        await site.label("w1")
+        await site.deploy({"db": service(path)})
+        for user, namespace in (("ann", "shop"), ("bob", "default")):
+            await site.run("user", "add", user, "--namespace", namespace, "--role", "admin")
+            await site.swarm.accept(user, "")
+        await site.run("volume", "inspect", path, user="ann")
+        await site.run("volume", "inspect", path, user="bob", exit_code=1)
+        for verb, *rest in (("rm", "--force"), ("reattach", "w2"), ("backup",), ("restore",)):
+            refusal = await site.run("volume", verb, path, *rest, user="ann", exit_code=1)
+            assert "requires cluster-admin" in refusal
+
+        await site.swarm.break_node("lose", "w1")
+        await asyncio.sleep(30)
+        assert f"Unreachable volume {path}" in await site.run("status", user="ann", exit_code=4)
+        assert path not in await site.run("status", user="bob")
+
+    simulate(scenario)
+
+
 def test_a_volume_that_a_renamed_stack_adopts_needs_a_new_backup(simulate):
     async def scenario(site):
         async def copies():

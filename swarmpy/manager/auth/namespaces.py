@@ -7,7 +7,7 @@ from typing import Any
 
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.service import NO_STACK
-from swarmpy.pb.objects_pb2 import Config, Secret, Stack
+from swarmpy.pb.objects_pb2 import Config, Secret, Stack, Volume
 from swarmpy.store.view import View
 
 
@@ -32,6 +32,8 @@ class Namespaces:
         """Return an object's namespace. For an undeclared volume, or one whose stack was
         removed before release 0.4, use its name prefix.
         """
+        if isinstance(row, Volume) and row.HasField("host_path"):
+            return row.host_path.stack or NO_STACK
         if not row.stack_id and not getattr(row, "implicit", False):
             return NO_STACK
         if (stack := self.find(row.stack_id)) is not None:

@@ -186,29 +186,30 @@ def _on_object(verb: str, table: str, field: str) -> PermissionRule:
     return required
 
 
-def _on_volume(verb: str) -> PermissionRule:
+def _for_volume(view: View, verb: str, resource: str, row: Volume) -> AccessQuestion:
+    """Several namespaces can share a host path, so members may only read its record."""
+    if verb != "get" and row.HasField("host_path"):
+        return EVERYTHING
+    return permission_for(view, verb, resource, row)
+
+
+def _on_volume(verb: str, resource: str = "persistentvolumeclaims") -> PermissionRule:
     return lambda view, request: [
-        permission_for(view, verb, "persistentvolumeclaims", find_volume(view, request.volume))
+        _for_volume(view, verb, resource, find_volume(view, request.volume))
     ]
 
 
 def _for_reattach(view: View, request: Any) -> Iterable[AccessQuestion]:
-    """A host path, or a name that no volume has yet, belongs to no namespace."""
+    """A name that no volume has yet belongs to no namespace."""
     try:
-        row = find_volume(view, request.volume)
+        return _on_volume("patch")(view, request)
     except NotFound:
         return [EVERYTHING]
-    return [EVERYTHING] if row.HasField("host_path") else _on_volume("patch")(view, request)
 
 
 def _on_volume_data(part: str) -> PermissionRule:
     """As for exec, the verb is `create`, so that no read-only role includes a volume's data."""
-
-    def required(view: View, request: Any) -> Iterator[AccessQuestion]:
-        row = find_volume(view, request.volume)
-        yield permission_for(view, "create", f"persistentvolumeclaims/{part}", row)
-
-    return required
+    return _on_volume("create", f"persistentvolumeclaims/{part}")
 
 
 def _for_restore_snapshot(view: View, request: Any) -> Iterator[AccessQuestion]:
@@ -218,7 +219,7 @@ def _for_restore_snapshot(view: View, request: Any) -> Iterator[AccessQuestion]:
         return
     yield from _to_read_snapshot(view, request)
     if (row := volume_finder(view)(request.into)) is not None:
-        yield permission_for(view, "create", "persistentvolumeclaims/restore", row)
+        yield _for_volume(view, "create", "persistentvolumeclaims/restore", row)
         return
     for create in _to_create("volumes")(view, Volume(spec=VolumeSpec(name=request.into))):
         yield create
@@ -365,8 +366,7 @@ def _for_set_stopped(view: View, request: SetStoppedRequest) -> Iterator[AccessQ
 
 def _for_remove_volume(view: View, request: Any) -> Iterator[AccessQuestion]:
     yield from _on_volume("delete")(view, request)
-    row = find_volume(view, request.volume)
-    yield from [EVERYTHING] if row.HasField("host_path") else _for_retained(row)
+    yield from _for_retained(find_volume(view, request.volume))
 
 
 def _for_retained(volume: Volume) -> Iterator[AccessQuestion]:
