@@ -112,6 +112,8 @@ COMMAND_PACKAGES = (
     "swarmpy.cli.commands.access",
     "swarmpy.cli",
     "swarmpy.cli.commands.volume",
+    "swarmpy.cli.commands.networking",
+    "swarmpy.cli.commands.monitoring",
 )
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from swarmpy.cli.commands import ingress
+from swarmpy.cli.commands.networking import ingress
 from swarmpy.cli.flags.acme_dns import AcmeDnsFlags
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.http_pb2 import IngressReport

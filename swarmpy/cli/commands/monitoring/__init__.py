@@ -1,0 +1,1 @@
+"""Commands for events, notifications, scheduling decisions and the dashboard."""

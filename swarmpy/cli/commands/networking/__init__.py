@@ -1,0 +1,1 @@
+"""Commands for networks, load balancers and the ingress."""
