@@ -17,6 +17,7 @@ from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
 from tests.e2e.paths import REPO_ROOT
 
 SCRIPTS = REPO_ROOT / "scripts"
+LOG_LINES = 80
 
 
 @pytest.hookimpl(trylast=True)
@@ -29,6 +30,17 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if not config.getoption("loadscopereorder", default=True):
         tests = Counter(item.path for item in items)
         items.sort(key=lambda item: (tests[item.path] > 2, -tests[item.path], item.path))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    """Add the daemons' logs to a failure, because they are deleted with the test hosts."""
+    report = yield
+    if report.failed and "make_hosts" in item.fixturenames:
+        for path in sorted(test_hosts.ROOT.glob("*/swarmpy/daemon.log")):
+            lines = path.read_text(errors="replace").splitlines()
+            report.sections.append((str(path), "\n".join(lines[-LOG_LINES:])))
+    return report
 
 
 @pytest.fixture(scope="session")
