@@ -249,6 +249,7 @@ class VolumeRestore(_message.Message):
     FAILURES_FIELD_NUMBER: _builtins.int
     FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
     HISTORY_START_MS_FIELD_NUMBER: _builtins.int
+    SOURCE_ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     repository: _builtins.str
     """its name"""
@@ -285,6 +286,8 @@ class VolumeRestore(_message.Message):
     """Automatic only: when owner_id wrote its first snapshot. Later snapshots of other owners belong
     to another history, and are never used. 0: not known.
     """
+    source_id: _builtins.str
+    """if `source` exists; its snapshots count in every namespace"""
     def __init__(
         self,
         *,
@@ -309,10 +312,11 @@ class VolumeRestore(_message.Message):
         failures: _builtins.int = ...,
         finished_at_ms: _builtins.int = ...,
         history_start_ms: _builtins.int = ...,
+        source_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_volume", b"created_volume", "error", b"error", "error_class", b"error_class", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "force", b"force", "has_requested_node", b"has_requested_node", "history_start_ms", b"history_start_ms", "hostname", b"hostname", "id", b"id", "is_automatic", b"is_automatic", "is_committing", b"is_committing", "namespace", b"namespace", "node_id", b"node_id", "not_after_ms", b"not_after_ms", "owner_id", b"owner_id", "remedy", b"remedy", "repository", b"repository", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_volume", b"created_volume", "error", b"error", "error_class", b"error_class", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "force", b"force", "has_requested_node", b"has_requested_node", "history_start_ms", b"history_start_ms", "hostname", b"hostname", "id", b"id", "is_automatic", b"is_automatic", "is_committing", b"is_committing", "namespace", b"namespace", "node_id", b"node_id", "not_after_ms", b"not_after_ms", "owner_id", b"owner_id", "remedy", b"remedy", "repository", b"repository", "snapshot_at_ms", b"snapshot_at_ms", "snapshot_id", b"snapshot_id", "source", b"source", "source_id", b"source_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3501,7 +3501,7 @@ class Volume(_message.Message):
     HOST_PATH_FIELD_NUMBER: _builtins.int
     ANONYMOUS_FIELD_NUMBER: _builtins.int
     REWINDS_FIELD_NUMBER: _builtins.int
-    REMOVED_STACK_FIELD_NUMBER: _builtins.int
+    ORIGIN_STACK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3534,8 +3534,10 @@ class Volume(_message.Message):
     """as in Service"""
     storage: _standby_pb2.VolumeStorage.ValueType
     """follows spec.standby, by a conversion if the volume has data"""
-    removed_stack: _builtins.str
-    """the name of its stack; read only while `stack_id` matches no stack"""
+    origin_stack: _builtins.str
+    """Its namespace while `stack_id` matches no stack: the name of its removed stack, or of the stack
+    whose snapshot it was created from.
+    """
     @_builtins.property
     def spec(self) -> _specs_pb2.VolumeSpec: ...
     @_builtins.property
@@ -3633,11 +3635,11 @@ class Volume(_message.Message):
         host_path: Global___HostPath | None = ...,
         anonymous: Global___AnonymousVolume | None = ...,
         rewinds: _abc.Iterable[Global___Rewind] | None = ...,
-        removed_stack: _builtins.str = ...,
+        origin_stack: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "claim", b"claim", "copy_check", b"copy_check", "hold", b"hold", "host_path", b"host_path", "last_restore", b"last_restore", "move", b"move", "restore", b"restore", "spec", b"spec", "standby", b"standby"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "removed_stack", b"removed_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

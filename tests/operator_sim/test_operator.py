@@ -91,9 +91,13 @@ def test_snapshots_are_checked_while_a_stack_is_removed(monkeypatch):
     assert check(simulate(scenario)) == []
     of_object = Namespaces.of_object
     monkeypatch.setattr(
+        "swarmpy.manager.storage.backups.api.visible_snapshots",
+        lambda found, namespace, _id: [one for one in found if one.tags["namespace"] == namespace],
+    )
+    monkeypatch.setattr(
         Namespaces,
         "of_object",
-        lambda self, row: "shop_db" if getattr(row, "removed_stack", "") else of_object(self, row),
+        lambda self, row: "shop_db" if getattr(row, "origin_stack", "") else of_object(self, row),
     )
     assert "protection-shrinks" in {violation.kind for violation in check(simulate(scenario))}
 

@@ -48,7 +48,12 @@ from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.services import report_and_wait, show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
-from swarmpy.cli.output.volumes import listed_volumes, report_removed, warn_if_renamed
+from swarmpy.cli.output.volumes import (
+    listed_volumes,
+    report_removed,
+    volumes_of_stack,
+    warn_if_renamed,
+)
 from swarmpy.core.model.service import (
     dependency_wait,
     is_bare,
@@ -431,7 +436,7 @@ def rm(
     """
     with SyncClient.connect() as client:
         for stack in stacks:
-            rows = listed_volumes(client, stack=stack) if volumes else []
+            rows = volumes_of_stack(client, stack) if volumes else []
             response = client.remove_stack(stack, volumes=volumes)
             render.echo(stack)
             for note in (*response.volume_notes, *response.bind_notes):
@@ -440,6 +445,8 @@ def rm(
                 render.note(f"namespace {stack} stays, with its members and standalone objects")
             kept = {row.id for row in (listed_volumes(client) if rows else ()) if not row.removing}
             report_removed(client, (row for row in rows if row.id not in kept))
+            if names := sorted(row.spec.name for row in rows if row.id in kept):
+                render.note(f"keeping {', '.join(names)}; to delete a volume: swarmpy volume rm")
         if not flags.detach:
             client.wait_gone(stacks=stacks, timeout_s=flags.timeout)
 

@@ -32,6 +32,12 @@ def listed_volumes(client: SyncClient, *, node: str = "", stack: str = "") -> li
         return []
 
 
+def volumes_of_stack(client: SyncClient, stack: str) -> list[Volume]:
+    """Return a stack's volumes, and those that earlier stacks of its name have left."""
+    own = {row.id for row in listed_volumes(client, stack=stack)}
+    return [row for row in listed_volumes(client) if row.id in own or row.origin_stack == stack]
+
+
 def warn_if_renamed(client: SyncClient, stack: str, changes: Sequence[StackChange]) -> None:
     """Warn if a new stack, named after its directory, may be another one under a new name."""
     new = {one.name.removeprefix(f"{stack}_") for one in changes if one.kind == "volume"}

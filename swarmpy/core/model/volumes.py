@@ -189,12 +189,6 @@ def missing_reason(spec: VolumeSpec, missing: str) -> str:
     )
 
 
-def forget_last_backup(volume: Volume) -> None:
-    """Stop counting on a mutable volume's last snapshot, because no restore would find it."""
-    for name in ("repository", "snapshot_id", "snapshot_at_ms"):
-        volume.backup.ClearField(name)
-
-
 def has_external_storage(volume: Volume) -> bool:
     """Return whether a driver or a device stores the data, and not the engine's own directory."""
     return volume.spec.driver not in {"", "local"} or "device" in volume.spec.options
@@ -367,7 +361,7 @@ def new_volume(use: VolumeUse, task: Task) -> Volume:
     """Return a task's slot volume, built from its template. Its id is empty."""
     volume = Volume(
         stack_id=use.declared.stack_id,
-        removed_stack=use.declared.removed_stack,
+        origin_stack=use.declared.origin_stack,
         service_id=task.service_id,
         slot=task.slot,
         made_like=use.source,

@@ -56,7 +56,7 @@ def plan_volumes(
             create.append(by_name[spec.name])
             actions[spec.name] = "created"
             continue
-        is_orphaned = bool(volume.stack_id) and volume.stack_id not in stacks
+        is_orphaned = bool(volume.stack_id or volume.origin_stack) and volume.stack_id not in stacks
         if volume.stack_id != stack_id and not (is_orphaned or volume.implicit):
             raise AlreadyExists(
                 f"volume {spec.name!r} already exists outside this stack",

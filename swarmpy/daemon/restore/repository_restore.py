@@ -21,7 +21,12 @@ from swarmpy.core.container.pushed_images import subject_of
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.volumes import describe
 from swarmpy.core.storage.backups.repositories import find_repository, shown_location
-from swarmpy.core.storage.backups.snapshots import FORMAT_TAG, SHORT_ID_LENGTH, Snapshot
+from swarmpy.core.storage.backups.snapshots import (
+    FORMAT_TAG,
+    SHORT_ID_LENGTH,
+    Snapshot,
+    volume_selector,
+)
 from swarmpy.core.storage.recovery.histories import History, ambiguous, histories, rivals
 from swarmpy.core.storage.recovery.lost_hosts import recover, unrecorded_paths, unsaved_reason
 from swarmpy.core.storage.recovery.standby_copies import (
@@ -43,7 +48,6 @@ from swarmpy.core.storage.recovery.volume_restore import (
     NoSnapshot,
     is_output,
     matching_snapshot,
-    source_selector,
 )
 from swarmpy.daemon.bootstrap import PreparedNode
 from swarmpy.daemon.clock import SystemClock
@@ -179,7 +183,7 @@ class SavedSwarm:
             SwarmPyError: its repository cannot be read.
         """
         listed = await self._listing(volume.restore.repository)
-        own = _having(listed, source_selector(volume.restore))
+        own = _having(listed, volume_selector(volume.restore.source))
         return matching_snapshot(own, volume, self.view.cluster.id)
 
     async def image_snapshots(self, image: PushedImage) -> list[Snapshot]:

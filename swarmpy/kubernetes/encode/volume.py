@@ -45,8 +45,12 @@ def _class_name(volume: Volume) -> str:
 
 
 def claims(swarm: ClusterView) -> Iterator[Object]:
+    """A volume that has outlived its namespace has no claim until a stack adopts it."""
     for volume in swarm.sources("volumes"):
-        if not (_is_template(volume) or volume.claim.released or is_derived(volume)):
+        if _is_template(volume) or volume.claim.released or is_derived(volume):
+            continue
+        namespace, _ = claim_of(volume, swarm.find("stacks", volume.stack_id))
+        if namespace == swarm.namespace(volume.stack_id):
             yield _claim(swarm, volume)
 
 

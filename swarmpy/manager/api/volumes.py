@@ -95,6 +95,7 @@ class Volumes:
             redeclare_volume(tx, stored, request.spec, self._ctx.now_ms)
             with tx.volumes.edit(stored.id) as declared:
                 declared.stack_id, declared.standalone = volume.stack_id, volume.standalone
+                declared.origin_stack = ""
             return stored.id
 
         volume_id = await self._ctx.write(decide)
@@ -332,7 +333,12 @@ def remove_stack_volumes(tx: Transaction, stack_id: str, *, keep_standalone: boo
     }
     name = view.stacks.get(stack_id).name
     # Those of an earlier stack of this name have another id until a task uses them.
-    anonymous = [row for row in view.volumes.by("kind", "anonymous") if row.anonymous.stack == name]
+    own = {row.spec.name for row in workloads if row.stack_id == stack_id}
+    anonymous = [
+        row
+        for row in view.volumes.by("kind", "anonymous")
+        if row.anonymous.stack == name and row.anonymous.workload in own
+    ]
     external = _external_names(view, stack_id)
     for row in (*view.volumes.by("stack_id", stack_id), *anonymous):
         if (

@@ -32,13 +32,12 @@ class Namespaces:
         """Return an object's namespace. For an undeclared volume, or one whose stack was
         removed before release 0.4, use its name prefix.
         """
-        if isinstance(row, Volume) and row.HasField("host_path"):
-            return row.host_path.stack or NO_STACK
-        if not row.stack_id and not getattr(row, "implicit", False):
-            return NO_STACK
         if (stack := self.find(row.stack_id)) is not None:
             return stack.name
-        return getattr(row, "removed_stack", "") or self.candidates(name_of(row))[-1]
+        if isinstance(row, Volume) and (row.origin_stack or row.HasField("host_path")):
+            return row.origin_stack or row.host_path.stack or NO_STACK
+        has_prefix = row.stack_id or getattr(row, "implicit", False)
+        return self.candidates(name_of(row))[-1] if has_prefix else NO_STACK
 
     def owner(self, name: str) -> Stack | None:
         """Return the existing namespace whose prefix a name has."""

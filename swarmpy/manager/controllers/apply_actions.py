@@ -339,7 +339,7 @@ def _delete(tx: Transaction, action: DeleteTask | DeleteRow) -> None:
         for row in tx.view.volumes.by("stack_id", action.row_id):
             if tx.volumes.find(row.id) is not None:
                 with tx.volumes.edit(row.id) as volume:
-                    volume.removed_stack = tx.view.stacks.get(action.row_id).name
+                    volume.origin_stack = tx.view.stacks.get(action.row_id).name
     tx.table(action.table).delete(action.row_id)
 
 

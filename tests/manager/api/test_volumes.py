@@ -172,7 +172,7 @@ async def test_a_stack_adopts_the_volumes_of_a_removed_stack_with_its_name() -> 
     left = [
         Volume(id="v1", stack_id="gone", spec=DATA),
         slot_volume(stack_id="gone", made_like="data"),
-        Volume(id="v2", stack_id="gone", spec={"name": "logs"}, removed_stack="shop"),
+        Volume(id="v2", stack_id="gone", spec={"name": "logs"}, origin_stack="shop"),
         # Release 0.3 recorded no name, so only the prefix shows whose these were.
         Volume(id="v3", stack_id="gone", spec={"name": "shop_old_data"}),
         Volume(id="v4", stack_id="gone", spec={"name": "other_data"}),

@@ -29,8 +29,7 @@ def persistent_volume_name(volume: Volume) -> str:
 def claim_of(volume: Volume, stack: Stack | None) -> tuple[str, str]:
     """Return the namespace and name of a volume's claim. `stack` is None if it was removed."""
     name = names_of(volume)[-1]
-    removed = volume.removed_stack if volume.stack_id else ""
-    if namespace := removed if stack is None else stack.name:
+    if namespace := volume.origin_stack if stack is None else stack.name:
         return namespace, name.removeprefix(f"{namespace}_")
     namespace, _, rest = name.rpartition("_")  # the name of a claim has no "_"
     return (namespace, rest) if namespace and volume.stack_id else (NO_STACK, name)

@@ -8,7 +8,7 @@ The tags are a stored format. restic shows each as KEY=VALUE.
     volume=NAME
     swarm=ID
     owner=ID          Repository.owner_id
-    volume-id=ID
+    volume-id=ID      finds a volume's snapshots after it has moved to another namespace
     identity=TEXT     Volume.identity, percent-encoded
     content=files     or `output`: the file OUTPUT_FILE has the output of the backup command
     trigger=schedule  or `manual`
@@ -18,7 +18,7 @@ The engine adds `root=UID:GID:MODE` for a directory, and `empty=true` if that ha
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote, unquote
@@ -47,9 +47,18 @@ def owner_tags(swarm_id: str, repository: Repository) -> dict[str, str]:
     return {**FORMAT_TAG, "swarm": swarm_id, "owner": repository.owner_id}
 
 
-def volume_selector(namespace: str, name: str) -> dict[str, str]:
-    """Return the tags of the snapshots of all volumes that have had this name in the namespace."""
-    return {**FORMAT_TAG, "kind": "volume", "namespace": namespace, "volume": name}
+def volume_selector(name: str) -> dict[str, str]:
+    """Return the tags of the snapshots of all volumes that have had this name."""
+    return {**FORMAT_TAG, "kind": "volume", "volume": name}
+
+
+def visible_snapshots(found: Iterable[Snapshot], namespace: str, volume_id: str) -> list[Snapshot]:
+    """Return the snapshots of a namespace, or of all for "", and a volume's own from any other."""
+    return [
+        item
+        for item in found
+        if namespace in {"", item.tags.get("namespace")} or item.tags.get("volume-id") == volume_id
+    ]
 
 
 def volume_tags(
@@ -62,7 +71,8 @@ def volume_tags(
 ) -> dict[str, str]:
     """Return the tags of a new snapshot of a volume."""
     return {
-        **volume_selector(namespace, volume.spec.name),
+        **volume_selector(volume.spec.name),
+        "namespace": namespace,
         **owner_tags(swarm_id, repository),
         "volume-id": volume.id,
         "identity": quote(volume.identity, safe=":/"),

@@ -7,8 +7,9 @@ from typing import Final
 
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.model.volumes import is_per_node
-from swarmpy.core.storage.backups.snapshots import Snapshot, content_error, volume_selector
+from swarmpy.core.storage.backups.snapshots import Snapshot, content_error, visible_snapshots
 from swarmpy.core.storage.volumes.archive_node import restore_node
 from swarmpy.core.storage.volumes.move_plan import (
     ClusterState,
@@ -41,20 +42,22 @@ def is_output(snapshot: Snapshot) -> bool:
     return snapshot.tags.get("content") == "output"
 
 
-def source_selector(restore: VolumeRestore) -> dict[str, str]:
-    """Return the tags of the snapshots among which a restore chooses."""
-    selector = volume_selector(restore.namespace, restore.source)
-    return {key: value for key, value in selector.items() if value}  # as in a listing
+def origin_stack(volume: Volume, snapshot: Snapshot) -> str:
+    """Return the snapshot's namespace if the name of the new volume belongs there, or else ""."""
+    name, namespace = volume.spec.name, snapshot.tags.get("namespace", "")
+    is_recreated = name == volume.restore.source and namespace != NO_STACK
+    return namespace if is_recreated or name.startswith(f"{namespace}_") else ""
 
 
 def matching_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) -> Snapshot:
-    """Return the snapshot for `volume.restore`. `snapshots` match `source_selector`, oldest first.
+    """Return the snapshot for `volume.restore`. `snapshots` match `volume_selector`, oldest first.
 
     Raises:
         NoSnapshot: none matches.
         Ambiguous: the id matches several, or only several other swarms have snapshots.
     """
     restore = volume.restore
+    snapshots = visible_snapshots(snapshots, restore.namespace, restore.source_id or volume.id)
     listing = f"swarmpy volume snapshots {restore.source} --repository {restore.repository}"
     if restore.snapshot_id:
         found = [item for item in snapshots if item.id.startswith(restore.snapshot_id)]

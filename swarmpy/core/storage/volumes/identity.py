@@ -132,7 +132,7 @@ def replacement_for(volume: Volume, volume_id: str) -> Volume:
         id=volume_id,
         spec=volume.spec,
         stack_id=volume.stack_id,
-        removed_stack=volume.removed_stack,
+        origin_stack=volume.origin_stack,
         has_sub_paths=volume.has_sub_paths,
         binding=volume.binding,
         implicit=volume.implicit,

@@ -8,7 +8,7 @@ from functools import partial
 
 from swarmpy.core.container.images import NO_DIGESTS
 from swarmpy.core.model.service import dependency_wait, reports_rollback
-from swarmpy.core.model.volumes import forget_last_backup, is_derived
+from swarmpy.core.model.volumes import is_derived
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
@@ -17,6 +17,7 @@ from swarmpy.core.storage.policy_changes import Expiry, reduced_protection
 from swarmpy.errors import InUse
 from swarmpy.manager.api.file_versions import update_followers
 from swarmpy.manager.api.stack.deferred_removal import Deferral
+from swarmpy.manager.api.stack.stack_warnings import warn_of_erased_volumes
 from swarmpy.manager.api.volumes import (
     reclaim_volume,
     redeclare_volume,
@@ -181,6 +182,7 @@ class StackChanges:
         for row in self.tx.view.volumes.by("stack_id", stack.id):
             if not (row.removing or is_derived(row)):
                 reclaim_volume(self.tx, row)
+        warn_of_erased_volumes(self.tx, stack)
 
     def _plan(self, spec: StackSpec, stack_id: str, pruning: Pruning) -> StackPlan:
         current = current_state(self.tx.view, spec, stack_id, pruning, self.created_networks)
@@ -285,27 +287,13 @@ def _write_volumes(tx: Transaction, planned: StackPlan, stack_id: str, now_ms: i
         for row in tx.view.volumes.by("stack_id", stored.stack_id) if stored.stack_id else [stored]:
             if row.id == volume_id or row.made_like == spec.name or _was_in(row, stack.name):
                 with tx.volumes.edit(row.id) as edited:
-                    _adopt_volume(edited, stack)
+                    edited.stack_id, edited.origin_stack = stack_id, ""
 
 
 def _was_in(volume: Volume, stack: str) -> bool:
     """Return whether a volume's removed stack had this name. Release 0.3 did not record that."""
-    recorded = volume.removed_stack
+    recorded = volume.origin_stack
     return recorded == stack if recorded else volume.spec.name.startswith(f"{stack}_")
-
-
-def _adopt_volume(volume: Volume, stack: Stack) -> None:
-    """Move a mutable volume to a stack. A namespace sees only its own snapshots."""
-    if volume.backup.snapshot_id and volume.removed_stack not in {"", stack.name}:
-        forget_last_backup(volume)
-        name = volume.spec.name
-        text = (
-            f"volume {name} gets less protection: its backups belong to the removed stack "
-            f"{volume.removed_stack}, so only restic itself can restore them; make a new one "
-            f"afterwards: swarmpy volume backup {name}"
-        )
-        warn(Risk(text))
-    volume.stack_id, volume.removed_stack = stack.id, ""
 
 
 def _write_rules(tx: Transaction, planned: ObjectPlan) -> None:

@@ -23,6 +23,7 @@ from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
 from swarmpy.rpc.call_warnings import warn
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 NAMES_PER_WARNING = 7
@@ -197,6 +198,19 @@ def warn_of_removed_objects(view: View, stack: Stack, *, keeps_namespace: bool) 
         if caller_may(view, AccessQuestion(verb="list", resource=resource, namespace=stack.name)):
             removed[f"{kind}s"] = sorted(names_of(kind))
     for noun, names in removed.items():
-        for start in range(0, len(names), NAMES_PER_WARNING):
-            part = ", ".join(names[start : start + NAMES_PER_WARNING])
-            warn(f"also removing {noun} that are not from the stack's file: {part}")
+        _warn_with_names(f"also removing {noun} that are not from the stack's file", names)
+
+
+def warn_of_erased_volumes(tx: Transaction, stack: Stack) -> None:
+    """Name the volumes that go with a namespace, except claims, whose users expect that."""
+    names = sorted(
+        row.spec.name
+        for _, row in tx.volumes.written()
+        if row.stack_id == stack.id and row.removing and not row.HasField("claim")
+    )
+    _warn_with_names("also deleting volumes and their data", names)
+
+
+def _warn_with_names(text: str, names: list[str]) -> None:
+    for start in range(0, len(names), NAMES_PER_WARNING):
+        warn(f"{text}: {', '.join(names[start : start + NAMES_PER_WARNING])}")

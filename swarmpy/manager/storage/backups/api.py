@@ -8,9 +8,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.volumes import forget_last_backup, is_discarded
+from swarmpy.core.model.volumes import is_discarded
 from swarmpy.core.storage.backups import transfers as kinds
 from swarmpy.core.storage.backups.repositories import (
     find_repository,
@@ -21,7 +22,11 @@ from swarmpy.core.storage.backups.repositories import (
     validate_repository,
     without_credentials,
 )
-from swarmpy.core.storage.backups.snapshots import volume_selector, volume_snapshot
+from swarmpy.core.storage.backups.snapshots import (
+    visible_snapshots,
+    volume_selector,
+    volume_snapshot,
+)
 from swarmpy.core.storage.protection import name_list
 from swarmpy.core.storage.recovery.state_snapshots import (
     needs_recovery_key,
@@ -38,6 +43,7 @@ from swarmpy.errors import (
     Unavailable,
     WrongState,
 )
+from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.context import ManagerContext
@@ -61,6 +67,7 @@ from swarmpy.pb.backups_pb2 import (
     VerifyRepositoryRequest,
 )
 from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.specs_pb2 import VolumeSpec
 from swarmpy.rpc import call_warnings
 from swarmpy.security.operator_keys import RECOVERY_KEY
 from swarmpy.store.transaction import Transaction
@@ -260,7 +267,8 @@ class VolumeSnapshots:
     ) -> ListVolumeSnapshotsResponse:
         """Select by namespace and name, which also finds the snapshots of earlier volumes."""
         view = await self._ctx.read()
-        volume, selector = snapshot_selector(view, request.volume)
+        volume, namespace = snapshot_source(view, request.volume)
+        selector = volume_selector(volume.spec.name)
         repository = repository_to_read(volume, view.repositories, request.repository)
         response = ListVolumeSnapshotsResponse(
             repository=repository.name, volume_id=volume.id, swarm_id=view.cluster.id
@@ -268,6 +276,7 @@ class VolumeSnapshots:
         async with self._listings:
             with not_retried():
                 found = await self._ctx.backup_engine().snapshots(repository.access, selector)
+        found = visible_snapshots(found, namespace, volume.id)
         if not found and not volume.id:
             raise NotFound(
                 f"no volume is named {request.volume!r}, and repository {repository.name} has no "
@@ -278,8 +287,11 @@ class VolumeSnapshots:
         return response
 
 
-def snapshot_selector(view: View, reference: str) -> tuple[Volume, dict[str, str]]:
-    """Return a volume, which is empty if it does not exist, and the tags of its snapshots."""
+def snapshot_source(view: View, reference: str) -> tuple[Volume, str]:
+    """Return a volume, and the namespace of its snapshots.
+
+    A removed volume has only its name. Administrators find its snapshots in every namespace.
+    """
     namespaces = Namespaces(view)
     try:
         if is_discarded(volume := find_volume(view, reference)):
@@ -288,11 +300,9 @@ def snapshot_selector(view: View, reference: str) -> tuple[Volume, dict[str, str
     except NotFound:
         if not re.fullmatch(r"[\w.-]+", reference):
             raise
-        stack = namespaces.owner(reference)
-        selector = volume_selector("" if stack is None else stack.name, reference)
-        # Only administrators get here without a namespace: see manager/auth/rbac.py.
-        return Volume(), {key: value for key, value in selector.items() if value}
-    return volume, volume_selector(namespaces.of_object(volume), volume.spec.name)
+        namespace = "" if caller_may(view, EVERYTHING) else namespaces.candidates(reference)[0]
+        return Volume(spec=VolumeSpec(name=reference)), namespace
+    return volume, namespaces.of_object(volume)
 
 
 def _replace_default(tx: Transaction, default: Repository, successor: str) -> None:
@@ -311,7 +321,8 @@ def _forget_backups_in(tx: Transaction, repository: Repository) -> None:
     rows = [row for row in tx.view.volumes if row.backup.repository == repository.name]
     for row in rows:
         with tx.volumes.edit(row.id) as volume:
-            forget_last_backup(volume)
+            for field in ("repository", "snapshot_id", "snapshot_at_ms"):
+                volume.backup.ClearField(field)
     if rows:
         call_warnings.warn(
             f"{repository.name} has the last backup of {name_list(row.spec.name for row in rows)}; "

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Final
 
@@ -19,7 +19,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
-from swarmpy.manager.storage.backups.api import not_retried, snapshot_selector
+from swarmpy.manager.storage.backups.api import not_retried, snapshot_source
 from swarmpy.manager.storage.volumes.archives import stall_timeout
 from swarmpy.manager.storage.volumes.controllers import cluster_state
 from swarmpy.manager.storage.volumes.restored import record_not_restored
@@ -58,9 +58,9 @@ class VolumeRestores:
 
         _validate(request)
         view, engine = await self._ctx.read(), self._ctx.backup_engine()
-        source, selector = snapshot_selector(view, request.volume)
+        source, namespace = snapshot_source(view, request.volume)
         repository = repository_to_read(source, view.repositories, request.repository)
-        wanted = Volume(restore=_selection(request, repository, selector))
+        wanted = Volume(restore=_selection(request, repository, source, namespace))
         # A prune would remove the files that restic is about to read.
         async with self._downloads, self._leader_state().backups.locks[repository.id].shared():
             with not_retried(), _as_plain_not_found():
@@ -88,11 +88,11 @@ class VolumeRestores:
 
         def decide(tx: Transaction) -> Volume:
             view = tx.view
-            source, selector = snapshot_selector(view, request.volume)
+            source, namespace = snapshot_source(view, request.volume)
             repository = repository_to_read(source, view.repositories, request.repository)
             row = self._target(tx, request)
             check_available(row, replaces_restore=bool(row.restore.error))
-            restore = _selection(request, repository, selector)
+            restore = _selection(request, repository, source, namespace)
             restore.id, restore.force = ctx.ids.new_id(), request.force
             restore.has_requested_node = bool(request.node)
             is_still_new = row.restore.created_volume and not row.restore.is_committing
@@ -173,14 +173,16 @@ class VolumeRestores:
 def _selection(
     request: RestoreSnapshotRequest | DownloadBackupOutputRequest,
     repository: Repository,
-    selector: Mapping[str, str],
+    source: Volume,
+    namespace: str,
 ) -> VolumeRestore:
     """Return the fields of a restore that choose its snapshot."""
     return VolumeRestore(
         repository=repository.name,
         owner_id=repository.owner_id,
-        namespace=selector.get("namespace", ""),
-        source=selector["volume"],
+        namespace=namespace,
+        source=source.spec.name,
+        source_id=source.id,
         snapshot_id=request.snapshot_id,
         not_after_ms=request.not_after_ms,
     )

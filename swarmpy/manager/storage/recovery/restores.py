@@ -18,13 +18,13 @@ from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.standby import wanted_storage
 from swarmpy.core.model.volumes import ANY_IDENTITY, is_moving, is_per_node
 from swarmpy.core.storage.backups.repositories import find_repository
-from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot
+from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH, Snapshot, volume_selector
 from swarmpy.core.storage.recovery.volume_restore import (
     NoSnapshot,
     choose_node,
     choose_snapshot,
     is_final,
-    source_selector,
+    origin_stack,
 )
 from swarmpy.core.storage.volumes.archive import DOWNLOAD, RESTORE_PREFIX
 from swarmpy.errors import AlreadyExists, InUse, NotFound, SwarmPyError, Unavailable, wire_name
@@ -99,6 +99,8 @@ class RestoreJob:
 
         def change(volume: Volume) -> None:
             volume.restore.snapshot_id, volume.restore.snapshot_at_ms = snapshot.id, snapshot.at_ms
+            if volume.restore.created_volume and not volume.stack_id:
+                volume.origin_stack = origin_stack(volume, snapshot)
 
         await self._edit(change)
         return snapshot
@@ -214,7 +216,7 @@ class RestoreJob:
 async def find_snapshot(ctx: ManagerContext, row: Volume, *, is_output: bool = False) -> Snapshot:
     """Return the snapshot for `row.restore`. Raises as `choose_snapshot`."""
     access = find_repository(ctx.store.view.repositories, row.restore.repository).access
-    snapshots = await ctx.backup_engine().snapshots(access, source_selector(row.restore))
+    snapshots = await ctx.backup_engine().snapshots(access, volume_selector(row.restore.source))
     return choose_snapshot(snapshots, row, ctx.store.view.cluster.id, is_output=is_output)
 
 

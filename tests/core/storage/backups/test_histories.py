@@ -74,6 +74,16 @@ def test_a_volume_never_gets_a_snapshot_of_another_history(text, owner, expected
         assert choose_snapshot(snapshots, volume, "s").id == expected
 
 
+def test_a_volume_gets_the_snapshot_that_it_took_after_another_stack_adopted_it():
+    snapshots = [
+        Snapshot(namespace, at_ms, {"namespace": namespace, "volume-id": volume_id, "owner": "a"})
+        for at_ms, (namespace, volume_id) in enumerate([("old", "v"), ("new", "v"), ("other", "w")])
+    ]
+    for is_automatic in (True, False):
+        restore = {"is_automatic": is_automatic, "owner_id": "a", "namespace": "old"}
+        assert choose_snapshot(snapshots, Volume(id="v", restore=restore), "s").id == "new"
+
+
 def test_the_standby_copies_of_a_group_are_from_one_round():
     pools = [["r1", "r2"], ["r1"], ["r3", "r4"]]
     assert [consistent_snapshot(own, pools) for own in pools] == ["r1", "r1", "r4"]

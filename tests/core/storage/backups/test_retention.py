@@ -86,5 +86,5 @@ def test_the_tags_of_version_1_are_written_read_and_selected_by_namespace():
         id="id", at_ms=5, repository="main", swarm_id="s1", volume_id="v1", identity="v1:a,b",
         owner_id="o1",
     )  # fmt: skip
-    assert volume_selector("shop", "shop_data").items() <= TAGS_1.items()
-    assert not volume_selector("default", "shop_data").items() <= TAGS_1.items()
+    assert volume_selector("shop_data").items() <= TAGS_1.items()
+    assert not volume_selector("shop_logs").items() <= TAGS_1.items()
