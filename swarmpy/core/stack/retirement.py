@@ -241,7 +241,8 @@ def _should_return(handover: Handover, revision: StackRevision, now_ms: int) -> 
 def _make_way(handover: Handover, state: Retirement, place: TryPlacement) -> None:
     """Set `state` to stop the service if that lets a waiting task run."""
     retiring = [row.id for row in handover.stack.values() if row.HasField("retirement")]
-    waiting = {task.service_id: task for task in handover.others if is_unschedulable(task)}
+    wanted = (task for task in handover.others if not handover.stack[task.service_id].removing)
+    waiting = {task.service_id: task for task in wanted if is_unschedulable(task)}
     should_stop = False
     for task in waiting.values():
         if handover.contested(task):
