@@ -58,6 +58,7 @@ def command_line(step: Step, index: int, node: str, directory: str) -> list[str]
             step.name,
             f"step={index}",
         ),
+        "clean-default": ("kubectl", "delete", "pvc", "--all", "-n", "default"),
         "new-default": (*SECOND_REPOSITORY, "--password-file", f"{directory}/password"),
         "invite": ("user", "add", "-q", "-n", stack, "--role", step.name, _user(step)),
         "intrude": ("stack", "rm", *TIMEOUT, OTHER_STACK),

@@ -482,6 +482,7 @@ class _Operator:
 
     def _recreate(self):
         yield Step(self._rng.choice(("remove", "remove", "remove-volumes")), wait_s=15)
+        yield Step("clean-default", wait_s=0)  # it must not reach what the stack has left
         self._correct()
         yield self._deploy()
 

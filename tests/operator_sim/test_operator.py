@@ -102,6 +102,15 @@ def test_snapshots_are_checked_while_a_stack_is_removed(monkeypatch):
     assert "protection-shrinks" in {violation.kind for violation in check(simulate(scenario))}
 
 
+def test_kept_data_is_checked_after_a_clean_up_of_another_namespace(monkeypatch):
+    deploy = Step("deploy", file=File((replace(WEB, mounts=(Mount("/mnt/data", "data"),)),)))
+    steps = (deploy, Step("remove", wait_s=15), Step("clean-default", wait_s=0), deploy)
+    scenario = with_versions(Scenario(steps))
+    assert check(simulate(scenario)) == []
+    monkeypatch.setattr("swarmpy.kubernetes.encode.volume.claim_of", lambda *_: ("default", "data"))
+    assert 1 in {violation.promise for violation in check(simulate(scenario))}
+
+
 def commits(*steps, approves=False):
     """Run `UPDATE`, and then these steps, with each deployment as a commit."""
     steps = (*UPDATE.steps, *steps)
