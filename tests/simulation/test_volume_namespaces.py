@@ -25,6 +25,12 @@ async def deploy_and_back_up(site):
     await site.run("volume", "backup", VOLUME)
 
 
+async def deploy_as_store(site):
+    file = site.directory / "compose.yaml"
+    file.write_text(file.read_text().replace("db_data:\n", f"db_data:\n    name: {VOLUME}\n"))
+    await site.run("stack", "deploy", "-c", str(file), "--resolve-image", "never", "store")
+
+
 async def add_member(site, user, namespace):
     await site.run("user", "add", user, "--namespace", namespace, "--role", "edit")
     await site.swarm.accept(user, "")
@@ -105,9 +111,7 @@ def test_a_volume_keeps_its_snapshots_when_a_renamed_stack_adopts_it(simulate):
     async def scenario(site):
         await deploy_and_back_up(site)
         await site.run("stack", "rm", "shop")
-        file = site.directory / "compose.yaml"
-        file.write_text(file.read_text().replace("db_data:\n", f"db_data:\n    name: {VOLUME}\n"))
-        await site.run("stack", "deploy", "-c", str(file), "--resolve-image", "never", "store")
+        await deploy_as_store(site)
         await add_member(site, "ann", "store")
         await add_member(site, "bob", "shop")
         assert await count_snapshots(site, "ann") == 1
@@ -120,6 +124,41 @@ def test_a_volume_keeps_its_snapshots_when_a_renamed_stack_adopts_it(simulate):
         await asyncio.sleep(10)
         assert await count_snapshots(site) == 2
         assert await count_snapshots(site, "bob") == 1, "not what the other stack wrote"
+
+    simulate(scenario)
+
+
+def test_only_an_administrator_who_names_it_gets_a_snapshot_of_another_namespace(simulate):
+    async def scenario(site):
+        await deploy_and_back_up(site)
+        await site.run("stack", "rm", "--volumes", "shop")
+        await asyncio.sleep(10)
+        await deploy_as_store(site)
+        await add_member(site, "ann", "store")
+        assert await count_snapshots(site, "ann") == 0
+        [snapshot] = json.loads(await site.run("volume", "snapshots", VOLUME, "--format", "json"))
+        restore = ["volume", "restore", VOLUME, "--force"]
+        by_id = [*restore, "--snapshot", snapshot["id"]]
+        assert "has no snapshot" in await site.run(*restore, exit_code=1)
+        assert "has no snapshot" in await site.run(*by_id, user="ann", exit_code=1)
+        await site.run(*by_id)
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    ("name", "is_visible"), [("shop_copy", True), ("copy", True), ("staging_data", False)]
+)
+def test_a_restored_copy_stays_in_the_namespace_of_its_source(simulate, name, is_visible):
+    async def scenario(site):
+        await deploy_and_back_up(site)
+        await site.run("stack", "rm", "shop")
+        await deploy_as_store(site)
+        await add_member(site, "ann", "store")
+        await add_member(site, "bob", "staging")
+        await site.run("volume", "restore", VOLUME, "--into", name)
+        assert (name in await volume_names(site, "ann")) == is_visible
+        assert await volume_names(site, "bob") == set()
 
     simulate(scenario)
 

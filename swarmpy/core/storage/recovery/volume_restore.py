@@ -19,7 +19,7 @@ from swarmpy.core.storage.volumes.move_plan import (
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import Ambiguous, CannotBePlaced, NotFound, SwarmPyError, Unavailable
 from swarmpy.pb.backups_pb2 import VolumeRestore
-from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.objects_pb2 import Node, Stack, Volume
 
 MAX_INTERRUPTIONS: Final = 3
 
@@ -42,11 +42,16 @@ def is_output(snapshot: Snapshot) -> bool:
     return snapshot.tags.get("content") == "output"
 
 
-def origin_stack(volume: Volume, snapshot: Snapshot) -> str:
-    """Return the snapshot's namespace if the name of the new volume belongs there, or else ""."""
-    name, namespace = volume.spec.name, snapshot.tags.get("namespace", "")
-    is_recreated = name == volume.restore.source and namespace != NO_STACK
-    return namespace if is_recreated or name.startswith(f"{namespace}_") else ""
+def origin_stack(volume: Volume, snapshot: Snapshot, prefix_owner: Stack | None) -> str:
+    """Return the namespace of a volume that an administrator's restore has created, or "".
+
+    It stays in that of its source, unless it is a copy with the prefix of another stack.
+    """
+    namespace = volume.restore.namespace or snapshot.tags.get("namespace", "")
+    if prefix_owner is not None and prefix_owner.name == namespace:
+        return namespace
+    is_for_other_stack = prefix_owner is not None and volume.spec.name != volume.restore.source
+    return "" if is_for_other_stack or namespace == NO_STACK else namespace
 
 
 def matching_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: str) -> Snapshot:
@@ -71,10 +76,11 @@ def matching_snapshot(snapshots: Sequence[Snapshot], volume: Volume, swarm_id: s
                 remedy=f"choose one with --snapshot: {listing}",
             )
     if not found:
-        raise NoSnapshot(
-            f"repository {restore.repository} has no {_wanted(restore)} of volume {restore.source}",
-            remedy=listing,
-        )
+        name = restore.source
+        message = f"repository {restore.repository} has no {_wanted(restore)} of volume {name}"
+        if restore.is_automatic and any(x.tags.get("volume-id") != volume.id for x in snapshots):
+            message += f", but another volume of that name has one (swarmpy volume restore {name})"
+        raise NoSnapshot(message, remedy=listing)
     return found[-1]
 
 

@@ -267,7 +267,7 @@ class VolumeSnapshots:
     ) -> ListVolumeSnapshotsResponse:
         """Select by namespace and name, which also finds the snapshots of earlier volumes."""
         view = await self._ctx.read()
-        volume, namespace = snapshot_source(view, request.volume)
+        volume, namespace = snapshot_source(view, request.volume, by_time=False)
         selector = volume_selector(volume.spec.name)
         repository = repository_to_read(volume, view.repositories, request.repository)
         response = ListVolumeSnapshotsResponse(
@@ -287,12 +287,13 @@ class VolumeSnapshots:
         return response
 
 
-def snapshot_source(view: View, reference: str) -> tuple[Volume, str]:
+def snapshot_source(view: View, reference: str, *, by_time: bool) -> tuple[Volume, str]:
     """Return a volume, and the namespace of its snapshots.
 
-    A removed volume has only its name. Administrators find its snapshots in every namespace.
+    A removed volume has only its name. Administrators search every namespace, which is "", unless
+    an existing volume's snapshot is chosen `by_time`: that could pick another namespace's data.
     """
-    namespaces = Namespaces(view)
+    namespaces, is_administrator = Namespaces(view), caller_may(view, EVERYTHING)
     try:
         if is_discarded(volume := find_volume(view, reference)):
             reference = volume.spec.name
@@ -300,9 +301,9 @@ def snapshot_source(view: View, reference: str) -> tuple[Volume, str]:
     except NotFound:
         if not re.fullmatch(r"[\w.-]+", reference):
             raise
-        namespace = "" if caller_may(view, EVERYTHING) else namespaces.candidates(reference)[0]
+        namespace = "" if is_administrator else namespaces.candidates(reference)[0]
         return Volume(spec=VolumeSpec(name=reference)), namespace
-    return volume, namespaces.of_object(volume)
+    return volume, "" if is_administrator and not by_time else namespaces.of_object(volume)
 
 
 def _replace_default(tx: Transaction, default: Repository, successor: str) -> None:

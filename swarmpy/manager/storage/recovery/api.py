@@ -58,7 +58,7 @@ class VolumeRestores:
 
         _validate(request)
         view, engine = await self._ctx.read(), self._ctx.backup_engine()
-        source, namespace = snapshot_source(view, request.volume)
+        source, namespace = snapshot_source(view, request.volume, by_time=not request.snapshot_id)
         repository = repository_to_read(source, view.repositories, request.repository)
         wanted = Volume(restore=_selection(request, repository, source, namespace))
         # A prune would remove the files that restic is about to read.
@@ -88,7 +88,9 @@ class VolumeRestores:
 
         def decide(tx: Transaction) -> Volume:
             view = tx.view
-            source, namespace = snapshot_source(view, request.volume)
+            source, namespace = snapshot_source(
+                view, request.volume, by_time=not request.snapshot_id
+            )
             repository = repository_to_read(source, view.repositories, request.repository)
             row = self._target(tx, request)
             check_available(row, replaces_restore=bool(row.restore.error))

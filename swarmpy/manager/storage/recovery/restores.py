@@ -29,6 +29,7 @@ from swarmpy.core.storage.recovery.volume_restore import (
 from swarmpy.core.storage.volumes.archive import DOWNLOAD, RESTORE_PREFIX
 from swarmpy.errors import AlreadyExists, InUse, NotFound, SwarmPyError, Unavailable, wire_name
 from swarmpy.interfaces.transfer import TransferStream
+from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
@@ -100,7 +101,8 @@ class RestoreJob:
         def change(volume: Volume) -> None:
             volume.restore.snapshot_id, volume.restore.snapshot_at_ms = snapshot.id, snapshot.at_ms
             if volume.restore.created_volume and not volume.stack_id:
-                volume.origin_stack = origin_stack(volume, snapshot)
+                owner = Namespaces(self._ctx.store.view).owner(volume.spec.name)
+                volume.origin_stack = origin_stack(volume, snapshot, owner)
 
         await self._edit(change)
         return snapshot

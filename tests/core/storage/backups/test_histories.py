@@ -84,6 +84,13 @@ def test_a_volume_gets_the_snapshot_that_it_took_after_another_stack_adopted_it(
         assert choose_snapshot(snapshots, Volume(id="v", restore=restore), "s").id == "new"
 
 
+def test_a_volume_without_its_own_snapshot_is_told_of_those_of_its_predecessor():
+    earlier = Snapshot("1", 1, {"namespace": "shop", "volume-id": "earlier"})
+    volume = Volume(id="v", restore={"is_automatic": True, "namespace": "shop", "source": "data"})
+    with pytest.raises(NoSnapshot, match="swarmpy volume restore data"):
+        choose_snapshot([earlier], volume, "s")
+
+
 def test_the_standby_copies_of_a_group_are_from_one_round():
     pools = [["r1", "r2"], ["r1"], ["r3", "r4"]]
     assert [consistent_snapshot(own, pools) for own in pools] == ["r1", "r1", "r4"]
