@@ -178,7 +178,7 @@ EXPECTED = {
 """Method of Control -> the smallest role, and its request for an object of a namespace."""
 
 
-async def call(channel, method, account_id, fields):
+async def call(channel, method, account_id, fields, retries=20):
     """Return DENIED, or the first response, or the error of a call that was authorized."""
     kinds = (
         "stream" if flag else "unary" for flag in (method.client_streaming, method.server_streaming)
@@ -198,6 +198,9 @@ async def call(channel, method, account_id, fields):
     except (PermissionDenied, TokenRefused):
         return DENIED
     except SwarmPyError as error:
+        # gRPC loses the status of a stream that the server ends during a write.
+        if retries and "while the request was being sent" in error.message:
+            return await call(channel, method, account_id, fields, retries - 1)
         return error
     finally:
         sent.cancel()
