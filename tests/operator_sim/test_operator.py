@@ -89,7 +89,9 @@ def test_snapshots_are_checked_while_a_stack_is_removed(monkeypatch):
     steps = (deploy, Step("backup", name="db_data"), Step("remove", wait_s=15), deploy)
     scenario = with_versions(Scenario(steps))
     assert check(simulate(scenario)) == []
+    # The fault: every listing selects by namespace alone, and the removal changes that.
     of_object = Namespaces.of_object
+    monkeypatch.setattr("swarmpy.manager.storage.backups.api.caller_may", lambda *_: False)
     monkeypatch.setattr(
         "swarmpy.manager.storage.backups.api.visible_snapshots",
         lambda found, namespace, _id: [one for one in found if one.tags["namespace"] == namespace],
