@@ -156,7 +156,8 @@ def test_a_restored_copy_stays_in_the_namespace_of_its_source(simulate, name, is
         await deploy_as_store(site)
         await add_member(site, "ann", "store")
         await add_member(site, "bob", "staging")
-        await site.run("volume", "restore", VOLUME, "--into", name)
+        output = await site.run("volume", "restore", VOLUME, "--into", name)
+        assert ("is created in the namespace default" in output) == (not is_visible)
         assert (name in await volume_names(site, "ann")) == is_visible
         assert await volume_names(site, "bob") == set()
 

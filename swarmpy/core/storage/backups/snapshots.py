@@ -53,7 +53,7 @@ def volume_selector(name: str) -> dict[str, str]:
 
 
 def visible_snapshots(found: Iterable[Snapshot], namespace: str, volume_id: str) -> list[Snapshot]:
-    """Return the snapshots of a namespace, or of all for "", and a volume's own from any other."""
+    """Return the snapshots that have this namespace or volume id. The namespace "" matches all."""
     return [
         item
         for item in found

@@ -8,13 +8,15 @@ from collections.abc import Callable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Final
 
+from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.storage.backups.repositories import repository_to_read
-from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, volume_snapshot
+from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, Snapshot, volume_snapshot
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import InUse, InvalidInput, NotFound, WrongState
 from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.api.volumes import find_volume
+from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.leader import LeaderState
@@ -33,7 +35,9 @@ from swarmpy.pb.backups_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 from swarmpy.task_group import cancel_and_wait, raising_first_error
 
 MAX_TIME_MS: Final = 253_402_300_799_000
@@ -116,7 +120,8 @@ class VolumeRestores:
 
         async def look_up() -> None:
             with _as_plain_not_found():
-                await find_snapshot(self._ctx, row)
+                snapshot = await find_snapshot(self._ctx, row)
+            _warn_if_in_default(self._ctx.store.view, row, snapshot)
 
         with not_retried():
             async with raising_first_error() as group:
@@ -170,6 +175,19 @@ class VolumeRestores:
                 return volume
 
         return await self._ctx.write(decide)
+
+
+def _warn_if_in_default(view: View, row: Volume, snapshot: Snapshot) -> None:
+    """Warn if a new volume puts the data of another namespace in the default one."""
+    from swarmpy.core.storage.recovery.volume_restore import origin_stack  # noqa: PLC0415  seldom used
+
+    name, source = row.spec.name, snapshot.tags.get("namespace", NO_STACK)
+    has_namespace = row.stack_id or origin_stack(row, snapshot, Namespaces(view).owner(name))
+    if source != NO_STACK and not has_namespace:
+        warn(
+            f"volume {name} is created in the namespace {NO_STACK}, whose members can read it; "
+            "to restore into another stack, declare the volume there and deploy that stack first"
+        )
 
 
 def _selection(

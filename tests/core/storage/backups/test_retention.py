@@ -8,6 +8,7 @@ from swarmpy.core.storage.backups.retention import expired_ids
 from swarmpy.core.storage.backups.schedule import due_at_ms
 from swarmpy.core.storage.backups.snapshots import (
     Snapshot,
+    visible_snapshots,
     volume_selector,
     volume_snapshot,
     volume_tags,
@@ -88,3 +89,7 @@ def test_the_tags_of_version_1_are_written_read_and_selected_by_namespace():
     )  # fmt: skip
     assert volume_selector("shop_data").items() <= TAGS_1.items()
     assert not volume_selector("shop_logs").items() <= TAGS_1.items()
+    stored = [Snapshot("id", 5, TAGS_1)]
+    assert visible_snapshots(stored, "shop", "v2") == stored
+    assert visible_snapshots(stored, "default", "v2") == []
+    assert visible_snapshots(stored, "default", "") == []
