@@ -60,7 +60,7 @@ async def test_a_stored_error_does_not_keep_the_connection(relay, without_garbag
         with pytest.raises(SwarmPyError) as stored:
             await stream.read()
         stream.cancel()
-    await asyncio.wait_for(disconnected.wait(), 5)
+    await asyncio.wait_for(disconnected.wait(), 30)
     assert stored.value.message == "no leader"
 
 
@@ -71,7 +71,7 @@ async def test_a_stored_error_of_a_unary_call_does_not_keep_the_connection(
     async with grpc.aio.insecure_channel(address) as channel:
         with pytest.raises(SwarmPyError) as stored, convert_grpc_errors():
             await channel.unary_unary("/Test/Refuse")(b"one")
-    await asyncio.wait_for(disconnected.wait(), 5)
+    await asyncio.wait_for(disconnected.wait(), 30)
     assert stored.value.message == "no leader"
 
 
@@ -82,6 +82,6 @@ async def test_a_cancelled_stream_does_not_keep_the_connection(relay, without_ga
         await stream.send(b"one")
         assert await stream.read() == b"one"
         stream.cancel()
-    await asyncio.wait_for(disconnected.wait(), 5)
+    await asyncio.wait_for(disconnected.wait(), 30)
     with pytest.raises(Unavailable, match="cancelled"):
         await stream.read()

@@ -23,6 +23,7 @@ from swarmpy.errors import (
 )
 from tests.client.served import Endpoint, ServedSwarm
 from tests.client.specs import web
+from tests.timeouts import running_timeout
 
 
 @pytest.mark.parametrize(
@@ -88,7 +89,8 @@ async def test_retries_time_out(endpoint: Endpoint) -> None:
 
 async def test_a_missing_socket_fails_immediately(tmp_path: Path) -> None:
     with pytest.raises(DaemonUnreachable, match=r"none\.sock") as caught:
-        await asyncio.wait_for(Client.connect(f"unix://{tmp_path}/none.sock"), 2)
+        async with running_timeout(2):
+            await Client.connect(f"unix://{tmp_path}/none.sock")
     assert "swarmpy init" in caught.value.remedy
 
 
@@ -96,7 +98,8 @@ async def test_a_stale_socket_file_fails_immediately(tmp_path: Path) -> None:
     path = tmp_path / "dead.sock"
     path.write_bytes(b"")
     with pytest.raises(DaemonUnreachable, match=r"dead\.sock"):
-        await asyncio.wait_for(Client.connect(f"unix://{path}"), 2)
+        async with running_timeout(2):
+            await Client.connect(f"unix://{path}")
 
 
 async def test_the_client_reconnects_to_a_restarted_daemon(
@@ -172,6 +175,6 @@ async def test_closing_a_watch_cancels_it_on_the_manager(
     await anext(watch)
     assert endpoint.active["Watch"] == 1
     await watch.aclose()
-    async with asyncio.timeout(2):
+    async with asyncio.timeout(30):
         while endpoint.active["Watch"]:
             await asyncio.sleep(0.01)

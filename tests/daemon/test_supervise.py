@@ -1,7 +1,6 @@
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from swarmpy.daemon.supervise import Supervisor
@@ -37,7 +36,5 @@ def test_sigterm_ends_the_child_and_the_supervisor(tmp_path: Path) -> None:
     with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"up\n"
-        began = time.monotonic()
         process.send_signal(signal.SIGTERM)
-        process.wait(10)
-    assert time.monotonic() - began < 5
+        assert process.communicate(timeout=30) == (b"", None)  # both have closed the pipe

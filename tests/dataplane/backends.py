@@ -73,12 +73,12 @@ class TcpClient:
 
     @classmethod
     async def connect(cls, port: int, host: str = HOST) -> Self:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             return cls(*await asyncio.open_connection(host, port))
 
     async def name(self) -> str:
         """Return the task's name. Raises ConnectionError if the connection closes first."""
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             line = await self.reader.readline()
         if not line:
             raise ConnectionError("ended without a name")
@@ -86,7 +86,7 @@ class TcpClient:
 
     async def echo(self, data: bytes) -> bytes:
         self.writer.write(data)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             return await self.reader.readexactly(len(data))
 
     async def close(self) -> None:

@@ -24,6 +24,7 @@ from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, Held
 from swarmpy.testing.fake_data_plane import FakeDataPlane
 from tests.dataplane.backends import HOST, UdpTask, free_port
 from tests.dataplane.namespaces import NetnsHost
+from tests.timeouts import running_timeout
 
 TIMEOUT_S = 0.3
 """Timeout for a local response."""
@@ -47,7 +48,7 @@ class Client:
     async def answers(self) -> str:
         loop = asyncio.get_running_loop()
         try:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with running_timeout(TIMEOUT_S):
                 if not self._connected:
                     await loop.sock_connect(self._sock, self._target)
                     self._connected = True

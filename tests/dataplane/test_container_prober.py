@@ -37,15 +37,15 @@ def container(machine: str) -> Iterator[ProbeOrigin]:
 async def test_a_tcp_check_sees_the_containers_network(
     machine: str, container: ProbeOrigin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "TIMEOUT_S", 0.1)
     with inside(machine):
         listener = socket.create_server((ADDRESS, 0))
     port = listener.getsockname()[1]
     with listener:
         assert await PROBER.call(container, ADDRESS, port) == ""
     assert await PROBER.call(container, ADDRESS, port) == REFUSED
-    assert await PROBER.call(container, "192.0.2.99", port) == NO_ANSWER
     assert await PROBER.call(container, "198.51.100.1", port) == "Network is unreachable"
+    monkeypatch.setattr(module, "TIMEOUT_S", 0.1)
+    assert await PROBER.call(container, "192.0.2.99", port) == NO_ANSWER
 
 
 async def test_an_immediate_close_counts_as_refused() -> None:
@@ -66,7 +66,6 @@ async def test_a_check_from_a_missing_container_fails(container: ProbeOrigin) ->
 async def test_a_name_is_resolved_from_the_containers_address(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module, "TIMEOUT_S", 0.3)
     monkeypatch.setattr(module, "RETRANSMIT_S", 0.1)
     async with dns_harness(tmp_path) as harness:
         harness.server.install(zone_of(service()))
@@ -82,6 +81,7 @@ async def test_a_name_is_resolved_from_the_containers_address(
             await resolve(OUTSIDER, "web")
     with pytest.raises(NotFound, match=REFUSED):
         await resolve(CLIENT, "web")
+    monkeypatch.setattr(module, "TIMEOUT_S", 0.3)
     with socket.socket(type=socket.SOCK_DGRAM) as silent:
         silent.bind((GATEWAY, harness.port))
         with pytest.raises(NotFound, match=NO_ANSWER):

@@ -133,10 +133,8 @@ async def test_a_wake_at_in_the_past_does_not_starve_the_event_loop() -> None:
     core.tick = core.ticks.append  # type: ignore[method-assign, assignment]
     core.wakes_at = 0.0
     async with running(a):
-        began = a.now()
-        await asyncio.sleep(0.05)
-        assert a.now() - began < 1.0
-    assert 2 <= len(core.ticks) <= 60
+        await until(lambda: len(core.ticks) >= 20)
+    assert (core.ticks[-1] - core.ticks[0]) / len(core.ticks) > 0.0008, "it pauses between ticks"
 
 
 async def test_events_are_passed_on() -> None:

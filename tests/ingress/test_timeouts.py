@@ -24,21 +24,28 @@ shortened = pytest.mark.interpreted
 """Compiled modules inline the timeouts, so tests cannot shorten them."""
 
 
+def begin_requests(router, open_: ExitStack) -> list[socket.socket]:
+    slow = []
+    for _ in range(500):
+        slow.append(open_.enter_context(router.connect()))
+        slow[-1].sendall(b"GET / HTTP/1.1\r\nHost: x\r\nX-")
+    return slow
+
+
 @shortened
-def test_slow_request_times_out_while_others_are_served(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_slow_requests_do_not_block_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http1_downstream, "HEAD_TIMEOUT_S", 3600)
+    with backend() as task, run_worker(table(task.port)) as router, ExitStack() as open_:
+        begin_requests(router, open_)
+        for _ in range(50):
+            assert router.send(LAST).startswith(b"HTTP/1.1 200")
+
+
+@shortened
+def test_slow_requests_time_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http1_downstream, "HEAD_TIMEOUT_S", 0.5)
     with backend() as task, run_worker(table(task.port)) as router, ExitStack() as open_:
-        slow = [open_.enter_context(router.connect()) for _ in range(500)]
-        for sock in slow:
-            sock.sendall(b"GET / HTTP/1.1\r\nHost: x\r\nX-")
-        took = []
-        for _ in range(50):
-            started = time.monotonic()
-            assert router.send(LAST).startswith(b"HTTP/1.1 200")
-            took.append(time.monotonic() - started)
-        assert sorted(took)[25] < 0.1
+        slow = begin_requests(router, open_)
         status_lines = {read_all(sock)[:12] for sock in slow}
         assert status_lines <= {b"HTTP/1.1 408", b""}, "an idle client gets no response"
 

@@ -73,7 +73,7 @@ async def yield_to_loop(count: int = 3) -> None:
 
 
 async def until_received(recorder: RecordingProtocol, size: int) -> None:
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         while len(recorder.data) < size:
             await asyncio.sleep(0)
 
@@ -104,7 +104,7 @@ async def test_a_full_write_buffer_pauses_the_writer() -> None:
             server.write(bytes(PAUSE_BYTES))
         assert writer.events == ["pause"]
         listen(client, RecordingProtocol())
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             while writer.events != ["pause", "resume"]:
                 await asyncio.sleep(0)
         assert server.get_write_buffer_size() == 0

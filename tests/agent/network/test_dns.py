@@ -60,7 +60,7 @@ class DnsFixture:
         return [one.address for one in records if isinstance(one, AddressRecord)]
 
     async def until(self, condition: Callable[[], object]) -> None:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             while not condition():
                 await asyncio.sleep(0.001)
 

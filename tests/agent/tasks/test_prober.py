@@ -28,8 +28,6 @@ from swarmpy.pb.types_pb2 import (
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.fake_runtime import FakeRuntime
 
-TIMEOUT_S = 0.3
-
 
 def target(port: int = 0, *, address: str = "127.0.0.1") -> Target:
     container = Container("t1", "c1", running=True, name="web", address=address)
@@ -53,12 +51,14 @@ async def fixed_response_server(answer: bytes) -> AsyncIterator[tuple[int, list[
         yield server.sockets[0].getsockname()[1], requests
 
 
-async def run_probe(action: Probe | Hook, where: Target | None = None) -> str:
+async def run_probe(
+    action: Probe | Hook, where: Target | None = None, timeout_s: float = 60
+) -> str:
     runtime = FakeRuntime("n1", VirtualClock(asyncio.get_running_loop()))
     spec = TaskSpec(containers=[ContainerSpec(name="web"), ContainerSpec(name="log")])
     await runtime.prepare(Task(id="t1", spec=spec), Dependencies({}, {}, {}))
     await runtime.start("t1", "web")
-    return await attempt(runtime, where or target(), action, TIMEOUT_S)
+    return await attempt(runtime, where or target(), action, timeout_s)
 
 
 @pytest.mark.parametrize(
@@ -101,23 +101,17 @@ async def test_tcp_passes_when_it_accepts() -> None:
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))
         refused = Probe(tcp_socket=TcpAction(port=held.getsockname()[1]))
-        assert "refused" in (await run_probe(refused)).lower() or await run_probe(refused)
+        assert "Connect call failed" in await run_probe(refused)
 
 
 async def test_a_probe_fails_on_timeout() -> None:
-    ended = asyncio.Event()
-
-    async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await reader.read()  # until the other end gives up
-        writer.close()
-        await writer.wait_closed()
-        ended.set()
-
-    server = await asyncio.start_server(silent, "127.0.0.1", 0)
-    port = server.sockets[0].getsockname()[1]
-    message = await run_probe(Probe(http_get=HttpAction(port=port)))
-    await ended.wait()
-    server.close()
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        probe = Probe(http_get=HttpAction(port=silent.getsockname()[1]))
+        message = await run_probe(probe, timeout_s=0.3)
+        with silent.accept()[0] as connection:
+            connection.setblocking(False)
+            while await asyncio.get_running_loop().sock_recv(connection, 4096):
+                pass  # until the probe has closed its connection
     assert message == "no response within 0.3 s"
 
 

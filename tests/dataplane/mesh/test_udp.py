@@ -10,6 +10,7 @@ from swarmpy.core.network.routing import Endpoint, RoutingTable
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.dataplane.mesh import MeshRouter, udp_listener
 from tests.dataplane.backends import HOST, free_port, table, udp_task
+from tests.timeouts import running_timeout
 
 
 class UdpClient:
@@ -24,7 +25,7 @@ class UdpClient:
         """Return the reply. Raises OSError or TimeoutError if there is none."""
         loop = asyncio.get_running_loop()
         await loop.sock_sendall(self.sock, data)
-        async with asyncio.timeout(1):
+        async with running_timeout(1):
             return await loop.sock_recv(self.sock, 65536)
 
     async def name(self) -> str:

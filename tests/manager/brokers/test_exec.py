@@ -22,8 +22,9 @@ from tests.manager.stopped_clock import settle
 
 
 @pytest.fixture
-async def swarm() -> AsyncIterator[Swarm]:
-    ctx = await leader_context(settings=ManagerSettings(agent_timeout_s=0.05))
+async def swarm(request) -> AsyncIterator[Swarm]:
+    timeout_s = getattr(request, "param", 60)
+    ctx = await leader_context(settings=ManagerSettings(agent_timeout_s=timeout_s))
     await put(
         ctx.store,
         nodes=[builders.node("w1")],
@@ -135,10 +136,11 @@ async def test_an_agent_disconnect_fails_the_command(swarm: Swarm) -> None:
     assert isinstance(client.error, Unavailable)
 
 
+@pytest.mark.parametrize("swarm", [0.05], indirect=True)
 async def test_the_command_times_out_if_the_agent_does_not_attach(swarm: Swarm) -> None:
     await swarm.connect("w1")
     client = Client(swarm).start()
-    await asyncio.sleep(0.1)
+    await client.call
     assert isinstance(client.error, TimedOut)
 
 

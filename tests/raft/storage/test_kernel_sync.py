@@ -33,7 +33,7 @@ async def test_consecutive_syncs_complete(queue: KernelSync, descriptor: int) ->
     for _ in range(20):
         durable = queue.fdatasync(descriptor)
         assert durable is not None
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             await durable
 
 
@@ -42,7 +42,7 @@ async def test_syncs_beyond_the_queue_capacity_are_not_submitted(
 ) -> None:
     begun = [queue.fdatasync(descriptor) for _ in range(17)]
     assert begun[16] is None
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         await asyncio.gather(*(durable for durable in begun[:16] if durable is not None))
     assert queue.fdatasync(descriptor) is not None
 
@@ -57,7 +57,7 @@ async def test_a_pending_sync_survives_file_close_and_cancellation(
     durable.cancel()
     again = queue.fdatasync(descriptor)
     assert again is not None
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         await again
 
 

@@ -23,13 +23,26 @@ from tests.raft.transport.loopback import LoopbackPort
 PROTOCOL = "swarmpy-raft/1"
 
 
+class SteppedClock(SystemClock):
+    """Each sleep lasts until the test sets its event."""
+
+    def __init__(self) -> None:
+        self.sleepers: asyncio.Queue[asyncio.Event] = asyncio.Queue()
+
+    async def sleep(self, _duration_s: float) -> None:
+        self.sleepers.put_nowait(ended := asyncio.Event())
+        await ended.wait()
+
+
 class Endpoint:
     """A manager's network endpoint, which records what it receives."""
 
-    def __init__(self, node_id: str, role: NodeRole.ValueType = NODE_ROLE_MANAGER) -> None:
+    def __init__(
+        self, node_id: str, role: NodeRole.ValueType = NODE_ROLE_MANAGER, clock=None
+    ) -> None:
         self.node_id = node_id
         self.port = LoopbackPort(node_id, role)
-        self.network = TlsPeerNetwork(node_id, self.port, SystemClock())
+        self.network = TlsPeerNetwork(node_id, self.port, clock or SystemClock())
         self.frames: list[tuple[str, bytes]] = []
         self.links: list[tuple[str, bool]] = []
         self.address = ""
@@ -62,7 +75,7 @@ async def endpoints(*names: str) -> AsyncIterator[list[Endpoint]]:
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(30):
         while not condition():
             await asyncio.sleep(0.005)
 
@@ -74,14 +87,12 @@ def set_as_peers(*all_endpoints: Endpoint) -> None:
 
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tls_network, "FALLBACK_DIAL_S", 0.1)
+    """The lesser id does not dial, so a slow first link is not replaced by a second one."""
+    monkeypatch.setattr(tls_network, "FALLBACK_DIAL_S", 3600)
     monkeypatch.setattr(tls_network, "REDIAL_S", 0.02)
 
 
-async def test_a_new_member_is_dialled_at_once_by_the_lesser_id(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(tls_network, "FALLBACK_DIAL_S", 3600)
+async def test_a_new_member_is_dialled_at_once_by_the_lesser_id() -> None:
     async with endpoints("a", "b") as (a, b):
         a.network.set_peers({})
         await asyncio.sleep(0)  # lets `run` start
@@ -125,16 +136,21 @@ async def test_a_link_whose_packets_are_dropped_is_replaced(
 
 
 async def test_the_greater_id_dials() -> None:
-    async with endpoints("a", "b") as (a, b):
+    clock = SteppedClock()
+    async with Endpoint("a", clock=clock).running() as a, Endpoint("b").running() as b:
         set_as_peers(a, b)
         await until(lambda: a.is_linked and b.is_linked)
-        await asyncio.sleep(0.15)
+        (await clock.sleepers.get()).set()  # the delay of the fallback ends
+        await clock.sleepers.get()
         assert (a.port.dialled, b.port.dialled) == (0, 1)
         assert a.links == [("b", True)]
 
 
 @pytest.mark.parametrize("newcomer", ["z", "0"], ids=["greater id", "smaller id"])
-async def test_a_manager_without_peers_accepts_links_from_managers(newcomer: str) -> None:
+async def test_a_manager_without_peers_accepts_links_from_managers(
+    newcomer: str, monkeypatch
+) -> None:
+    monkeypatch.setattr(tls_network, "FALLBACK_DIAL_S", 0.1)
     async with endpoints("m", newcomer) as (member, new):
         member.network.set_peers({newcomer: new.address})
         await until(lambda: member.is_linked and new.is_linked)

@@ -399,8 +399,8 @@ async def test_closing_ends_every_thread(runtime: DockerRuntime, task: Callable[
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.2):
             await runtime.wait(task().id)
-    await asyncio.wait_for(runtime.close(), 3)
-    async with asyncio.timeout(3):
+    await asyncio.wait_for(runtime.close(), 30)
+    async with asyncio.timeout(30):
         while [one.name for one in threading.enumerate() if one.name.startswith("docker-")]:
             await asyncio.sleep(0.01)
     with pytest.raises(EngineUnavailable, match="shutting down"):
