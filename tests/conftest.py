@@ -1,4 +1,4 @@
-"""Settings for all tests: Hypothesis examples, retries, times, and skips as failures in CI."""
+"""Settings for all tests: Hypothesis examples, times, and skips as failures in CI."""
 
 from __future__ import annotations
 
@@ -30,16 +30,13 @@ settings.register_profile(
 settings.register_profile("quick", settings.get_profile("untimed"), max_examples=20)
 settings.load_profile("untimed")
 
-_RETRIED = pytest.StashKey[list[str]]()
-
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--retry-failed-files",
-        action="store_true",
-        help=(
-            "rerun the files that had a failure in the last run; whole, since tests share fixtures"
-        ),
+        "--skip-reasons",
+        type=Path,
+        metavar="FILE",
+        help="append the reason of each skipped test to this file",
     )
     parser.addoption(
         "--slowest-files",
@@ -63,15 +60,6 @@ def _hide_user_contexts(config: pytest.Config) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
     _hide_user_contexts(config)
-    retrying = config.getoption("retry_failed_files")
-    config.stash[_RETRIED] = sorted(config.cache.get("cache/lastfailed", {})) if retrying else []
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if not config.getoption("retry_failed_files") or collection_path.is_dir():
-        return None
-    files = {config.rootpath / test.partition("::")[0] for test in config.stash[_RETRIED]}
-    return None if collection_path in files else True
 
 
 def pytest_collection_finish() -> None:
@@ -99,8 +87,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.section("slowest files")
         for file, seconds in _seconds_by_file(terminalreporter).most_common(count):
             terminalreporter.write_line(f"{seconds:5.0f} s  {file}")
-    for test in terminalreporter.config.stash[_RETRIED]:
-        terminalreporter.write_line(f"RETRIED after a failure: {test}", yellow=True)
+    if path := terminalreporter.config.getoption("skip_reasons"):
+        with path.open("a") as file:
+            for report in terminalreporter.stats.get("skipped", []):
+                print(report.longrepr[2].removeprefix("Skipped: "), file=file)
     skipped = _unexpected_skips(terminalreporter)
     if skipped and os.environ.get("SWARMPY_NO_SKIPS"):
         terminalreporter.write_line(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -18,18 +17,6 @@ from tests.e2e.paths import REPO_ROOT
 
 SCRIPTS = REPO_ROOT / "scripts"
 LOG_LINES = 80
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """With --no-loadscope-reorder, order the files so that the workers finish together.
-
-    xdist's own order is by number of tests. That leaves the files with one or two long scenarios
-    for the end, and gives a worker several of them at once. Here they come first.
-    """
-    if not config.getoption("loadscopereorder", default=True):
-        tests = Counter(item.path for item in items)
-        items.sort(key=lambda item: (tests[item.path] > 2, -tests[item.path], item.path))
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,141 +1,213 @@
-"""Every test belongs to a tier of scripts/test.
+"""Every test belongs to a tier of scripts/test, and a run reports what really happened."""
 
-The script runs with stubs for the programs that it calls, which record the arguments of pytest.
-Those may select only by paths and markers, so checking each test file with each combination of
-markers covers every test without collecting it.
-"""
-
-from __future__ import annotations
-
-import argparse
-import os
 import re
 import subprocess
+import sys
 import tomllib
+from dataclasses import replace
 from itertools import compress, product
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
-SCRIPT = (ROOT / "scripts/test").read_text()
-NEWEST_PYTHON = re.findall(r"newest_python=(.+)", SCRIPT)[0]
-FILES = sorted(str(path.relative_to(ROOT)) for path in (ROOT / "tests").rglob("test_*.py"))
+from tests.tiers import __main__ as command
+from tests.tiers.features import FEATURES, LOOPBACK_SWARM
+from tests.tiers.stage import ROOT, Access, Pytest, Stage
+from tests.tiers.table import LONG_SEEDS, NOT_UNIT, SIMULATIONS, files_in, tiers
 
-STUB = """#!/bin/sh
-line=$(printf '%s\\t' "${0##*/}" "$@" | tr '\\n' ' ')
-printf '%s\\n' "$line" >>"$CALLS"
-echo 0  # for `id -u`
-[ "${0##*/}" != "$FAILING" ]
-"""
-PROGRAMS = ("id", "unshare", "cc", "dockerd", "micromamba", "qemu-system-x86_64")
+SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]
+MARKERS = [line.partition(":")[0] for line in SETTINGS["markers"]]
 NEUTRAL_OPTIONS = (
-    *("--slowest-files", "--dist", "--tx", "--timeout", "--cov", "--cov-report", "--color"),
-    *("--import-mode", "--hypothesis-profile", "-o", "-p"),
+    *("--cov", "--hypothesis-profile", "--import-mode", "--override-ini=pythonpath"),
+    *("--maxschedchunk", "--no-loadscope-reorder"),
 )
-"""Options of pytest that have a value and do not select tests."""
+"""The options that select no tests."""
+TIERS = tiers(first_seed=5000)
 
 
-def run_script(root: Path, *arguments: str, script: str = SCRIPT, failing: str = ""):
-    """Return the result, and the arguments of each call of pytest."""
-    stubs = [f"scripts/{path.name}" for path in (ROOT / "scripts").iterdir() if path.name != "test"]
-    stubs += [".venv/bin/python", ".venv/bin/pytest", *(f"bin/{name}" for name in PROGRAMS)]
-    stubs += [f".tools/python{NEWEST_PYTHON}/bin/pytest"]
-    for name, text in {**dict.fromkeys(stubs, STUB), "scripts/test": script}.items():
-        (root / name).parent.mkdir(parents=True, exist_ok=True)
-        (root / name).write_text(text)
-        (root / name).chmod(0o755)
-    path = f"{root}/bin:{os.environ['PATH']}"
-    result = subprocess.run(
-        [root / "scripts/test", *arguments],
-        env={"PATH": path, "CALLS": f"{root}/calls", "FAILING": failing},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    calls = [line.split("\t")[:-1] for line in (root / "calls").read_text().splitlines()]
-    return result, [
-        call[index + 1 :]
-        for call in calls
-        for index, word in enumerate(call)
-        if word == "pytest" or word.endswith("/bin/pytest")
-    ]
+def pytest_runs(stages):
+    return [step for stage in stages for step in stage.steps if isinstance(step, Pytest)]
 
 
-def parse_selection(arguments: list[str]) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(allow_abbrev=False)
-    parser.add_argument("paths", nargs="*")
-    parser.add_argument("--ignore", action="append", default=[])
-    parser.add_argument("-m", dest="markers", default="True")
-    parser.add_argument("-q", "--no-loadscope-reorder", action="store_true")
-    parser.add_argument(*NEUTRAL_OPTIONS)
-    selection, others = parser.parse_known_intermixed_args(arguments)
-    assert others == [], "select only by paths and markers, or extend NEUTRAL_OPTIONS"
-    return selection
+def whole_files(run):
+    others = [one for one in run.options if not one.startswith(NEUTRAL_OPTIONS)]
+    assert all(one.startswith("--ignore=") for one in others), "select by paths and markers"
+    ignored = files_in(*(one.removeprefix("--ignore=") for one in others))
+    return set(files_in(*run.paths)) - set(ignored)
 
 
-def files_in(paths: list[str]) -> set[str]:
-    prefixes = tuple(f"{path}/" for path in paths)
-    return {file for file in FILES if f"{file}/".startswith(prefixes)}
-
-
-@pytest.fixture
-def left_out(tmp_path):
-    """Return a function that lists the files which a tier leaves out, though it should run them."""
-    settings = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]
-    names = [line.partition(":")[0] for line in settings["ini_options"]["markers"]]
-
-    def find(*arguments: str, without: tuple[str, ...] = (), script: str = SCRIPT) -> set[str]:
-        result, calls = run_script(tmp_path, *arguments, script=script)
-        assert result.returncode == 0, result.stdout + result.stderr
-        stages = [
-            (one.markers, files_in(one.paths or ["tests"]) - files_in(one.ignore))
-            for one in map(parse_selection, calls)
-        ]
-        missing = set()
-        for values in product((False, True), repeat=len(names)):
-            if set(compress(names, values)).isdisjoint(without):
-                markers = dict(zip(names, values, strict=True))
-                run = (files for expression, files in stages if eval(expression, {}, markers))
-                missing |= set(FILES).difference(*run)
-        return missing
-
-    return find
-
-
-def test_the_long_tier_runs_every_test(left_out):
-    assert left_out("--long") == set()
-
-
-def test_the_default_tier_runs_every_test_that_is_not_long(left_out):
-    assert left_out(without=("long",)) == set()
-
-
-def test_the_quick_tier_runs_every_fast_unit_test(left_out):
-    others = files_in(["tests/e2e", "tests/guest"])
-    assert left_out("--quick", without=("slow", "long", "engine")) == others
+def left_out(runs, without=()):
+    """Return the files in which a test that has none of these markers might not run."""
+    selections = [(run.markers or "True", whole_files(run)) for run in runs]
+    files, missing = set(files_in("tests")), set()
+    for values in product((False, True), repeat=len(MARKERS)):
+        if set(compress(MARKERS, values)).isdisjoint(without):
+            marked = dict(zip(MARKERS, values, strict=True))
+            missing |= files.difference(
+                *(one for test, one in selections if eval(test, {}, marked))
+            )
+    return missing
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "lost"),
+    ("tier", "without", "others"),
     [
-        ("--ignore=tests/guest", "--ignore=tests/guest --ignore=tests/store", "tests/store"),
-        ('markers="not long"', 'markers="not (long or hosts)"', "tests/store"),
-        ('stage "end-to-end tests"', "true", "tests/e2e"),
+        ("long", (), ()),
+        ("ci", ("long",), ("tests/e2e",)),
+        ("default", ("slow", "long", "system", "engine", "hosts"), NOT_UNIT),
+        ("quick", ("slow", "long", "system", "engine", "hosts"), NOT_UNIT),
     ],
-    ids=["folder", "marker", "stage"],
 )
-def test_an_omission_is_noticed(left_out, old, new, lost):
-    assert left_out(without=("long",), script=SCRIPT.replace(old, new)) >= files_in([lost])
+def test_a_tier_runs_all_of_its_tests(tier, without, others):
+    assert left_out(pytest_runs(TIERS[tier]), without) == set(files_in(*others))
 
 
-def test_a_selection_by_name_is_refused(left_out):
-    with pytest.raises(AssertionError, match="only by paths and markers"):
-        left_out("--quick", script=SCRIPT.replace("--ignore=tests/guest", '-k "not seed"'))
+@pytest.mark.parametrize("change", [{"options": ("--ignore=tests/store",)}, {"markers": "slow"}])
+def test_an_omission_is_noticed(change):
+    runs = [replace(run, **change) for run in pytest_runs(TIERS["long"])]
+    assert left_out(runs) >= set(files_in("tests/store"))
 
 
-@pytest.mark.parametrize(("program", "stage"), [("check", "static checks"), ("pytest", "unit")])
-def test_the_quick_tier_fails_with_either_of_its_stages(tmp_path, program, stage):
-    result, _ = run_script(tmp_path, "--quick", failing=program)
-    assert result.returncode == 1
-    assert f"FAILED in {stage}" in result.stdout
+def test_a_selection_by_name_is_refused():
+    with pytest.raises(AssertionError, match="by paths and markers"):
+        left_out([Pytest(("tests",), options=("-knot seed",))])
+
+
+def test_the_default_tier_needs_no_privileges_and_is_part_of_ci():
+    assert {run.access for run in pytest_runs(TIERS["default"])} == {Access.USER}
+    assert all(stage in TIERS["ci"] and not stage.needs for stage in TIERS["default"])
+
+
+def test_a_name_means_one_stage():
+    named = {}
+    for stage in (stage for stages in TIERS.values() for stage in stages):
+        assert named.setdefault(stage.name, stage) == stage
+
+
+def test_each_area_has_a_feature_test_that_exists():
+    for test in (LOOPBACK_SWARM, *FEATURES.values()):
+        file, name = test.partition("[")[0].split("::")
+        assert f"def {name}(" in (ROOT / file).read_text()
+    areas = {path.parent.name for path in ROOT.glob("tests/e2e/*/test_*.py")}
+    assert areas <= {test.split("/")[2] for test in FEATURES.values()}
+
+
+@pytest.mark.parametrize("simulation", SIMULATIONS)
+def test_the_shards_of_a_simulation_run_each_seed_once(simulation, monkeypatch):
+    monkeypatch.delenv("SWARMPY_SIM_SEEDS", raising=False)
+    seeds = []
+    for stage in command.select(tiers(5000), "long", [f"sim-{simulation}-*"]):
+        first, count, _ = map(int, re.findall(r"\d+", " ".join(stage.steps[0])))
+        seeds += range(first, first + count)
+    assert seeds == list(range(5000, 5000 + LONG_SEEDS))
+
+
+# --- The runner, in a checkout whose stages are shell commands
+
+
+@pytest.fixture
+def stages():
+    return []
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch, stages):
+    """Return a function that gives the exit code, the installer's scope and the stages that ran."""
+    subprocess.run(["git", "init", "-q", tmp_path], check=True)
+    (tmp_path / ".gitignore").write_text("build\nlog\n")
+    installer = tmp_path / command.INSTALLER
+    installer.parent.mkdir()
+    installer.write_text('#!/bin/sh\necho "$1" >log\n[ ! -e offline ]\n')
+    installer.chmod(0o755)
+
+    def table(seed):
+        shards = [replace(shell(f"seed-{seed}"), name="shard", seeded=True)]
+        return dict.fromkeys(TIERS, stages) | {"ci": [*stages, shell("extra")], "long": shards}
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(command, "ROOT", tmp_path)
+    monkeypatch.setattr(command, "tiers", table)
+    for name in ("CI", "SWARMPY_NO_SKIPS"):
+        monkeypatch.delenv(name, raising=False)
+    return lambda *words: (command.main(list(words)), *(tmp_path / "log").read_text().split())
+
+
+def shell(name, script="true", **settings):
+    return Stage(name, "", (("sh", "-c", f"echo {name} >>log; {script}"),), **settings)
+
+
+def test_a_failure_is_not_retried_and_hides_no_later_stage(run, stages, capsys):
+    stages += [shell("a", "false"), shell("b"), shell("c", "kill -9 $$")]
+    assert run() == (1, "python", "a", "b", "c")
+    summary, omitted = capsys.readouterr().out.split("== did not run")
+    assert "FAILED in a, c" in summary
+    assert "extra" in omitted
+
+
+def test_a_failed_installation_fails_the_run(run, tmp_path):
+    (tmp_path / "offline").touch()
+    assert run("--ci") == (1, "ci")
+
+
+def test_only_ci_and_long_install_system_packages(run):
+    flags = ("--quick", "--coverage", "--stage=extra", "--ci", "--long")
+    assert [run(flag)[1] for flag in flags] == ["python", "python", "python", "ci", "long"]
+
+
+def test_resume_skips_what_passed_on_the_same_files(run, stages, tmp_path):
+    stages += [shell("a"), shell("b", "false")]
+    assert run("--stage", "a") == (0, "python", "a")
+    assert run("--resume") == (1, "python", "b")
+    assert run() == (1, "python", "a", "b")
+    (tmp_path / "untracked.py").touch()
+    assert run("--resume") == (1, "python", "a", "b")
+
+
+def test_a_failure_cancels_an_earlier_pass(run, stages):
+    stages.append(shell("a", "mkdir -p build; mkdir build/once"))
+    assert [run()[0], run()[0], run("--resume")[0]] == [0, 1, 1]
+
+
+def test_a_pass_during_an_edit_is_not_remembered(run, stages, tmp_path):
+    stages.append(shell("a", "touch edited"))
+    run()
+    (tmp_path / "edited").unlink()
+    assert run("--resume") == (0, "python", "a")
+
+
+def test_a_stage_without_its_program_is_named_and_fails_in_ci(run, stages, capsys, monkeypatch):
+    stages.append(shell("a", needs=("no-such-program",)))
+    assert run() == (0, "python")
+    assert "a: needs no-such-program" in capsys.readouterr().out
+    monkeypatch.setenv("SWARMPY_NO_SKIPS", "1")
+    assert run() == (1, "python")
+
+
+@pytest.mark.slow
+def test_a_skipped_test_is_named_and_its_stage_runs_again(run, stages, tmp_path, capsys):
+    class Serial(Pytest):
+        def command(self):
+            return (sys.executable, "-B", "-mpytest", "-ptests.conftest", "-pno:cacheprovider")
+
+    (tmp_path / "test_a.py").write_text("import pytest\ndef test_a(): pytest.skip('no engine')")
+    (tmp_path / ".gitignore").write_text("build\nlog\n.hypothesis\n")
+    environment = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    stages.append(Stage("a", "", (Serial(()),), environment))
+    for _ in range(2):
+        assert run("--resume")[0] == 0
+        assert "a: 1 skipped: no engine" in capsys.readouterr().out
+
+
+def test_the_long_tier_prints_a_fresh_seed_and_resumes_with_it(run, capsys):
+    first, second = run("--long")[2], run("--long")[2]
+    assert first != second
+    assert second.removeprefix("seed-") in capsys.readouterr().out
+    assert run("--long", "--resume") == (0, "long")
+    assert run("--long", "--resume", "--first-seed=7") == (0, "long", "seed-7")
+
+
+@pytest.mark.parametrize("words", ["--stage=typo", "--ci --long", "--quick tests", "--resume"])
+def test_bad_arguments_and_resuming_in_ci_are_refused_first(run, tmp_path, monkeypatch, words):
+    monkeypatch.setenv("CI", "true")
+    with pytest.raises(SystemExit, match=r"^2$"):
+        run(*words.split())
+    assert not (tmp_path / "log").exists()

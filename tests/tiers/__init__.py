@@ -1,0 +1,1 @@
+"""The tiers and stages of scripts/test. It runs before .venv exists, so it imports no packages."""

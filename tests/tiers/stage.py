@@ -1,0 +1,134 @@
+"""What a stage runs, and the command lines that run it on this machine."""
+
+from __future__ import annotations
+
+import functools
+import os
+import shutil
+import subprocess
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+SANDBOX = ("scripts/sandbox",)
+WITHOUT_ROOT = ("unshare", "--user", "--map-user=1000", "--map-group=1000")
+"""Runs a command without capabilities, as a user who owns the caller's files."""
+WORKERS_MAX = 8
+
+TOOLS = {
+    "AIRFLOW": "airflow",
+    "ANSIBLE": "ansible",
+    "BUILDX": "buildx/bin/docker-buildx",
+    "DOCKER_CLI": "docker/bin/docker",
+    "DOCKER_COMPOSE": "docker/bin/docker-compose",
+    "HELM": "kubernetes/bin/helm",
+    "JOURNEY_PACKAGES": "journeys",
+    "KUBECTL": "kubernetes/bin/kubectl",
+    "KUBE_APISERVER": "kube-apiserver/bin/kube-apiserver",
+    "OAUTH2_PROXY": "oauth2-proxy/bin/oauth2-proxy",
+    "PATRONI": "patroni",
+    "PROMETHEUS": "prometheus/bin/prometheus",
+    "RCLONE": "restic/bin/rclone",
+    "REDIS": "redis/bin/redis-server",
+    "RESTIC": "restic/bin/restic",
+    "SEAWEEDFS": "s3/bin/weed",
+    "TILT": "tilt/bin/tilt",
+    "TRAEFIK": "traefik/bin/traefik",
+}
+"""The path in .tools that each variable SWARMPY_TEST_<key> names."""
+
+
+class Access(Enum):
+    """What the tests get if root starts them. Other users' tests run directly on the machine."""
+
+    USER = auto()
+    """No privileges and no .tools, and the workers share their ports, as for any other user."""
+    ROOT = auto()
+    """Each worker has a sandbox with its own Docker Engine."""
+    GUEST = auto()
+    """A QEMU guest with Debian's kernel."""
+
+
+@dataclass(frozen=True)
+class Pytest:
+    """One run of pytest, with a worker for each core."""
+
+    paths: tuple[str, ...]
+    markers: str = ""
+    access: Access = Access.ROOT
+    options: tuple[str, ...] = ()
+    distribution: str = "loadfile"
+    """By default, one worker runs all tests of a file, so that they share its fixtures."""
+    python: str = ".venv/bin/python"
+
+    def command(self) -> tuple[str, ...]:
+        pytest = (self.python, "-m", "pytest", "-q", "-m", self.markers, *self.options, *self.paths)
+        if self.access is Access.GUEST:
+            guest = ("scripts/qemu-guest", "env", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1")
+            options = ("-pasyncio", "-ptimeout", "-pno:cacheprovider", "--color=no")
+            return (*guest, "SWARMPY_NO_SKIPS=1", *pytest, *options)
+        pytest += ("--slowest-files=8", f"--dist={self.distribution}")
+        if self.access is Access.USER:
+            return (*_as_user(), *pytest, f"--numprocesses={cores()}")
+        worker = " ".join((*sandbox(), self.python))
+        return (*pytest, f"--tx={cores()}*popen//python={worker}")
+
+
+@dataclass(frozen=True)
+class Stage:
+    """Steps that run in order until one fails."""
+
+    name: str
+    description: str
+    steps: tuple[Pytest | tuple[str, ...], ...]
+    environment: Mapping[str, str] = field(default_factory=dict)
+    needs: tuple[str, ...] = ()
+    """The programs without which the stage does not run, and possibly "root"."""
+    seeded: bool = False
+    """Whether the stage depends on the run's first seed."""
+
+    def missing(self) -> list[str]:
+        return [
+            need
+            for need in self.needs
+            if not (_can_sandbox() if need == "root" else shutil.which(need))
+        ]
+
+
+def cores() -> int:
+    """Return the number of workers. More than one for each core makes real timeouts expire."""
+    usable = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+    return min(usable or 1, WORKERS_MAX)
+
+
+def installed_tools() -> dict[str, str]:
+    """Return the variables through which the tests find the programs in .tools."""
+    paths = {f"SWARMPY_TEST_{name}": ROOT / ".tools" / path for name, path in TOOLS.items()}
+    return {name: str(path) for name, path in paths.items() if path.exists()}
+
+
+def sandbox() -> tuple[str, ...]:
+    """Return the prefix that isolates a command from this machine, with an engine if possible."""
+    if not _can_sandbox():
+        return _as_user()
+    return (*SANDBOX, "--engine") if shutil.which("dockerd") else SANDBOX
+
+
+def _as_user() -> tuple[str, ...]:
+    prefix = SANDBOX if _can_sandbox() else ()
+    return (*prefix, *WITHOUT_ROOT) if _root_can_run(WITHOUT_ROOT) else prefix
+
+
+def _can_sandbox() -> bool:
+    return _root_can_run(SANDBOX)
+
+
+@functools.cache
+def _root_can_run(prefix: tuple[str, ...]) -> bool:
+    if os.geteuid() != 0 or not shutil.which(prefix[0]):
+        return False
+    # In a user namespace, root loses access to a checkout that belongs to another user.
+    probe = subprocess.run([*prefix, "test", "-w", ROOT], capture_output=True, check=False)
+    return probe.returncode == 0

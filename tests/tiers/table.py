@@ -1,0 +1,239 @@
+"""The stages of each tier, cheapest first. tests/README.md says where a test belongs."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+
+from tests.tiers.features import FEATURES, LOOPBACK_SWARM
+from tests.tiers.stage import ROOT, Access, Pytest, Stage, cores
+
+NEWER_PYTHONS = ("3.14", "3.15")
+JOURNEYS = "tests/journeys/test_journeys.py"
+NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS)
+ONLY_UNIT = tuple(f"--ignore={path}" for path in NOT_UNIT)
+SLOWER = "slow or system or engine or hosts"
+FAST = f"not ({SLOWER} or long)"
+HOSTS = ("root", "dockerd")
+
+SIMULATIONS = {
+    # name: its options, seeds in the default tier, long shards
+    "gossip": (("--gossip",), 4, 1),
+    "raft": (("--raft",), 4, 2),
+    "operator": (("--operator",), 20, 4),
+    "swarm": ((), 2, 10),
+}
+LONG_SEEDS = 2000
+"""Of each simulation."""
+UNIT_SHARDS = 6
+END_TO_END_SHARDS = {
+    "backups": 2,
+    "control_plane": 2,
+    "data": 2,
+    "deployments": 2,
+    "networking": 3,
+    "standby": 3,
+    "upgrade": 2,
+    "workloads": 3,
+}
+"""Any other folder of tests/e2e is one shard."""
+MORE_EXAMPLES = {
+    "SWARMPY_RANDOM_EXAMPLES": "1",
+    "SWARMPY_CHAOS_SEEDS": "800",
+    "SWARMPY_TEST_ALL_LOOKS": "1",
+    "SWARMPY_TEST_COMPOSE_SEEDS": "15",
+}
+
+
+def tiers(first_seed: int) -> dict[str, list[Stage]]:
+    """Return the stages of each tier. The long tier's simulations start at `first_seed`."""
+    static = Stage("static", "format, lint, generated code and types", (("scripts/check",),))
+    unit = Stage("unit", "fast unit tests", (_fast_tests(),))
+    loopback = Stage(
+        "loopback",
+        "a real swarm on loopback that deploys a stack and answers",
+        (Pytest((LOOPBACK_SWARM,), access=Access.USER),),
+    )
+    seeds = Stage(
+        "seeds",
+        "a few fixed seeds of each simulation",
+        tuple(_simulate(options, 0, _seeds(few)) for options, few, _ in SIMULATIONS.values()),
+    )
+    frontend = Stage(
+        "frontend",
+        "the dashboard's types, lint and built assets",
+        (("scripts/build-dashboard", "--check"),),
+        needs=("npm",),
+    )
+    report = ("--cov=swarmpy", "--cov-report=term:skip-covered", "--cov-report=html:build/coverage")
+    coverage = Pytest(("tests",), "not long", options=(*ONLY_UNIT, *report))
+    return {
+        "quick": [static, unit],
+        "default": [static, loopback, seeds, unit],
+        "ci": [static, frontend, loopback, seeds, unit, *_ci_stages()],
+        "long": [
+            static,
+            frontend,
+            seeds,
+            *_unit_shards(),
+            *_other_shards(),
+            *_end_to_end_shards(),
+            *_seed_shards(first_seed),
+        ],
+        "coverage": [Stage("coverage", "unit tests with a coverage report", (coverage,))],
+    }
+
+
+def files_in(*paths: str) -> list[str]:
+    """Return the test files at or below these paths."""
+    found = (file for path in paths for file in (ROOT / path, *(ROOT / path).rglob("test_*.py")))
+    return sorted(str(file.relative_to(ROOT)) for file in found if file.is_file())
+
+
+def _ci_stages() -> Iterator[Stage]:
+    yield _kernel("kernel", "not long")
+    yield Stage(
+        "unit-slow",
+        "unit tests that are slow, or need root or other programs",
+        (Pytest(("tests",), f"({SLOWER}) and not long", options=ONLY_UNIT),),
+    )
+    yield _journeys("journeys", "not long")
+    yield Stage(
+        "features",
+        "one end-to-end test of each feature",
+        (Pytest(tuple(dict.fromkeys(FEATURES.values())), options=("--no-loadscope-reorder",)),),
+        needs=HOSTS,
+    )
+
+
+def _unit_shards() -> Iterator[Stage]:
+    files = sorted(set(files_in("tests")) - set(files_in(*NOT_UNIT)))
+    data = []
+    for name, part in _split("unit", files, UNIT_SHARDS):
+        data.append(f"build/test/{name}.coverage")
+        yield Stage(
+            name,
+            "a part of all unit tests, with random examples and coverage",
+            (Pytest(part, options=("--cov=swarmpy", "--cov-report=")),),
+            {**MORE_EXAMPLES, "COVERAGE_FILE": str(ROOT / data[-1])},
+        )
+    steps = (
+        ("combine", "--keep", *data),
+        ("report", "--skip-covered"),
+        ("html", "-dbuild/coverage"),
+    )
+    yield Stage(
+        "unit-coverage",
+        "the coverage report of those shards",
+        tuple((".venv/bin/coverage", *step) for step in steps),
+        {"COVERAGE_FILE": "build/test/all.coverage"},
+    )
+
+
+def _other_shards() -> Iterator[Stage]:
+    yield Stage(
+        "wheels",
+        "the pinned dependencies have wheels for every platform",
+        ((".venv/bin/python", "scripts/update-constraints", "--check"),),
+    )
+    for version in NEWER_PYTHONS:
+        python = f".tools/python{version}/bin/python"
+        yield Stage(f"python-{version}", "fast unit tests", (_fast_tests(python),), needs=(python,))
+    compiled = ("--import-mode=importlib", "--override-ini=pythonpath=build/compiled .")
+    yield Stage(
+        "compiled-ingress",
+        "the ingress tests on compiled code",
+        (
+            (".venv/bin/python", "scripts/compile", "build/compiled"),
+            Pytest(("tests/ingress",), "not interpreted", options=compiled),
+        ),
+        MORE_EXAMPLES,
+        needs=("cc",),
+    )
+    engine_tests = (
+        "tests/conformance",
+        "tests/runtime/docker",
+        "tests/e2e/workloads/test_pods.py",
+        "tests/e2e/networking/test_dns.py",
+        "tests/e2e/dockerapi/test_engine_routes.py",
+    )
+    yield Stage(
+        "system-engine",
+        "tests of the runtime on the distribution's Docker Engine",
+        (Pytest(engine_tests, "engine and not long"),),
+        {"SWARMPY_TEST_ENGINE": "system"},
+        needs=HOSTS,
+    )
+    yield _kernel("all-kernel", "")
+    yield _journeys("all-journeys", "")
+
+
+def _end_to_end_shards() -> Iterator[Stage]:
+    areas: dict[str, list[str]] = {}
+    for file in files_in("tests/e2e"):
+        area = file.split("/")[2].removeprefix("test_").removesuffix(".py")
+        areas.setdefault(area, []).append(file)
+    for area, files in areas.items():
+        prefix = f"e2e-{area.replace('_', '-')}"
+        for name, part in _split(prefix, files, END_TO_END_SHARDS.get(area, 1)):
+            yield Stage(name, "end-to-end tests", (Pytest(part),), MORE_EXAMPLES, needs=HOSTS)
+
+
+def _seed_shards(first_seed: int) -> Iterator[Stage]:
+    campaign = ("scripts/sandbox", ".venv/bin/python", "-m", "tests.e2e.kill_campaign")
+    for members in (3, 5):
+        yield Stage(
+            f"kill-campaign-{members}",
+            f"100 faults among {members} real managers, seed {first_seed}",
+            ((*campaign, "--faults=100", f"--members={members}", f"--seed={first_seed}"),),
+            needs=("root",),
+            seeded=True,
+        )
+    for name, (options, _, shards) in SIMULATIONS.items():
+        count = -(-_seeds(LONG_SEEDS) // shards)
+        for index in range(shards):
+            first = first_seed + index * count
+            yield Stage(
+                f"sim-{name}-{index + 1}",
+                f"seeds {first} to {first + count - 1}",
+                (_simulate(options, first, count),),
+                seeded=True,
+            )
+
+
+def _split(name: str, files: list[str], count: int) -> Iterator[tuple[str, tuple[str, ...]]]:
+    for index in range(min(count, len(files))):
+        yield (f"{name}-{index + 1}" if count > 1 else name), tuple(files[index::count])
+
+
+def _fast_tests(python: str = Pytest.python) -> Pytest:
+    options = (*ONLY_UNIT, "--hypothesis-profile=quick")
+    return Pytest(("tests",), FAST, Access.USER, options, python=python)
+
+
+def _kernel(name: str, markers: str) -> Stage:
+    return Stage(
+        name,
+        "IPVS, WireGuard and SCTP under Debian's kernel",
+        (
+            # An emulated processor would need a minute for this.
+            (".venv/bin/python", "-m", "compileall", "-q", "swarmpy"),
+            Pytest(("tests/guest",), markers, Access.GUEST),
+        ),
+        {"GUEST_TIMEOUT_S": "2400"},
+        needs=("root", "qemu-system-x86_64"),
+    )
+
+
+def _journeys(name: str, markers: str) -> Stage:
+    rows = Pytest((JOURNEYS,), markers, options=("--maxschedchunk=1",), distribution="load")
+    return Stage(name, "an application under SwarmPy and Docker Compose", (rows,), needs=HOSTS)
+
+
+def _seeds(default: int) -> int:
+    return int(os.environ.get("SWARMPY_SIM_SEEDS", default))
+
+
+def _simulate(options: tuple[str, ...], first: int, count: int) -> tuple[str, ...]:
+    seeds = (f"--first={first}", f"--seeds={count}", f"--processes={cores()}")
+    return ("scripts/sim", *options, *seeds)
