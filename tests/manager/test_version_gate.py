@@ -1,4 +1,4 @@
-"""One registry entry keeps a later feature away from managers of release 0.3, on every path."""
+"""One registry entry keeps a later feature away from managers of release 0.4, on every path."""
 
 from dataclasses import replace
 
@@ -7,7 +7,7 @@ import pytest
 
 from swarmpy.client.client import Client
 from swarmpy.client.connection import Connection
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_3, Capability
+from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_3, RELEASE_0_4, Capability
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, applicable_filters, pass_all
@@ -32,9 +32,9 @@ from tests.manager.two_managers import control, two_managers
 from tests.operation_count import counting_lines
 
 LATER = Capability("config-labels", "label a config", fields=("ConfigSpec.labels",))
-"""It pretends that release 0.3 does not know this field."""
+"""It pretends that release 0.4 does not know this field."""
 REFUSAL = "cannot label a config: these nodes lack the capability config-labels, .*: "
-NEW = [*RELEASE_0_3, LATER.name]
+NEW = [*RELEASE_0_4, LATER.name]
 
 
 @pytest.fixture(autouse=True)
@@ -42,8 +42,8 @@ def later_feature(monkeypatch):
     monkeypatch.setitem(CAPABILITIES, LATER.name, LATER)
 
 
-def node(node_id, capabilities=RELEASE_0_3, role=NODE_ROLE_MANAGER):
-    """Return a ready node, by default of release 0.3."""
+def node(node_id, capabilities=RELEASE_0_4, role=NODE_ROLE_MANAGER):
+    """Return a ready node, by default of release 0.4."""
     row = builders.node(node_id, role=role)
     row.description.protocols.extend(to_wire(SUPPORTED))
     row.description.capabilities.extend(capabilities)
@@ -81,14 +81,24 @@ async def test_a_handler_a_plan_and_a_controller_are_refused_while_a_manager_lac
 
 
 @pytest.mark.parametrize("status", [{"state": NODE_STATE_DOWN}, {"restart_announced_ms": 1}])
-async def test_a_manager_that_may_have_been_downgraded_is_believed_only_up_to_0_3(status):
+async def test_a_manager_that_may_have_been_downgraded_is_believed_only_up_to_0_4(status):
     absent = node("m2", NEW)
     absent.status.MergeFrom(type(absent.status)(**status))
     ctx = await leader_with(absent)
     with pytest.raises(WrongState, match=REFUSAL + "m2"):
         await put(ctx.store, configs=[labelled()])
+    await put(ctx.store, volumes=[Volume(id="v", anonymous={"target": "/data"})])
+    assert ctx.store.view.cluster.required_capabilities == ["data-locations"]
+
+
+@pytest.mark.parametrize("state", [NODE_STATE_READY, NODE_STATE_DOWN])
+async def test_a_manager_that_has_not_connected_since_release_0_3_lacks_what_0_4_added(state):
+    stored = node("m2", RELEASE_0_3)
+    stored.status.state = state
+    ctx = await leader_with(stored)
+    with pytest.raises(WrongState, match=r"capability data-locations, .*: m2"):
+        await put(ctx.store, volumes=[Volume(id="v", anonymous={"target": "/data"})])
     await put(ctx.store, volumes=[Volume(id="v", implicit=True)])
-    assert ctx.store.view.cluster.required_capabilities == ["bound-volumes"]
 
 
 @pytest.mark.parametrize("state", [NODE_STATE_READY, NODE_STATE_DOWN])
@@ -136,13 +146,13 @@ async def test_a_downgraded_manager_is_marked_incompatible(swarm):
         with tx.clusters.edit("c1") as cluster:
             cluster.required_capabilities.append(LATER.name)
     message, agent = hello("m9", manager=True), FakeAgent(manager_peer("m9"))
-    message.description.capabilities[:] = sorted(RELEASE_0_3)
+    message.description.capabilities[:] = sorted(RELEASE_0_4)
     agent.send(hello=message)
     swarm.run(agent.run_session(swarm.agents, swarm.leader_state))
     await settle()
     stored = store.view.nodes.get("m9")
     assert "this swarm uses: config-labels" in stored.status.incompatibility
-    assert (stored.description.capabilities, agent.received) == (sorted(RELEASE_0_3), [])
+    assert (stored.description.capabilities, agent.received) == (sorted(RELEASE_0_4), [])
 
 
 async def advertise(managers, **capabilities):
@@ -154,7 +164,7 @@ async def advertise(managers, **capabilities):
 
 async def test_a_follower_does_not_forward_the_field_to_an_older_leader():
     async with two_managers() as managers, managers.channel("m2") as channel:
-        await advertise(managers, m1=RELEASE_0_3, m2=NEW)
+        await advertise(managers, m1=RELEASE_0_4, m2=NEW)
         create = control(channel).CreateConfig
         await create(CreateConfigRequest(spec={"name": "plain", "data": b"x"}))
         request = CreateConfigRequest(spec={"name": "new", "data": b"x", "labels": {"a": "b"}})
@@ -170,7 +180,7 @@ async def test_the_sdk_does_not_send_the_field_to_an_older_leader(monkeypatch):
 
     async def create_on_leader():
         async with two_managers() as managers:
-            await advertise(managers, m1=RELEASE_0_3, m2=NEW)
+            await advertise(managers, m1=RELEASE_0_4, m2=NEW)
             connection = Connection([managers.addresses["m1"]], grpc.aio.insecure_channel)
             async with Client(connection) as client:
                 await client.create_config("plain", b"x")

@@ -371,8 +371,13 @@ RELEASE_0_3: Final = RELEASE_0_2 | {
     "project-files", "reserved-ports", "shared-pid", "single-sign-on", "standalone-objects",
     "trusted-proxies", "undeclared-ports", "users", "volume-backups", "volume-standbys", "webhooks",
 }  # fmt: skip
-"""What release 0.3 advertises. This set never changes either."""
-MINIMUM: Final = RELEASE_0_3
+RELEASE_0_4: Final = RELEASE_0_3 | {
+    "append-only-repositories", "data-locations", "deferred-removal", "device-nodes", "git-sources",
+    "partial-deployments", "pool-lists", "scoped-logins", "stack-directories", "stopped-services",
+    "tmpfs-options",
+}  # fmt: skip
+"""What the later releases advertise. These sets never change either."""
+MINIMUM: Final = RELEASE_0_4
 """What the oldest release has that may be in a swarm with this version.
 
 The leader admits no node with less, so these need no check before something is sent to a node. A
@@ -392,7 +397,7 @@ def require_supported_release(name: str, node: NodeDescription | JoinRequest) ->
     if not MINIMUM.issubset(node.capabilities):
         # The remedy is in the message, which is all that the node's status and event keep.
         raise WrongState(
-            f"{name} runs a version of SwarmPy before 0.3, which cannot be in a swarm with this "
+            f"{name} runs a version of SwarmPy before 0.4, which cannot be in a swarm with this "
             "version; upgrade it to the leader's version",
             remedy="run the new version's install.sh on that host, and then, if it is already a "
             "member, swarmpy upgrade --force; see docs/operations/upgrades.md",
