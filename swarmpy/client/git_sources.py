@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Literal
 
 from swarmpy.client.calls import Calls
-from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.errors import InvalidInput
 from swarmpy.pb.control_pb2 import FollowAction, FollowStackRequest, FollowStackResponse
 from swarmpy.pb.git_pb2 import GitSecrets, GitSource, GitSourceSpec, ListGitSourcesRequest
 
@@ -52,7 +52,4 @@ class GitSourceCalls(Calls):
     async def git_sources(self, stack: str = "") -> list[GitSource]:
         """List what one stack or all stacks follow, with their latest commits and no secrets."""
         request = ListGitSourcesRequest(stack=stack)
-        try:
-            return list((await self._connection.read(lambda c: c.ListGitSources, request)).sources)
-        except WrongState:  # an older leader does not have the call
-            return []
+        return list((await self._connection.read(lambda c: c.ListGitSources, request)).sources)

@@ -61,13 +61,7 @@ class NodeCalls(Calls):
             NotFound, Ambiguous: `ref` does not name one node.
             WrongState: a manager runs a version that cannot tell.
         """
-        try:
-            return await self._connection.read(lambda c: c.NodeWhatIf, NodeWhatIfRequest(node=ref))
-        except WrongState as error:  # UNIMPLEMENTED
-            raise WrongState(
-                "a manager runs an older version that cannot predict the loss of a node",
-                remedy="upgrade and restart the managers, then repeat the command",
-            ) from error
+        return await self._connection.read(lambda c: c.NodeWhatIf, NodeWhatIfRequest(node=ref))
 
     async def update_node(
         self,

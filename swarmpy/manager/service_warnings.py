@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, has_capability
 from swarmpy.core.model.service import desired_replicas, is_job, runs_to_completion
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.model.volumes import is_per_node, path_key
@@ -18,29 +17,22 @@ from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST
-from swarmpy.rpc.call_warnings import Risk, warn
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 
 
 def warn_of_service_changes(tx: Transaction) -> None:
-    """Warn the caller of an API call about the services that it creates, replaces or removes."""
+    """Warn the caller of an API call about the services that it creates or replaces."""
     if not RPC.get():
         return
     _warn_of_next_commit(tx)
     for old, new in tx.services.written():
         if new.spec.task.HasField("pod") or (old is not None and old.removing):
             continue
-        name, tasks = new.spec.name, tx.view.tasks.by("service_id", new.id)
         if new.removing or new.HasField("retirement"):
-            nodes = (tx.view.nodes.find(x.node_id) for x in tasks if x.status.has_anonymous_volumes)
-            if any(node and not has_capability(node, DATA_LOCATIONS) for node in nodes):
-                warn(
-                    Risk(
-                        f"if {name} is deployed again, its anonymous volume starts empty, because "
-                        "its node runs a version before 0.4; the data stays there: docker volume ls"
-                    )
-                )
-        elif old is None or old.spec.task != new.spec.task:
+            continue
+        if old is None or old.spec.task != new.spec.task:
+            name, tasks = new.spec.name, tx.view.tasks.by("service_id", new.id)
             if new.spec.HasField("docker") and concurrency(new):
                 _warn_of_unbound_data(tx, new)
             serving = list(filter(is_serving, tasks))

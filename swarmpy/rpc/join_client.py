@@ -173,11 +173,6 @@ async def _run_protocol(
     response = await read_frame(reader, JoinResponse)
     if response.error:
         error_class = error_classes().get(response.error_class, TokenRefused)
-        if error_class is TokenRefused and not request.token_id:  # it ignored the proof
-            raise WrongState(
-                "the leader runs an older version that cannot renew expired certificates",
-                remedy="upgrade and restart the managers; this node then recovers by itself",
-            )
         raise error_class(response.error, remedy=response.remedy)
     response.ca_certificate_pem = response.trusted_pem or offer.ca_certificate_pem
     _check_issued(response.certificate_pem, request.csr_pem, response.ca_certificate_pem)

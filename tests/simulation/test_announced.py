@@ -2,7 +2,6 @@
 
 import pytest
 
-from swarmpy.core.cluster.capabilities import RELEASE_0_3
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, ENDPOINT_MODE_DNS, StackSpec
 from swarmpy.pb.types_pb2 import (
     PROTOCOL_UDP,
@@ -114,23 +113,6 @@ async def test_a_deployment_reports_a_volume_that_the_new_image_drops(client, sw
     progress = await client.wait_done(await client.deploy(shop(app(2))))
     [text] = progress.services[0].warnings
     assert "/data starts empty, because it is no longer a volume" in text
-
-
-@pytest.mark.parametrize("is_old", [False, True])
-@simulated
-async def test_a_removal_announces_that_an_old_node_forgets_anonymous_volumes(
-    client, swarm, is_old
-):
-    spec = app(1, volumes="/data")
-    spec.task.placement.constraints.append("node.role == worker")
-    await deploy(client, spec)
-    [task] = swarm.newest_view().tasks
-    async with swarm.stores()["m1"].update() as tx:
-        with tx.nodes.edit(task.node_id) as node:
-            if is_old:
-                node.description.capabilities[:] = sorted(RELEASE_0_3)
-    found = await warnings_of(client.remove_service("shop_web"))
-    assert ["its anonymous volume starts empty" in text for text in found] == [True] * is_old
 
 
 @simulated

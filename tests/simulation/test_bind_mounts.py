@@ -231,8 +231,6 @@ def test_a_node_that_does_not_check_for_links_gets_no_task_under_baseline(simula
         async with shop.swarm.stores()["m1"].update() as tx:
             with tx.nodes.edit("w1") as old:
                 old.description.capabilities[:] = sorted(RELEASE_0_3)
-        with pytest.raises(grpc.aio.AioRpcError, match="on all managers and on w1"):
-            await shop.deploy()
         for host in shop.swarm.hosts.values():
             host.runtime.paths[DATA] = PATH_STATE_PRESENT
         await shop.deploy(SHOP.replace("replicas: 2", "mode: global"))

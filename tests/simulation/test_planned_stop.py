@@ -138,8 +138,7 @@ async def test_stopping_each_source_in_turn_loses_nothing(scene: Scene):
 
 
 @pytest.mark.slow
-def test_a_leader_that_ignores_the_announcement_still_lifts_the_fence(monkeypatch):
-    """As one of release 0.3 does."""
+def test_a_leader_that_reports_no_handover_still_lifts_the_fence(monkeypatch):
     sync_leases = LeaseHandler.sync_leases
 
     async def without_stop(self, peer, request):
@@ -148,7 +147,7 @@ def test_a_leader_that_ignores_the_announcement_still_lifts_the_fence(monkeypatc
 
     async def scenario(scene: Scene):
         source = scene.source
-        assert "older version. Its tasks stay" in await stop(scene, source)
+        assert "another node. Its tasks stay" in await stop(scene, source)
         await keeps_writing(scene, 2 * DELAY_S)
         await returns(scene, source)
 

@@ -32,7 +32,7 @@ class SourceAddresses:
         self.of_members: dict[str, set[str]] = {}
         """By node id. They are kept while a member's daemon restarts."""
         self.are_known = True
-        """No live member's are missing. Release 0.3 announces none."""
+        """No live member's are missing."""
 
     def apply_gossip(
         self, snapshot: GossipSnapshot, hosts: Mapping[str, str], dead: set[str], address: str

@@ -36,7 +36,7 @@ def stop(state_dir: StateDirOption = None) -> None:
             render.warn(f"{leases.NOT_RELEASED} ({cause}). To prevent that, run swarmpy start now")
         else:
             render.warn(
-                "the daemon was too old to hand over its volumes with failover: auto. They stay on "
+                "the daemon did not hand over its volumes with failover: auto. They stay on "
                 "this node, and there is no automatic failover until it starts"
             )
     containers = "other containers" if volumes else "containers"

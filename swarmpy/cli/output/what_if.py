@@ -67,7 +67,7 @@ def _data_lines(data: LostData, now_ms: int) -> list[str]:
 
 
 def paths_only_on(client: SyncClient, node_id: str) -> list[str]:
-    """Return the host paths that keep workloads on a node. This also works with an older leader."""
+    """Return the host paths that keep workloads on a node."""
     jobs = (Service(spec=item.cron_job.spec.job) for item in client.cron_jobs())
     rows = (item.volume for item in client.volumes(node=node_id, host_paths=True))
     used = (row for row in rows if row.host_path.users)
@@ -75,7 +75,7 @@ def paths_only_on(client: SyncClient, node_id: str) -> list[str]:
 
 
 def report_loss(client: SyncClient, node: str) -> None:
-    """Say briefly what depends on a node. An older leader cannot tell, so nothing is printed."""
+    """Say briefly what depends on a node. If the leader cannot tell, nothing is printed."""
     with suppress(SwarmPyError):
         _report(client.node_what_if(node), stops_manager=False)
 

@@ -93,5 +93,5 @@ def _is_stale(volume: Volume, now_ms: int) -> bool:
 
 def _free_ratio(pool: PoolUsage) -> float:
     """Return the share that is free, counting the room into which the pool can grow."""
-    room = (pool.room_bytes or pool.host_free_bytes) if pool.can_grow else 0  # 0.3 reports no room
+    room = (pool.room_bytes or pool.host_free_bytes) if pool.can_grow else 0  # 0.3 stored no room
     return (pool.free_bytes + room) / (pool.total_bytes + room) if pool.total_bytes else 1.0

@@ -1,4 +1,4 @@
-"""Releases the leases that a daemon has left behind, as one of release 0.3 always does.
+"""Releases the leases that a daemon has left behind, because it crashed or was of release 0.3.
 
 Otherwise the node's containers would be fenced, and the standbys would take over without the latest
 writes, as soon as the next daemon is late.

@@ -258,12 +258,8 @@ async def _log_in(
     if credentials:
         await dry_run()
         try:
-            try:
-                await client.login_registry(repository, *credentials, namespace=stack or NO_STACK)
-            except WrongState as error:  # a node of release 0.3
-                await client.login_registry(registry, *credentials)
-                result.warnings.append(f"all stacks now use this login: {error.message}")
-        except (InvalidInput, PermissionDenied) as error:
+            await client.login_registry(repository, *credentials, namespace=stack or NO_STACK)
+        except (InvalidInput, PermissionDenied, WrongState) as error:
             result.ignore("X-Registry-Auth", error.message)
 
 

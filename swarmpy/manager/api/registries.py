@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.cluster.capabilities import SCOPED_LOGINS, require_capability
 from swarmpy.core.container.images import canonical_repository, images_of
 from swarmpy.core.container.logins import best_login, covers, login_prefix
 from swarmpy.core.validation.access import validate_login
@@ -44,7 +43,7 @@ class Registries:
         Raises:
             InvalidInput: the request is invalid, or the registry refuses the credentials.
             InUse: the namespace is being removed, and the login would outlive it.
-            WrongState: a node would ignore the path or the namespace.
+            WrongState: a manager would ignore the path or the namespace.
         """
         validate_login(request)
         login = RegistryCredential(
@@ -54,8 +53,6 @@ class Registries:
             username=request.username,
             password=request.password,
         )
-        if login.namespace or "/" in login.registry:
-            require_capability((await self._ctx.read()).nodes, SCOPED_LOGINS)
         if not request.skip_verify:
             await self._verify(login)
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, POOL_LISTS, has_capability
 from swarmpy.core.container.cleanup import (
     Workloads,
     expired_images,
@@ -118,12 +117,8 @@ class StorageBroker:
         self, nodes: Sequence[Node], request: StorageRequest
     ) -> dict[str, StorageReport]:
         """Send a request about pools, and return a report for every node."""
-        skipped = {}
-        for node in nodes:
-            if node.status.state == NODE_STATE_DOWN:
-                skipped[node.id] = StorageReport(errors=["the node is down"])
-            elif not has_capability(node, POOL_LISTS):
-                skipped[node.id] = StorageReport(errors=["it runs an older version; upgrade it"])
+        down = (node for node in nodes if node.status.state == NODE_STATE_DOWN)
+        skipped = {node.id: StorageReport(errors=["the node is down"]) for node in down}
         wanted = {node.id: request for node in nodes if node.id not in skipped}
         return skipped | await self._send(wanted, TIMEOUT_S)
 
@@ -137,15 +132,13 @@ class StorageBroker:
         return {key: dict(report.paths) for key, report in reports.items() if not report.errors}
 
     async def complete(self, survey: Survey) -> None:
-        """Ask the nodes about the `unasked` keys. For a node of 0.3, its inventory answers."""
+        """Ask the nodes about the `unasked` keys. Without a response, use the inventory."""
         keys, survey.unasked = sorted(survey.unasked), set()
         nodes = [
             node for node in self._ctx.store.view.nodes if node.status.state != NODE_STATE_DOWN
         ]
-        able = (node.id for node in nodes if has_capability(node, DATA_LOCATIONS))
-        reports = await self._send(
-            dict.fromkeys(able, StorageRequest(survey=keys)), SURVEY_TIMEOUT_S
-        )
+        request = StorageRequest(survey=keys)
+        reports = await self._send({node.id: request for node in nodes}, SURVEY_TIMEOUT_S)
         for key in keys:
             found = {
                 node.id: reports[node.id].survey[key]

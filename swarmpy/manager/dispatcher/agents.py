@@ -70,7 +70,7 @@ class SessionHandler:
     async def list_removed_slots(
         self, peer: Peer, _request: ListRemovedSlotsRequest
     ) -> ListRemovedSlotsResponse:
-        """Return none, so that a node of 0.3 keeps its anonymous volumes."""
+        """Return none. No supported node calls this, but a released method stays."""
         self._leader_state()
         view = await self._ctx.read()
         require_node(view, peer)

@@ -250,7 +250,7 @@ class _Summary:
                     reason="PoolUnlimited", kind="volume", id=row.id, name=row.spec.name,
                     namespace=namespace_of(view, row),
                     cause=f"no quota or pool_size limits volume {row.spec.name}, because its pool "
-                    "is on a host's own btrfs file system or on a node before 0.4",
+                    "is on a host's own btrfs file system",
                     remedy="watch the free space of its hosts",
                 )  # fmt: skip
             is_anonymous = kind_of(row) == ANONYMOUS and not row.anonymous.superseded

@@ -10,12 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from swarmpy.core.auth.pod_security import may_inspect, runs_host_processes
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.cluster.capabilities import (
-    BIND_DIRECTORIES,
-    DEVICE_NODES,
-    STACK_DIRECTORIES,
-    has_capability,
-)
+from swarmpy.core.cluster.capabilities import BIND_DIRECTORIES, DEVICE_NODES, STACK_DIRECTORIES
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_one_off
@@ -87,15 +82,13 @@ async def inspect_and_plan(
     if not nodes:
         return BindPlan(spec)  # the process runtime ignores bind mounts, and says so
     deployed, started = _deployed(view, spec.name)
-    current = {key for key, node in nodes.items() if has_capability(node, STACK_DIRECTORIES)}
-    if managers_lacking(view, ctx.node_id, STACK_DIRECTORIES):
-        current = set()
+    can_store_directories = not managers_lacking(view, ctx.node_id, STACK_DIRECTORIES)
     wanted = {one.path for one in recorded(nodes.values(), spec.name)}
     wanted.update(paths_to_inspect(sources_of(spec, described), deployed))
     wanted.update(path for *_, one in with_devices(spec) for path in device_paths(one))
     asked = set(nodes)
-    if not allows_host_paths:  # an older node would follow symbolic links
-        asked, wanted = current, {path for path in wanted if may_inspect(path, spec.name)}
+    if not allows_host_paths:
+        wanted = {path for path in wanted if can_store_directories and may_inspect(path, spec.name)}
     if not wanted or managers_lacking(view, ctx.node_id, BIND_DIRECTORIES):
         asked = set()
     paths: dict[str, Mapping[str, PathState.ValueType]] = {key: {} for key in nodes.keys() - asked}
@@ -106,7 +99,7 @@ async def inspect_and_plan(
         deployed,
         started,
         allows_host_paths,
-        outdated=frozenset(nodes.keys() - current),
+        can_store_directories=can_store_directories,
         can_store_device_nodes=not managers_lacking(view, ctx.node_id, DEVICE_NODES),
         host_paths=view.volumes.by("kind", "host_path"),
     )

@@ -2,7 +2,7 @@
 
 As under Compose, the engine creates such a volume with the first container, and later containers
 mount it by its generated name. The leader names that volume in each task, and removes it
-(core/storage/anonymous.py). Where a task names none, as with a leader of 0.3, it gets the one that
+(core/storage/anonymous.py). Where a task names none, as one that 0.3 created, it gets the one that
 its slot used last on this node, unless a task that keeps running has that.
 
 The volumes of Kubernetes pods and one-off tasks are removed with their containers.

@@ -128,7 +128,7 @@ def test_only_an_orphaned_pool_is_removed_and_only_on_request(run, deploy, swarm
         ({"total_bytes": 100}, {}, False),
         ({}, {"pool_limit_bytes": 10}, False),
     ],
-    ids=["btrfs host", "node of 0.3", "pool file", "no quota", "no pool yet"],
+    ids=["btrfs host", "stored by 0.3", "pool file", "no quota", "no pool yet"],
 )
 def test_only_a_pool_file_obeys_a_quota(pool, limit, expected):
     assert is_unlimited(Volume(standby={"source_pool": pool, **limit})) == expected

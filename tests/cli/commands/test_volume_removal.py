@@ -125,14 +125,14 @@ def test_machine_rm_warns_when_two_managers_remain(swarm, capsys, managers, warn
     assert ("two managers remain" in capsys.readouterr().err) == warns
 
 
-def test_an_older_leader_cannot_answer_what_if_and_a_drain_still_warns(run, swarm, endpoint):
+def test_a_drain_still_warns_if_the_leader_cannot_answer_what_if(run, swarm, endpoint):
     async def unimplemented(_handler, _request, context):
         await context.abort(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
 
     endpoint.wrappers["NodeWhatIf"] = unimplemented
     put_volume(swarm, PINNED)
     result = run("node", "what-if", "w1")
-    assert (result.exit_code, "runs an older version" in result.stderr) == (1, True)
+    assert (result.exit_code, "does not support this call" in result.stderr) == (1, True)
     result = run("node", "drain", "w1")
     assert (result.exit_code, "volume data exists only on w1" in result.stderr) == (1, True)
     assert "what-if" not in result.stderr

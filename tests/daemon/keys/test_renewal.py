@@ -84,13 +84,10 @@ class OlderJoinServer(JoinServer):
         return await super()._admit(request)
 
 
-@pytest.mark.parametrize("with_token", [False, True])
-async def test_an_older_leader_is_recognized(with_token):
+async def test_a_rejoin_does_not_accept_the_identity_of_a_new_node():
     ctx = await swarm_with_workers()
-    token = ""
-    if with_token:
-        made = await token_for(ctx)
-        token = mint(made.role, made.ca_digest, made.token_id, made.secret)
+    made = await token_for(ctx)
+    token = mint(made.role, made.ca_digest, made.token_id, made.secret)
     async with listening(join_port(OlderJoinServer(ctx, NoTransport()))) as address:
         with pytest.raises(WrongState, match="older version"):
             await rejoin(address, expired(), ctx.now_ms, token)

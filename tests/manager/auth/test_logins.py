@@ -75,7 +75,7 @@ async def test_a_project_login_without_a_namespace_warns_that_members_can_use_it
     assert ["--namespace" in text for text in texts] == [True]
 
 
-async def test_older_nodes_allow_only_a_login_for_a_whole_host():
+async def test_older_managers_allow_only_a_login_for_a_whole_host():
     async with tenants() as swarm:
         for prefix, namespace in (("r.test/a", ""), ("r.test", "a")):
             with pytest.raises(WrongState, match="scoped-logins"):

@@ -82,8 +82,8 @@ class Stop:
             request = PlannedStop(volume_ids=pending, begin_volume_ids=to_begin)
             if (response := await self._node.exchange(request)) is not None:
                 answered_s = clock.monotonic()
-                for key in pending:
-                    self._handovers[key].error = "the leader runs an older version"
+                for key in pending:  # the leader omits such volumes from its response
+                    self._handovers[key].error = "it was removed or belongs to another node"
                 self._handovers.update((one.volume_id, one) for one in response.handovers)
                 pending = [x.volume_id for x in response.handovers if x.is_moving or x.may_retry]
                 to_begin = [x.volume_id for x in response.handovers if x.may_retry]

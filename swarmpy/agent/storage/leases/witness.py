@@ -48,7 +48,7 @@ class Witness:
             WitnessedLease(
                 terms=lease.terms,
                 revoked_by=lease.revoked_by if lease in durable else "",
-                # A leader of release 0.3 ignores `suspended`, but waits for silence.
+                # A refused manager of 0.3 can still be elected, and ignores `suspended`.
                 silent_s=0 if _is_suspended(lease) else now_s - self._renewed_s[key],
                 suspended=_is_suspended(lease),
             )

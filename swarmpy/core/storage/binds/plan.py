@@ -237,7 +237,8 @@ class _Locator:
         """Plan the creation of a source for these workloads, if that is safe."""
         state = self.state
         eligible = {name: state.eligible(self.workloads[name]) for name in names}
-        unable = state.unable(case.path) | (state.outdated if source.can_seed else set())
+        is_blocked = source.can_seed and not state.can_store_directories
+        unable = set(state.nodes) if is_blocked else state.unable(case.path)
         if case.why_not_created or any(one & unable for one in eligible.values()):
             return
         if not state.allows_host_paths and stack_of(case.path) != source.stack:
@@ -353,7 +354,8 @@ class _Locator:
             self._warn_if_missing(source, case, allowed, having)
         if having and is_data(source):
             self._record(source, path, nodes, having, is_created=bool(created))
-            if source.can_seed and state.has_new_files(source) and having - state.outdated:
+            can_seed = source.can_seed and state.can_store_directories
+            if can_seed and state.has_new_files(source) and having:
                 self.plan.digests[source.name] = source.digest
 
     def _record(

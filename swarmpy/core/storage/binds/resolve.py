@@ -55,7 +55,7 @@ def resolve(
 
     Raises:
         InvalidInput: it has local data that cannot travel, or it has travelled and is now absent.
-        WrongState: a node that may have it does not respond, or one that may get it is too old.
+        WrongState: a node that may have it does not respond, or a manager lacks a capability.
     """
     path, users = source.path, [workloads[name] for name in source.workloads]
     eligible = set[str]().union(*map(state.eligible, users))
@@ -171,12 +171,10 @@ def _without_holder(
     if source.has_local_data and (not source.can_seed or state.holders(stable)):
         require_response(source, eligible, state)
         raise _cannot_travel(source, state, is_parent=is_parent)
-    if outdated := eligible & state.outdated:
+    if eligible and not state.can_store_directories:
         raise WrongState(
-            f"{source.name} needs the capability {STACK_DIRECTORIES.name} on all managers and on "
-            f"{state.names(outdated)}",
-            remedy="upgrade and start them (docs/operations/upgrades.md), exclude older workers "
-            "with a placement constraint, or use a named volume",
+            f"{source.name} needs the capability {STACK_DIRECTORIES.name} on all managers",
+            remedy="upgrade and start them (docs/operations/upgrades.md), or use a named volume",
         )
     if source.can_seed:
         return OnNodes(stable)

@@ -39,8 +39,8 @@ class BindState:
     """The sources that a task of the stack has started with."""
     allows_host_paths: bool = True
     """False under a Pod Security Standard. Paths that the stack may not mount are unknown then."""
-    outdated: frozenset[str] = frozenset()
-    """The nodes that can neither seed a directory nor check it for symbolic links."""
+    can_store_directories: bool = True
+    """Whether all managers have the capability `STACK_DIRECTORIES`."""
     can_store_device_nodes: bool = True
     """Whether all managers know `ContainerSpec.device_node_ids`."""
     host_paths: Sequence[Volume] = ()

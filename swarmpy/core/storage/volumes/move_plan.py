@@ -14,7 +14,6 @@ from copy import deepcopy
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from swarmpy.core.cluster.capabilities import DATA_LOCATIONS, require_capability
 from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import as_recovered, is_ready, is_schedulable
@@ -371,8 +370,6 @@ def _check_no_data(group: _Group, target: Node, state: ClusterState) -> None:
     where = state.name_of(target.id)
     for volume in group.volumes:
         name = volume.spec.name
-        if volume.HasField("anonymous"):
-            require_capability([target], DATA_LOCATIONS, f"move {describe(volume)}")
         if is_kept(volume, target.id):
             raise AlreadyExists(
                 f"node {where} keeps the previous copy of volume {name!r} until its task is "

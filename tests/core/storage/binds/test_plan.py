@@ -51,7 +51,7 @@ class World:
         self.nodes = {name: node(name) for name in ("n1", "n2", "n3")}
         self.paths = {name: Paths() for name in self.nodes}
         self.deployed, self.started, self.volumes = {}, set(), {}
-        self.allows_host_paths, self.outdated, self.tasks = True, frozenset(), []
+        self.allows_host_paths, self.can_store_directories, self.tasks = True, True, []
 
     def write(self, name, text="x", mode=0o644):
         path = self.project / name
@@ -80,7 +80,7 @@ class World:
             self.deployed,
             self.started,
             self.allows_host_paths,
-            self.outdated,
+            self.can_store_directories,
         )
         cluster = ClusterSnapshot(nodes, self.tasks, EMPTY_CONTEXT, 0, self.volumes.get)
         plan = plan_binds(loaded.spec, loaded.bind_sources, state, cluster)

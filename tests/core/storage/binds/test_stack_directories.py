@@ -59,12 +59,11 @@ def test_a_deployment_that_seeded_only_some_nodes_can_be_repeated(world):
     assert plan.create["n3"][STABLE].content.entries[-1].data == b"x"
 
 
-def test_an_older_node_is_not_seeded(world):
+def test_nothing_is_seeded_while_a_manager_lacks_the_capability(world):
     world.write("data/file")
-    world.outdated = frozenset({"n3"})
-    with pytest.raises(WrongState, match="stack-directories on all managers and on n3"):
+    world.can_store_directories = False
+    with pytest.raises(WrongState, match="stack-directories on all managers"):
         world.plan(DATA)
-    assert created(world.plan(service("'./data:/d'", on("n1")))) == {STABLE: ["n1"]}
 
 
 def test_a_directory_that_exists_only_as_a_parent_does_not_count_as_seeded(world):
