@@ -1,7 +1,4 @@
-"""A swarm of release 0.3 with every kind of data is upgraded node by node, under writes.
-
-The tests share one swarm and run in order: first a worker, then the manager, then the other worker.
-"""
+"""A swarm of release 0.3 with every kind of data is upgraded under writes."""
 
 from __future__ import annotations
 
@@ -13,10 +10,13 @@ import swarmpy
 from tests.e2e.cluster import until
 from tests.e2e.data.databases import ANONYMOUS, check_rows, for_all, prepare_databases
 from tests.e2e.data.site import WAIT_S, Site, at, service, stays
+from tests.release.checkout import RELEASES
 from tests.release.mixed_cluster import containers
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1100)]
 
+OLD = "0.3.0"
+"""The last release that recorded no host paths or anonymous volumes."""
 READ = "cat /data/rows"
 PATHS = {
     "path": "/srv/path",
@@ -30,10 +30,10 @@ def write_replicas(site, revision):
     site.write("replicas", {"web": web}, {"data": {}})
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def site(make_hosts, tmp_path_factory):
     """Each worker has a copy of a per-node volume, and a service that counts its starts."""
-    site = Site(make_hosts(3), tmp_path_factory.mktemp("workstation"), release="0.3.0")
+    site = Site(make_hosts(3), tmp_path_factory.mktemp("workstation"), release=OLD)
     site.start("worker", "worker")
     write_replicas(site, 1)
     site.deploy("replicas")
@@ -44,7 +44,7 @@ def site(make_hosts, tmp_path_factory):
     return site
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def databases(site):
     databases = prepare_databases(site)
     for_all(databases, lambda one: one.deploy())
@@ -61,13 +61,25 @@ def workload(site):
     return tasks, [containers(host) for host in site.hosts[1:]]
 
 
+def restart(site, host):
+    site.cluster.swarmpy(host, "restart", "--state-dir", str(site.cluster.state_dir(host)))
+    site.until_ready()
+
+
+def upgrade_to_the_latest_release(site):
+    versions = list(RELEASES)
+    for version in versions[versions.index(OLD) + 1 :]:
+        site.cluster.release = version
+        for host in site.hosts:
+            restart(site, host)
+
+
 @contextlib.contextmanager
 def upgraded(site, databases, host):
     """Upgrade a node, and check after the block that no task has restarted or moved."""
     before = workload(site)
     site.cluster.upgraded.add(host)
-    site.cluster.swarmpy(host, "restart", "--state-dir", str(site.cluster.state_dir(host)))
-    site.until_ready()
+    restart(site, host)
     with site.cluster.client(site.manager) as client:
         nodes = client.nodes().nodes
     versions = {one.description.hostname: one.description.swarmpy_version for one in nodes}
@@ -89,46 +101,46 @@ def check_restart_finds_data(site, name, first, *later):
     assert site.shell(name, READ) == [*starts, "started"]
 
 
-def test_a_new_worker_keeps_its_data_under_a_released_manager(site, databases):
+def check_a_new_worker_keeps_its_data_under_a_released_manager(site, databases):
     with upgraded(site, databases, site.hosts[2]):
         site.swarmpy("status")
     check_restart_finds_data(site, "starts_h3", "update --force starts_h3")
 
 
-def test_the_upgrade_of_the_manager_restarts_nothing(site, databases):
+def check_the_upgrade_of_the_manager_restarts_nothing(site, databases):
     with upgraded(site, databases, site.manager):
         until(lambda: "/srv/path" in site.volumes("--host-paths"), WAIT_S, "paths are recorded")
         site.anonymous_volumes("starts_h3")
         site.swarmpy("status")
 
 
-@pytest.mark.parametrize("name", ["starts_h2", "starts_h3"], ids=["released", "new"])
-def test_scaling_to_zero_under_a_new_manager_keeps_the_anonymous_volume_of_a_worker(site, name):
-    check_restart_finds_data(site, name, f"scale {name}=0", f"scale {name}=1")
+def check_the_data_is_recorded_where_its_tasks_run(site, databases):
+    until(lambda: "/srv/path" in site.volumes("--host-paths"), WAIT_S, "paths are recorded")
+    for one in databases:
+        if one.stack in ANONYMOUS:
+            [hosts] = site.anonymous_volumes(one.service).values()
+        else:
+            hosts = site.volumes("--host-paths")[PATHS.get(one.stack, f"{one.stack}_data")]
+        assert hosts == [site.host_of(one.service)], one.service
+    for host in site.hosts[1:]:
+        assert list(site.anonymous_volumes(f"starts_{host.name}").values()) == [[host]]
+    site.swarmpy("volume", "ls", "--host-paths")
+    site.swarmpy("status")
 
 
-def test_the_data_is_recorded_where_its_tasks_run(site, databases):
-    with upgraded(site, databases, site.hosts[1]):
-        for one in databases:
-            if one.stack in ANONYMOUS:
-                [hosts] = site.anonymous_volumes(one.service).values()
-            else:
-                hosts = site.volumes("--host-paths")[PATHS.get(one.stack, f"{one.stack}_data")]
-            assert hosts == [site.host_of(one.service)], one.service
-        for host in site.hosts[1:]:
-            assert list(site.anonymous_volumes(f"starts_{host.name}").values()) == [[host]]
-        site.swarmpy("volume", "ls", "--host-paths")
-        site.swarmpy("status")
+def check_scaling_to_zero_keeps_anonymous_volumes(site):
+    for name in ("starts_h2", "starts_h3"):
+        check_restart_finds_data(site, name, f"scale {name}=0", f"scale {name}=1")
 
 
-def test_deploying_the_same_files_restarts_nothing(site, databases):
+def check_deploying_the_same_files_restarts_nothing(site, databases):
     before = workload(site)
     for_all(databases, lambda one: one.deploy())
     site.deploy("replicas")
     assert workload(site) == before
 
 
-def test_a_per_node_volume_stays_per_node_with_a_warning(site):
+def check_a_per_node_volume_stays_per_node_with_a_warning(site):
     write_replicas(site, 2)
     text = "volume replicas_data has a separate copy on each node"
     assert text in site.plan("replicas")
@@ -139,7 +151,7 @@ def test_a_per_node_volume_stays_per_node_with_a_warning(site):
         assert host.docker("exec", container, *READ.split()).split() == ["1", "2"]
 
 
-def test_a_later_deployment_finds_the_data_although_another_node_is_less_busy(site, databases):
+def check_a_later_deployment_finds_the_data_although_another_node_is_less_busy(site, databases):
     homes = {one: site.host_of(one.service) for one in databases}
     for host in site.hosts[1:]:
         site.crowd(host, "busy", replicas=len(databases) + 1)
@@ -150,3 +162,30 @@ def test_a_later_deployment_finds_the_data_although_another_node_is_less_busy(si
             site.until_replaced(one.service, before)
     check_rows(databases, "after a deployment")
     assert {one: site.host_of(one.service) for one in databases} == homes
+
+
+def check_later_deployments(site, databases):
+    check_deploying_the_same_files_restarts_nothing(site, databases)
+    check_a_per_node_volume_stays_per_node_with_a_warning(site)
+    check_a_later_deployment_finds_the_data_although_another_node_is_less_busy(site, databases)
+
+
+def test_an_upgrade_node_by_node_through_each_release_keeps_the_data(site, databases):
+    upgrade_to_the_latest_release(site)
+    check_a_new_worker_keeps_its_data_under_a_released_manager(site, databases)
+    check_the_upgrade_of_the_manager_restarts_nothing(site, databases)
+    check_scaling_to_zero_keeps_anonymous_volumes(site)
+    with upgraded(site, databases, site.hosts[1]):
+        check_the_data_is_recorded_where_its_tasks_run(site, databases)
+    check_later_deployments(site, databases)
+
+
+def test_an_upgrade_with_all_nodes_stopped_keeps_the_data(site, databases):
+    before = workload(site)
+    site.cluster.upgrade_all_stopped()
+    site.until_ready()
+    check_the_data_is_recorded_where_its_tasks_run(site, databases)
+    check_rows(databases, "after the upgrade")
+    assert workload(site) == before
+    check_scaling_to_zero_keeps_anonymous_volumes(site)
+    check_later_deployments(site, databases)

@@ -1,4 +1,4 @@
-"""An upgrade from 0.3, or a reboot, of a database's node loses no acknowledged write."""
+"""An upgrade or a reboot of a database's node loses no acknowledged write."""
 
 from __future__ import annotations
 
@@ -21,11 +21,10 @@ from tests.e2e.postgres_image import import_postgres
 from tests.e2e.standby.test_auto_failover import DELAY_S, STACK, Site, containers
 from tests.e2e.systemd_box import ADDRESS, SystemdBox, systemd_box
 from tests.e2e.upgrade.installer import SITE_PACKAGES
-from tests.release.checkout import environment_for, release_tree
+from tests.release.checkout import LATEST, environment_for, release_tree
 
 pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(900)]
 
-OLD = "0.3.0"
 OUTLAST_S = DELAY_S + 15
 LABELLED = STACK.replace(
     "    ports:", "    deploy: {placement: {constraints: [node.labels.db == yes]}}\n    ports:"
@@ -50,24 +49,26 @@ def remove_hosts():
     test_hosts.down()
 
 
-def install(prefix: Path) -> Path:
+def install(prefix: Path, release: str) -> Path:
     """Lay out the release and this checkout as install.sh does. Return the release's Python."""
-    for version, tree in ((OLD, release_tree(OLD)), (__version__, REPO_ROOT)):
+    for version, tree in ((release, release_tree(release)), (__version__, REPO_ROOT)):
         environment = prefix / "versions" / version
         venv.create(environment, symlinks=True)
         (packages,) = environment.glob("lib/*/site-packages")
         (packages / "swarmpy.pth").write_text(f"{tree}\n{SITE_PACKAGES}\n")
         (environment / "digest").touch()
-    (prefix / "current").symlink_to(f"versions/{OLD}")
-    return prefix / "versions" / OLD / "bin" / "python3"
+    (prefix / "current").symlink_to(f"versions/{release}")
+    return prefix / "versions" / release / "bin" / "python3"
 
 
 @dataclass
 class OldCluster(Cluster):
     """Its commands and daemons are those of the release."""
 
+    release: str = LATEST
+
     def swarmpy(self, host, *argv, check=True, stdin=""):
-        python = host.root / "opt" / "versions" / OLD / "bin" / "python3"
+        python = host.root / "opt" / "versions" / self.release / "bin" / "python3"
         variables = (
             f"DOCKER_HOST={host.docker_host}",
             f"SWARMPY_HOST=unix://{self.state_dir(host)}/swarmpy.sock",
@@ -84,13 +85,13 @@ class OldCluster(Cluster):
         return result
 
 
-def old_site(make_hosts, directory, *init_flags):
+def old_site(make_hosts, directory, *init_flags, release=LATEST):
     """Return three managers of the release with a database."""
-    old = OldCluster(make_hosts(3))
+    old = OldCluster(make_hosts(3), release=release)
     first, *others = old.hosts
     import_postgres(old.hosts, directory)
     for host in old.hosts:
-        install(host.root / "opt")
+        install(host.root / "opt", release)
     old.init(first, "--hostname", first.name, *init_flags)
     for host in others:
         old.join(host, "manager", "--hostname", host.name)
@@ -142,7 +143,8 @@ def test_an_upgrade_by_the_old_command_keeps_the_database_running(make_hosts, tm
 
 
 def test_a_stop_of_an_old_daemon_keeps_the_database_running(make_hosts, tmp_path):
-    _, site = old_site(make_hosts, tmp_path)
+    """A daemon of 0.3 leaves its leases behind, so the command releases them."""
+    old, site = old_site(make_hosts, tmp_path, release="0.3.0")
     source, standby = site.pair()
     before, here = containers(source), ("--state-dir", str(site.cluster.state_dir(source)))
     with site.writing(source, standby) as writes:
@@ -150,7 +152,7 @@ def test_a_stop_of_an_old_daemon_keeps_the_database_running(make_hosts, tmp_path
         print(result.stdout, result.stderr)
         time.sleep(OUTLAST_S)
         running = containers(source)
-        site.cluster.swarmpy(source, "start", *here)
+        old.swarmpy(source, "start", *here)
         pair = site.pair()
         check_writes(site, writes)
     assert (pair, running) == ((source, standby), before)
@@ -190,7 +192,7 @@ def test_a_node_under_systemd_is_upgraded_and_then_hands_over_at_a_reboot(make_h
     import_postgres(hosts, tmp_path)
     first.docker("save", "-o", str(tmp_path / "image.tar"), "postgres:test")
     with systemd_box(tmp_path / "box") as box:
-        source, release = BoxHost(box), environment_for(release_tree(OLD))
+        source, release = BoxHost(box), environment_for(release_tree(LATEST))
         source.boot(tmp_path / "image.tar")
         # The release creates the swarm, which then has no feature that its node would lack.
         box.write("/srv/passphrase", "correct horse battery staple\n")

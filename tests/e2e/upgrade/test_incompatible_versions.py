@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from tests.e2e.cluster import until
-from tests.release.checkout import ROOT, environment_for, release_tree
+from tests.release.checkout import LATEST, RELEASES, ROOT, environment_for, release_tree
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.long]
 
@@ -67,7 +67,7 @@ def test_an_incompatible_node_cannot_join_and_does_not_use_up_the_token(swarm, f
     assert [row["uses_left"] for row in swarm.json(1, "token", "ls")] == [1]
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
+@pytest.mark.parametrize("version", [one for one in RELEASES if one != LATEST])
 def test_a_worker_of_an_old_release_is_refused_until_it_is_upgraded(swarm, version):
     swarm.environment = old = environment_for(release_tree(version))
     swarm.init(1)
@@ -81,13 +81,13 @@ def test_a_worker_of_an_old_release_is_refused_until_it_is_upgraded(swarm, versi
         return swarm.swarmpy(1, "node", "ls", code=None)
 
     until(lambda: "down (incompatible version)" in listing().stdout, 60, "n2 is refused")
-    assert "node n2 runs a version of SwarmPy before 0.3" in listing().stderr
-    until(lambda: "before 0.3" in swarm.log_tail(2, 1000), 60, "the worker logs the reason")
+    assert "node n2 runs a version of SwarmPy before 0.4" in listing().stderr
+    until(lambda: "before 0.4" in swarm.log_tail(2, 1000), 60, "the worker logs the reason")
 
     token = swarm.swarmpy(1, "token", "create", "-q").stdout.strip()
     args = ("join", f"{swarm.address(1)}:2377", "--token", token, *swarm.flags(3))
     refused = swarm.swarmpy(3, *args, environment=old, code=1)
-    assert "before 0.3" in refused.stderr
+    assert "before 0.4" in refused.stderr
     assert "install.sh" in refused.stderr
 
     swarm.stop(2)

@@ -1,6 +1,6 @@
 """Three managers are upgraded from the latest release with `swarmpy restart`, under load.
 
-Old and new nodes replicate and serve at each step. The tests share one swarm and run in order.
+Old and new nodes replicate and serve at each step.
 """
 
 import contextlib
@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 import swarmpy
-from swarmpy.core.cluster.capabilities import CAPABILITIES, RELEASE_0_3
+from swarmpy.core.cluster.capabilities import CAPABILITIES, MINIMUM
 from swarmpy.errors import SwarmPyError
 from tests.e2e.cluster import until
 from tests.e2e.hosts import FABRIC, run
@@ -52,8 +52,8 @@ done
 NUMBERS = itertools.count()
 
 
-@pytest.fixture(scope="module")
-def cluster(make_hosts, tmp_path_factory):
+@pytest.fixture
+def cluster(make_hosts, tmp_path):
     """Three managers of the release with the default heartbeat, each with one task."""
     release_tree(LATEST)
     cluster = MixedCluster(make_hosts(3))
@@ -62,7 +62,7 @@ def cluster(make_hosts, tmp_path_factory):
     for host in others:
         cluster.join(host, "manager")
     until(lambda: cluster.all_ready(first), WAIT_S, "three nodes are ready")
-    file = tmp_path_factory.mktemp("rolling") / "stack.yaml"
+    file = tmp_path / "stack.yaml"
     file.write_text(STACK)
     cluster.swarmpy(first, "stack", "deploy", "-c", str(file), "shop")
     assert [len(containers(host)) for host in cluster.hosts] == [1, 1, 1]
@@ -196,7 +196,7 @@ def check_versions(cluster):
     for node in cluster.rows(cluster.hosts[0]).node:
         is_new = node.status.address in {host.address for host in cluster.upgraded}
         expected = (
-            (swarmpy.__version__, sorted(CAPABILITIES)) if is_new else (LATEST, sorted(RELEASE_0_3))
+            (swarmpy.__version__, sorted(CAPABILITIES)) if is_new else (LATEST, sorted(MINIMUM))
         )
         assert (node.description.swarmpy_version, node.description.capabilities) == expected
 
@@ -255,7 +255,7 @@ def check_quorum_of_two_versions(cluster):
             os.kill(pid, signal.SIGCONT)
 
 
-def test_a_released_leader_leads_a_new_manager(cluster):
+def check_a_released_leader_leads_a_new_manager(cluster):
     leader = cluster.leader(cluster.hosts[0])
     follower = next(host for host in cluster.hosts if host != leader)
     with nothing_is_disturbed(cluster):
@@ -265,7 +265,7 @@ def test_a_released_leader_leads_a_new_manager(cluster):
     check_quorum_of_two_versions(cluster)
 
 
-def test_a_new_leader_leads_a_released_manager(cluster):
+def check_a_new_leader_leads_a_released_manager(cluster):
     old = cluster.leader(cluster.hosts[0])
     with nothing_is_disturbed(cluster):
         for host in cluster.hosts:
@@ -278,21 +278,28 @@ def test_a_new_leader_leads_a_released_manager(cluster):
     check_quorum_of_two_versions(cluster)
 
 
-@pytest.mark.long
-def test_a_manager_goes_back_to_the_release(cluster):
-    upgrade_remaining(cluster)
-    with nothing_is_disturbed(cluster):
-        restart_with_release(cluster, cluster.leader(cluster.hosts[0]))
-    check_versions(cluster)
-
-
-def test_the_upgrade_ends_with_no_container_restarted(cluster):
+def check_the_upgrade_ends_with_no_container_restarted(cluster):
     before = workload(cluster)
     upgrade_remaining(cluster)
     check_versions(cluster)
     check_replication(cluster, cluster.hosts)
     assert "NodeDown" not in events(cluster)
     assert workload(cluster) == before
+
+
+def test_a_rolling_upgrade_fails_no_request_and_restarts_no_container(cluster):
+    check_a_released_leader_leads_a_new_manager(cluster)
+    check_a_new_leader_leads_a_released_manager(cluster)
+    check_the_upgrade_ends_with_no_container_restarted(cluster)
+
+
+@pytest.mark.long
+def test_a_manager_goes_back_to_the_release(cluster):
+    upgrade_remaining(cluster)
+    with nothing_is_disturbed(cluster):
+        restart_with_release(cluster, cluster.leader(cluster.hosts[0]))
+    check_versions(cluster)
+    check_the_upgrade_ends_with_no_container_restarted(cluster)
 
 
 @pytest.mark.long

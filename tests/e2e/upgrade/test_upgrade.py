@@ -1,7 +1,6 @@
 """Today's code opens a swarm that a release has stored, from its files and from its backups.
 
-Release 0.1 fills the swarm. The latest release then migrates it and adds what 0.1 cannot store. The
-long tier also takes over from each earlier release.
+Release 0.1 fills the swarm. A later release then migrates it and adds what 0.1 cannot store.
 """
 
 import json
@@ -20,6 +19,9 @@ from swarmpy.kubernetes.encode.kinds import find_kind
 from swarmpy.pb.transaction_pb2 import Changes
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 from tests.e2e.cluster import until
+from tests.e2e.hosts import NET
+from tests.gitops.servers import Repository, git_daemon
+from tests.operator_sim.real import on_bridge
 from tests.release.checkout import FIRST, LATEST, RELEASES, ROOT, release_tree
 from tests.release.compare import breaking_changes
 from tests.release.migrated_kinds import (
@@ -33,7 +35,7 @@ from tests.release.migrated_kinds import (
 )
 from tests.release.mixed_cluster import WAIT_S, MixedCluster, containers
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 
 STACK = ROOT / "tests/release/every_kind.yaml"
 MANIFESTS = ROOT / "tests/release/every_kind_kubernetes.yaml"
@@ -61,6 +63,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-
 subjects: [{kind: ServiceAccount, name: admin, namespace: team}]
 """
 LEASE = "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: lock}}"
+FOLLOWED = "services: {idle: {image: '127.0.0.1:1/idle:1', deploy: {replicas: 0}}}"
 METRICS_PORT = 9100
 FIRST_TABLES = {
     "account", "certificate", "cluster", "config", "cron_job", "event", "join_token",
@@ -70,6 +73,7 @@ FIRST_TABLES = {
 TABLES = {"0.1.0": FIRST_TABLES}
 TABLES["0.2.0"] = TABLES["0.1.0"] | {"kubernetes_object", "pushed_image"}
 TABLES["0.3.0"] = TABLES["0.2.0"] | {"receiver", "repository"}
+TABLES["0.4.0"] = TABLES["0.3.0"] | {"git_source"}
 
 
 @dataclass
@@ -94,29 +98,16 @@ class History:
     join_token: str
 
 
-@pytest.fixture(
-    scope="module",
-    params=[
-        LATEST,
-        *(pytest.param(one, marks=pytest.mark.long) for one in RELEASES if one != LATEST),
-    ],
-)
-def last_release(request):
-    """The release that today's code takes over from."""
+@pytest.fixture
+def cluster(make_hosts):
     for version in RELEASES:
         release_tree(version)
-    return request.param
-
-
-@pytest.fixture(scope="module")
-def cluster(make_hosts, last_release):
     return MixedCluster(make_hosts(2), release=FIRST)
 
 
-@pytest.fixture(scope="module")
-def history(cluster, last_release, tmp_path_factory):
+def fill_and_upgrade(cluster, last_release, directory):
     """Fill a one-node swarm with the releases, record it, and upgrade the node."""
-    host, directory = cluster.hosts[0], tmp_path_factory.mktemp("upgrade")
+    host = cluster.hosts[0]
     history = fill_with_first_release(cluster, host, directory)
     history.recordings[FIRST] = record(cluster, host, history.viewer, directory / FIRST)
     if last_release != FIRST:
@@ -128,6 +119,8 @@ def history(cluster, last_release, tmp_path_factory):
         cluster.swarmpy(host, "image", "push", "swarmpy/hello:2")
         if "receiver" in TABLES[last_release]:
             add_receiver_and_repository(cluster, host, directory)
+        if "git_source" in TABLES[last_release]:
+            follow_repository(cluster, host, directory)
         backup = directory / last_release
         history.recordings[last_release] = record(cluster, host, history.viewer, backup)
     cluster.upgrade(host)
@@ -137,13 +130,7 @@ def history(cluster, last_release, tmp_path_factory):
     return history
 
 
-@pytest.fixture(scope="module")
-def before(history, last_release):
-    return history.recordings[last_release]
-
-
-@pytest.fixture(scope="module")
-def api(cluster, history):
+def api_of(cluster, history):
     """Return a function that sends an administrator's request for an object of `OBJECTS`."""
     host = cluster.hosts[0]
 
@@ -182,6 +169,15 @@ def add_receiver_and_repository(cluster, host, directory):
     flags = ("--password-file", "-", "--state-schedule=off")
     location = str(directory / "repository")
     cluster.swarmpy(host, "repository", "add", "main", location, *flags, stdin="password")
+
+
+def follow_repository(cluster, host, directory):
+    """The source is paused, so that its row does not change once the server is gone."""
+    repository = Repository(directory)
+    repository.commit("Add a service", {"compose.yaml": FOLLOWED})
+    with on_bridge(), git_daemon(repository, f"{NET}.1") as (url, _):
+        cluster.swarmpy(host, "stack", "follow", "followed", url)
+        cluster.swarmpy(host, "stack", "follow", "followed", "--pause")
 
 
 def record(cluster, host, identity, backup):
@@ -306,24 +302,24 @@ def lost_from_store(before, after, *, may_change):
     return [one for one in changes if not re.match(f"{bookkeeping}|rows\\.({may_change})", one)]
 
 
-def test_the_swarm_held_every_kind_of_object(history):
+def check_the_swarm_held_every_kind_of_object(history):
     for version, recording in history.recordings.items():
         assert {field.name for field, _ in recording.rows.ListFields()} == TABLES[version]
 
 
-def test_every_row_is_intact_after_the_upgrade(cluster, before):
+def check_every_row_is_intact_after_the_upgrade(cluster, before):
     after = cluster.rows(cluster.hosts[0])
     reported = "swarmpy_version|protocols|capabilities|subnets"
     may_change = rf"node\.\w+\.(status\.since_ms|description\.({reported}))"
     assert lost_from_store(before.rows, after, may_change=may_change) == []
 
 
-def test_node_inspect_shows_the_capabilities(cluster, before):
+def check_node_inspect_shows_the_capabilities(cluster, before):
     result = cluster.swarmpy(cluster.hosts[0], "node", "inspect", before.rows.node[0].id)
     assert yaml.safe_load(result.stdout)["description"]["capabilities"] == sorted(CAPABILITIES)
 
 
-def test_a_secret_from_the_release_stays_write_only(cluster, before):
+def check_a_secret_from_the_release_stays_write_only(cluster, before):
     args = ("kubectl", "get", "secret", "password", "-n", "data", "-o", "json")
     result = cluster.swarmpy(cluster.hosts[0], *args, check=False)
     assert "write-only" in result.stdout + result.stderr
@@ -331,7 +327,7 @@ def test_a_secret_from_the_release_stays_write_only(cluster, before):
     assert "swordfish" not in result.stdout
 
 
-def test_running_containers_are_adopted_even_if_the_same_files_are_deployed_again(cluster, before):
+def check_deploying_the_same_files_restarts_nothing(cluster, before):
     host = cluster.hosts[0]
     assert len(before.containers) >= 6
     deploy(cluster, host, "second")
@@ -344,9 +340,7 @@ def test_running_containers_are_adopted_even_if_the_same_files_are_deployed_agai
     assert secret.stdout == "hunter2"
 
 
-def test_volumes_keep_their_names_and_data_when_a_migrated_pod_is_replaced(
-    cluster, before, tmp_path
-):
+def check_a_replaced_pod_keeps_its_volumes(cluster, before, tmp_path):
     host, changed = cluster.hosts[0], tmp_path / "changed.yaml"
     changed.write_text(STATEFUL.read_text().replace('version: "1"', 'version: "2"'))
     cluster.swarmpy(host, "apply", "-f", str(changed))
@@ -360,7 +354,7 @@ def test_volumes_keep_their_names_and_data_when_a_migrated_pod_is_replaced(
         cluster.swarmpy(host, "kubectl", "get", "pvc", claim, "-n", "data")
 
 
-def test_released_rest_routes_and_metrics_are_still_served(cluster, history):
+def check_released_rest_routes_and_metrics_are_still_served(cluster, history):
     routes, families = rest_routes(cluster.hosts[0], history.viewer), metrics(cluster.hosts[0])
     for recording in history.recordings.values():
         assert "/apis/apps/v1/deployments/scale" in recording.routes
@@ -369,13 +363,13 @@ def test_released_rest_routes_and_metrics_are_still_served(cluster, history):
         assert breaking_changes(recording.metrics, families) == []
 
 
-def test_an_account_credential_from_the_release_still_works(cluster, history):
+def check_an_account_credential_from_the_release_still_works(cluster, history):
     host = cluster.hosts[0]
     url = f"https://{host.address}:6443/api/v1/namespaces/team/pods"
     assert len(json.loads(curl(host, "--cert", str(history.viewer), url))["items"]) == 1
 
 
-def test_migrated_workloads_are_scaled(cluster, api):
+def check_migrated_workloads_are_scaled(cluster, api):
     host = cluster.hosts[0]
     for kind in SCALABLE:
         api("PATCH", kind, {"spec": {"replicas": 1}}, "/scale")
@@ -385,7 +379,7 @@ def test_migrated_workloads_are_scaled(cluster, api):
     assert "apps_queue-log" in {volume.made_like for volume in cluster.rows(host).volume}
 
 
-def test_every_kind_of_migrated_object_is_patched(cluster, history, api):
+def check_every_kind_of_migrated_object_is_patched(cluster, history, api):
     host = cluster.hosts[0]
     assert changed_kinds(cluster.rows(host)) == set()
     for kind, change in CHANGES.items():
@@ -402,7 +396,7 @@ def test_every_kind_of_migrated_object_is_patched(cluster, history, api):
         assert json.loads(curl(host, "--cert", str(history.viewer), url))["items"]
 
 
-def test_every_kind_of_migrated_object_is_deleted(cluster, api):
+def check_every_kind_of_migrated_object_is_deleted(cluster, api):
     host, policies = cluster.hosts[0], ("HorizontalPodAutoscaler", "PodDisruptionBudget")
     for kind in policies:
         api("DELETE", kind)
@@ -423,13 +417,13 @@ def test_every_kind_of_migrated_object_is_deleted(cluster, api):
     until(lambda: "apps_" not in str(containers(host)), WAIT_S, "the containers have stopped")
 
 
-def test_a_stack_rolls_back_to_a_revision_that_the_release_stored(cluster, before):
+def check_a_stack_rolls_back_to_a_revision_that_the_release_stored(cluster):
     host = cluster.hosts[0]
     cluster.swarmpy(host, "stack", "rollback", "shop")
     until(lambda: "first" in cluster.get(host, 8080), WAIT_S, "the first revision is served")
 
 
-def test_a_released_worker_joins_with_a_token_from_before_the_upgrade(cluster, history):
+def check_a_released_worker_joins_with_a_token_from_before_the_upgrade(cluster, history):
     first, second = cluster.hosts
     args = ("join", f"{first.address}:2377", "--token", history.join_token)
     cluster.swarmpy(second, *args, *cluster._flags(second))
@@ -442,7 +436,7 @@ def leave(cluster, host):
     cluster.swarmpy(host, "leave", "--force", "--state-dir", str(cluster.state_dir(host)))
 
 
-def test_the_backup_of_each_release_is_restored_whole(cluster, history):
+def check_the_backup_of_each_release_is_restored_whole(cluster, history):
     first, empty = cluster.hosts
     cluster.stop(first)
     cluster.upgraded.add(empty)
@@ -455,3 +449,35 @@ def test_the_backup_of_each_release_is_restored_whole(cluster, history):
         may_change += r"|repository\.\w+\.owner_id"  # the restored swarm takes it over
         assert lost_from_store(recording.rows, cluster.rows(empty), may_change=may_change) == []
         leave(cluster, empty)
+
+
+def check_state_is_intact(cluster, history, before):
+    check_the_swarm_held_every_kind_of_object(history)
+    check_every_row_is_intact_after_the_upgrade(cluster, before)
+    check_node_inspect_shows_the_capabilities(cluster, before)
+    check_a_secret_from_the_release_stays_write_only(cluster, before)
+    check_released_rest_routes_and_metrics_are_still_served(cluster, history)
+    check_an_account_credential_from_the_release_still_works(cluster, history)
+
+
+def test_the_state_of_the_latest_release_is_intact(cluster, tmp_path):
+    history = fill_and_upgrade(cluster, LATEST, tmp_path)
+    before = history.recordings[LATEST]
+    check_state_is_intact(cluster, history, before)
+    assert containers(cluster.hosts[0]) == before.containers
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_state_of_a_release_can_be_changed_and_restored(cluster, release, tmp_path):
+    history = fill_and_upgrade(cluster, release, tmp_path)
+    before, api = history.recordings[release], api_of(cluster, history)
+    check_state_is_intact(cluster, history, before)
+    check_deploying_the_same_files_restarts_nothing(cluster, before)
+    check_a_replaced_pod_keeps_its_volumes(cluster, before, tmp_path)
+    check_migrated_workloads_are_scaled(cluster, api)
+    check_every_kind_of_migrated_object_is_patched(cluster, history, api)
+    check_every_kind_of_migrated_object_is_deleted(cluster, api)
+    check_a_stack_rolls_back_to_a_revision_that_the_release_stored(cluster)
+    check_a_released_worker_joins_with_a_token_from_before_the_upgrade(cluster, history)
+    check_the_backup_of_each_release_is_restored_whole(cluster, history)
