@@ -3,11 +3,18 @@
 from __future__ import annotations
 
 from swarmpy.core.model.service import resize
+from swarmpy.core.update.status import is_known_bad
 from swarmpy.manager.api.workloads.service_changes import restart
 from swarmpy.manager.queries.service_revisions import record_revision
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, ROLLOUT_STATE_ROLLED_BACK
+from swarmpy.pb.objects_pb2 import (
+    JOB_STATE_FAILED,
+    ROLLOUT_STATE_PAUSED,
+    ROLLOUT_STATE_ROLLED_BACK,
+    Verdict,
+)
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_PAUSE, FAILURE_ACTION_ROLLBACK
+from swarmpy.testing import builders
 from tests.core.toy_cluster import STOP_MS, ToyCluster, exits
 from tests.core.update.test_rollout import deployed
 
@@ -110,3 +117,10 @@ def test_a_rollback_keeps_a_replica_count_that_changed_during_the_update() -> No
         resize(row.spec, 5)
     cluster.settle()
     assert cluster.images() == ["web:1"] * 5
+
+
+def test_a_failed_job_is_no_rollback_target_after_its_tasks_are_gone() -> None:
+    job = builders.service(spec=builders.cron_job_spec().job)
+    assert not is_known_bad(job, [], Verdict())
+    job.job.state, job.job.spec_version = JOB_STATE_FAILED, job.spec_version
+    assert is_known_bad(job, [], Verdict())
