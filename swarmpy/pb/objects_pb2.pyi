@@ -3918,6 +3918,26 @@ Global___LoadBalancer: _TypeAlias = LoadBalancer  # noqa: Y015
 class Route(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ClaimedAtMsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -3927,6 +3947,7 @@ class Route(_message.Message):
     MADE_FROM_FIELD_NUMBER: _builtins.int
     RETIRING_FIELD_NUMBER: _builtins.int
     PREVIOUS_BACKENDS_FIELD_NUMBER: _builtins.int
+    CLAIMED_AT_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3944,6 +3965,12 @@ class Route(_message.Message):
         the current port, and other services while no current backend has a task.
         """
 
+    @_builtins.property
+    def claimed_at_ms(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """"HOST" or "HOST PATH" -> since when this route and its predecessors have had it. The oldest
+        claim wins. Set only for hosts that another route has too; the default is created_at_ms.
+        """
+
     def __init__(
         self,
         *,
@@ -3956,10 +3983,11 @@ class Route(_message.Message):
         made_from: _builtins.str = ...,
         retiring: _builtins.bool = ...,
         previous_backends: _abc.Iterable[_http_pb2.RouteBackend] | None = ...,
+        claimed_at_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "previous_backends", b"previous_backends", "retiring", b"retiring", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claimed_at_ms", b"claimed_at_ms", "created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "previous_backends", b"previous_backends", "retiring", b"retiring", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

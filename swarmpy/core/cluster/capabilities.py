@@ -270,6 +270,9 @@ PUSHED_IMAGES: Final = _register(
 RESERVED_PORTS: Final = _register(
     "reserved-ports", "reserve a port", fields=("ClusterSpec.reserved_ports",)
 )
+ROUTE_CLAIMS: Final = _register(
+    "route-claims", "keep the precedence of a changed route", fields=("Route.claimed_at_ms",)
+)
 SCOPED_LOGINS: Final = _register(
     "scoped-logins",
     "limit a registry login to a path or a namespace",

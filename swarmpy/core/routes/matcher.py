@@ -1,7 +1,7 @@
 """Orders routes and finds the one that matches a request. Used by routers and by URL explanation.
 
 The highest priority wins, then the longest host, an exact path, the longest path and the oldest
-route. A route with several hosts or paths has a rank for each. Rules are indexed by host and path,
+claim. A route with several hosts or paths has a rank for each. Rules are indexed by host and path,
 so a lookup does not scan them all.
 """
 
@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import Final, TypeAlias
 
+from swarmpy.core.routes.hosts.host_claims import claimed_at_ms, path_claim
 from swarmpy.core.routes.pattern import Pattern
 from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.pb.http_pb2 import (
@@ -23,7 +24,7 @@ from swarmpy.pb.http_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Route
 
-Rank: TypeAlias = tuple[int, int, int, bool, int, int, str]
+Rank: TypeAlias = tuple[int, int, int, bool, int, int, int, str]
 """The smaller rank wins. Two routes never have the same rank."""
 
 
@@ -65,6 +66,7 @@ def _rank(route: Route, match: HttpMatch, host: str) -> Rank:
         -len(host),
         match.path_match != PATH_MATCH_EXACT,
         -len(match.path),
+        claimed_at_ms(route, path_claim(host, match)),
         route.created_at_ms,
         route.id,
     )

@@ -2,15 +2,16 @@
 
 Routes are compared by the requests that they match and not by name, because the names that a file
 generates depend on its order. What no new route matches stays in a retiring route. A new route that
-takes over a match remembers the old backends.
+takes over a match remembers the old backends, and keeps the precedence over other routes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from swarmpy.core.routes.entry import weighted_backends
 from swarmpy.core.routes.filter import restrictions
+from swarmpy.core.routes.hosts.host_claims import claimed_at_ms, path_claim, patterns_of
 from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec
 from swarmpy.pb.objects_pb2 import Route
 
@@ -64,6 +65,27 @@ def previous_backends(new: RouteSpec, old_routes: Iterable[Route]) -> list[Route
                     current.add(key)
                     found.append(one)
     return found[:MAX_PREVIOUS_BACKENDS] if new.backends else []
+
+
+def claim_times(
+    new: RouteSpec, predecessors: Iterable[Route], contested: Collection[str], now_ms: int
+) -> dict[str, int]:
+    """Return `Route.claimed_at_ms`. `contested` has the host patterns of all other routes.
+
+    A host or path that no predecessor has is claimed now, so an old route cannot take it from a
+    younger one. An uncontested host needs no record, because any later claim is younger.
+    """
+    times = dict.fromkeys(_claims(new, contested), now_ms)
+    for old in predecessors if times else ():
+        for key in times.keys() & _claims(old.spec, contested):
+            times[key] = min(times[key], claimed_at_ms(old, key))
+    return times
+
+
+def _claims(spec: RouteSpec, patterns: Collection[str]) -> Iterator[str]:
+    for pattern, match in patterns_of(spec):
+        if pattern in patterns:
+            yield from (pattern, path_claim(pattern, match))
 
 
 def after_success(route: Route) -> tuple[RouteBackend, ...]:

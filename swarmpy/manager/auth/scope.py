@@ -11,7 +11,7 @@ from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.container.template import FIELDS, render
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.network.reserved_ports import ReservedPorts
-from swarmpy.core.routes.hosts.host_claims import HostClaim, HostOwners, patterns_of
+from swarmpy.core.routes.hosts.host_claims import HostClaim, HostOwners, claimed_at_ms, patterns_of
 from swarmpy.manager.auth.namespaces import Namespaces, name_of
 from swarmpy.manager.queries.selectors import reserved_ports
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -86,7 +86,7 @@ class Cluster:
     def hosts(self) -> HostOwners:
         """The owners of route hosts before the transaction."""
         claims = (
-            HostClaim(pattern, self.namespaces.of_object(route), route.created_at_ms)
+            HostClaim(pattern, self.namespaces.of_object(route), claimed_at_ms(route, pattern))
             for route in self.view.routes
             for pattern, _ in patterns_of(route.spec)
         )

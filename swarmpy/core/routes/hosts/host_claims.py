@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
+from swarmpy.pb.objects_pb2 import Route
 
 ANY_HOST = "*"
 
@@ -29,6 +30,16 @@ def patterns_of(spec: RouteSpec) -> list[tuple[str, HttpMatch]]:
         for match in spec.matches or [HttpMatch()]
         for host in match.hosts or [ANY_HOST]
     ]
+
+
+def path_claim(host: str, match: HttpMatch) -> str:
+    """Return the key in `Route.claimed_at_ms` for a host and path. A host's key is its pattern."""
+    return f"{host.lower() or ANY_HOST} {match.path}"
+
+
+def claimed_at_ms(route: Route, key: str) -> int:
+    """Return since when a route and its predecessors have had a pattern or a `path_claim`."""
+    return route.claimed_at_ms.get(key, route.created_at_ms)
 
 
 class HostOwners:

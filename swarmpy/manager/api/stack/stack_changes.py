@@ -6,13 +6,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from swarmpy.core.cluster.capabilities import ROUTE_CLAIMS
 from swarmpy.core.container.images import NO_DIGESTS
 from swarmpy.core.model.service import dependency_wait, reports_rollback
 from swarmpy.core.model.volumes import is_derived
+from swarmpy.core.routes.hosts.host_claims import patterns_of
 from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.reruns import ONLY_MIGRATIONS, Reruns, with_reruns
+from swarmpy.core.stack.route_succession import claim_times
 from swarmpy.core.storage.policy_changes import Expiry, reduced_protection
 from swarmpy.errors import InUse
 from swarmpy.manager.api.file_versions import update_followers
@@ -45,6 +48,7 @@ from swarmpy.manager.queries.stack_state import (
     current_state,
     deployment_pruning,
 )
+from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import Network, Service, Stack, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
 from swarmpy.rpc.call_warnings import Risk, warn
@@ -129,6 +133,8 @@ class StackChanges:
         deferral = Deferral(self.tx, spec, stack_id, planned, is_wanted=defer_removal)
         _write(self.ctx, self.tx, deferral.immediate, stack_id, self.reason, digests)
         deferral.write(self.ctx.ids)
+        if spec.routes:
+            _write_route_claims(self.tx, stack_id, self.ctx.now_ms)
         for service_id, _ in planned.update_services if reruns.verdict_of else ():
             with self.tx.services.edit(service_id) as service:
                 retry_update(service, self.ctx.now_ms)
@@ -302,6 +308,27 @@ def _write_rules(tx: Transaction, planned: ObjectPlan) -> None:
     for table, row_id, spec in planned.update:
         with tx.table(table).edit(row_id) as row:
             row.spec.CopyFrom(spec)
+
+
+def _write_route_claims(tx: Transaction, stack_id: str, now_ms: int) -> None:
+    """Give the stack's written routes the precedence of those that they change or replace."""
+    written = [row for _, row in tx.routes.written() if row.stack_id == stack_id]
+    written_ids = {row.id for row in written}
+    predecessors = {
+        row.id: row
+        for row in (tx.view.routes.by("stack_id", stack_id) if written else ())
+        if row.retiring or row.id in written_ids or tx.routes.find(row.id) is None
+    }
+    if not (predecessors and may_use(tx.view, ROUTE_CLAIMS)):
+        return
+    others = (row for row in tx.view.routes if row.id not in predecessors)
+    contested = {pattern for row in others for pattern, _ in patterns_of(row.spec)}
+    for row in written:
+        times = claim_times(row.spec, predecessors.values(), contested, now_ms)
+        if times != dict(row.claimed_at_ms):
+            with tx.routes.edit(row.id) as edited:
+                edited.claimed_at_ms.clear()
+                edited.claimed_at_ms.update(times)
 
 
 def _check_ports(view: View, planned: StackPlan) -> None:
