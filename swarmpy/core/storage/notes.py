@@ -330,6 +330,8 @@ def policy_notes(
     repositories: Iterable[Repository],
     group: Iterable[Volume] = (),
     users: Sequence[Service] = (),
+    *,
+    will_move: bool = False,
 ) -> Iterator[Note]:
     """Yield what a volume's backup and standby settings mean. `group` is its `data_group`."""
     spec = volume.spec
@@ -365,7 +367,7 @@ def policy_notes(
         yield warning(text)
     else:
         yield Note(_standby_text(volume))
-    bound = [node for node in nodes if node.id in volume.node_ids]
+    bound = [node for node in nodes if node.id in volume.node_ids and not will_move]
     sources = bound or [node for node in nodes if matches(rules, node)]
     if len(nodes) > 1 and (obstacle := quorum_obstacle(sources, nodes)):
         condition = "" if bound else ", if it is placed on a manager"

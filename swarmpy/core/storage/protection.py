@@ -32,7 +32,7 @@ from swarmpy.pb.objects_pb2 import (
     Volume,
 )
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, Mount
+from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, NODE_ROLE_MANAGER, Mount
 
 VOLUME: Final = "volume"
 HOST_PATH: Final = "host-path"
@@ -163,7 +163,8 @@ def no_backup_text(names: Iterable[str]) -> str:
 
 def quorum_obstacle(sources: Iterable[Node], nodes: Collection[Node]) -> tuple[str, str] | None:
     """Return why a standby cannot take over from one of `sources`, and the remedy."""
-    managers = {node.id for node in nodes if node.HasField("manager")}
+    # The spec has a new role before the Raft membership does.
+    managers = {node.id for node in nodes if node.spec.role == NODE_ROLE_MANAGER}
     needed = [
         node_display_name(node)
         for node in sources

@@ -25,6 +25,7 @@ from swarmpy.manager.events import record_node_event
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.removal import record_node_removal
+from swarmpy.manager.storage.quorum_warnings import warn_of_node_update
 from swarmpy.pb.control_pb2 import (
     ExplainNetworkRequest,
     ExplainNetworkResponse,
@@ -165,6 +166,7 @@ class Nodes:
             return found.id
 
         node_id = await self._ctx.write(decide)
+        warn_of_node_update(self._ctx.store.view, node_id, request)
         return self._ctx.store.view.nodes.get(node_id)
 
     async def remove_node(self, request: RemoveNodeRequest) -> RemoveNodeResponse:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.standby import needs_conversion
 from swarmpy.core.model.volumes import is_before_switch, is_moving
@@ -15,6 +17,7 @@ from swarmpy.manager.api.lookup import find_node
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.storage.quorum_warnings import warn_of_new_source
 from swarmpy.manager.storage.volumes.controllers import cluster_state, volumes_of
 from swarmpy.pb.volume_move_pb2 import (
     MOVE_KIND_CONVERSION,
@@ -76,7 +79,7 @@ class VolumeMoves:
             apply_actions(tx, actions, ctx.ids, ctx.now_ms)
             return move
 
-        return await ctx.write(decide)
+        return await self._start(decide)
 
     async def failover_volume(self, request: FailoverVolumeRequest) -> VolumeMove:
         """Start a failover. While that is in progress, repeating the call returns it.
@@ -98,7 +101,13 @@ class VolumeMoves:
             apply_actions(tx, actions, ctx.ids, ctx.now_ms)
             return move
 
-        return await ctx.write(decide)
+        return await self._start(decide)
+
+    async def _start(self, decide: Callable[[Transaction], VolumeMove]) -> VolumeMove:
+        move = await self._ctx.write(decide)
+        view = self._ctx.store.view
+        warn_of_new_source(view, volumes_of(view, move), move.target_node_id)
+        return move
 
     async def cancel_volume_move(self, request: CancelVolumeMoveRequest) -> VolumeMove:
         """Cancel a move that has not switched to its target yet. The tasks start on the source.

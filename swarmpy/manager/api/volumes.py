@@ -42,6 +42,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
 from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.manager.storage.choices import choose_copy, return_to_anonymous
+from swarmpy.manager.storage.quorum_warnings import warn_of_new_source
 from swarmpy.manager.storage.recovery.migrations import undated_data_warnings
 from swarmpy.manager.storage.users import volume_users, workloads_mounting
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_PRESENT
@@ -207,9 +208,11 @@ class Volumes:
 
         volume_id = await self._ctx.write(decide)
         view = self._ctx.store.view
-        for text in undated_data_warnings(view, view.volumes.get(volume_id), "chosen copy"):
+        attached = view.volumes.get(volume_id)
+        for text in undated_data_warnings(view, attached, "chosen copy"):
             warn(text)
-        return view.volumes.get(volume_id)
+        warn_of_new_source(view, [attached], owner_id(attached))
+        return attached
 
     async def _ask_for_copy(self, request: ReattachVolumeRequest) -> Node | None:
         """Return the node if it has data that no inventory tells of.

@@ -171,11 +171,12 @@ class Preview:
         view, state = self._view, AffinityState((), self.find, self.users_of)
         nodes = view.nodes.by_id()
         for one in self._volumes:
-            yield from notes.volume_notes(one, will_move=self._will_move(one.after))
+            will_move, users = self._will_move(one.after), one.users.services
+            yield from notes.volume_notes(one, will_move=will_move)
             seeds = [one.after] if one.after.spec.HasField("standby") else []
             group = filter(None, map(self.find, group_of(seeds, state).keys))
             yield from notes.policy_notes(
-                one.after, nodes.values(), view.repositories, group, one.users.services
+                one.after, nodes.values(), view.repositories, group, users, will_move=will_move
             )
             yield from notes.command_notes(one.after, self._after.values())
         if self._paths is not None:
