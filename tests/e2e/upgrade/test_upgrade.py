@@ -172,11 +172,11 @@ def add_receiver_and_repository(cluster, host, directory):
 
 
 def follow_repository(cluster, host, directory):
-    """The source is paused, so that its row does not change once the server is gone."""
+    """The commit waits for its image. The source is paused, so that its row stays the same."""
     repository = Repository(directory)
     repository.commit("Add a service", {"compose.yaml": FOLLOWED})
     with on_bridge(), git_daemon(repository, f"{NET}.1") as (url, _):
-        cluster.swarmpy(host, "stack", "follow", "followed", url)
+        cluster.swarmpy(host, "stack", "follow", "followed", url, "--detach")
         cluster.swarmpy(host, "stack", "follow", "followed", "--pause")
 
 
