@@ -1,4 +1,4 @@
-"""Settings for all tests: Hypothesis examples, times, and skips as failures in CI."""
+"""Settings for all tests: Hypothesis examples, samples, times, and skips as failures in CI."""
 
 from __future__ import annotations
 
@@ -60,6 +60,20 @@ def _hide_user_contexts(config: pytest.Config) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
     _hide_user_contexts(config)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Apply `sample(count)`: keep evenly spaced cases, and mark the others as long."""
+    sampled: dict[tuple[str, int], list[pytest.Item]] = {}
+    for item in items:
+        if (marker := item.get_closest_marker("sample")) and not item.get_closest_marker("long"):
+            sampled.setdefault((item.nodeid.partition("[")[0], marker.args[0]), []).append(item)
+    for (_, count), cases in sampled.items():
+        kept = {step * (len(cases) - 1) // max(count - 1, 1) for step in range(count)}
+        for index, case in enumerate(cases):
+            if index not in kept:
+                case.add_marker("long")
 
 
 def pytest_collection_finish() -> None:

@@ -3,9 +3,13 @@
 import asyncio
 import json
 
+import pytest
+
 from swarmpy.errors import ImageMissing
 from swarmpy.interfaces.registry import RegistryImage
 from tests.gitops.team import FOLLOW, URL, simulated
+
+pytestmark = pytest.mark.slow
 
 WEB = "services: {web: {image: 'web:%s', deploy: {replicas: 2}}}"
 DB = "services: {db: {image: db, volumes: ['%s:/data']}}\nvolumes: {old: {}, new: {}}"

@@ -161,6 +161,7 @@ class Chaos:
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.sample(8)
 def test_nothing_leaks_once_all_peers_are_idle(seed: int) -> None:
     with contextlib.closing(Chaos(seed)) as chaos:
         before = chaos.harness.loop.handlers()

@@ -217,6 +217,7 @@ def test_valid_request_arrives_intact(
 
 
 @pytest.mark.parametrize("name", ["a length", "many chunks", "a trailer"])
+@pytest.mark.sample(3)
 def test_request_may_be_split_at_any_byte(name: str, router: Harness, origin: Backend) -> None:
     request_, body = ACCEPTED[name]
     whole = request_ + NEXT

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from swarmpy.core.routes.errors import MalformedMessage
 from swarmpy.ingress.http1.response import parse_response_head
+from tests.examples import examples
 from tests.ingress.support.backend import Backend, backend
 from tests.ingress.support.harness import Harness, run_worker, table
 from tests.ingress.support.parser_invariants import check
@@ -33,7 +34,7 @@ TRAFFIC = st.lists(LINES | BYTES, min_size=1, max_size=4).map(b"\r\n\r\n".join)
 
 
 @pytest.mark.slow
-@settings(max_examples=1000, deadline=None)
+@settings(max_examples=examples(1000), deadline=None)
 @given(TRAFFIC, st.lists(st.integers(0, 10_000), max_size=5))
 def test_parsing_does_not_depend_on_how_input_is_split(data: bytes, cuts: list[int]) -> None:
     check(data, cuts)
@@ -70,7 +71,9 @@ def router(origin: Backend) -> Iterator[Harness]:
 
 
 @settings(
-    max_examples=200, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
+    max_examples=examples(200),
+    deadline=None,
+    suppress_health_check=[HealthCheck.function_scoped_fixture],
 )
 @given(TRAFFIC)
 def test_upstream_can_parse_every_forwarded_request(

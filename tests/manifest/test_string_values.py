@@ -60,6 +60,7 @@ def kubernetes_objects(values):
 @pytest.mark.slow
 @pytest.mark.parametrize("header", ["", "// This comment makes the file invalid YAML.\n"])
 @pytest.mark.parametrize("notation", NOTATIONS)
+@pytest.mark.sample(4)
 def test_kubernetes_strings_round_trip(notation, header):
     for seed in SEEDS:
         values = random_strings(random.Random(seed), 25)

@@ -16,6 +16,7 @@ NAMES = sorted({*KNOWN_FAILURES, *(path.stem for path in EXAMPLES.glob("*.json")
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.sample(12)
 def test_an_example_fails_as_long_as_it_is_listed(name):
     violations = check(simulate(from_json((EXAMPLES / f"{name}.json").read_text())))
     assert [str(one) for one in violations if not name_of(one)] == []

@@ -98,6 +98,7 @@ def test_a_full_member_wins_no_election_and_no_transfer(seed):
     ("names", "also_full", "down"),
     [("a", 0, 0), ("ab", 0, 0), ("abc", 2, 0), ("abc", 1, 0), ("abc", 0, 1), ("abcde", 1, 1)],
 )
+@pytest.mark.sample(3)
 def test_without_a_healthy_quorum_the_leader_stays_and_refuses(names, also_full, down, settings):
     async def scenario(cluster: Cluster) -> None:
         leader, others = await start(cluster, names)

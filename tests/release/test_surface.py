@@ -52,6 +52,7 @@ def current(released):
 
 @pytest.mark.parametrize("section", SAMPLES)
 @pytest.mark.parametrize("version", RELEASES)
+@pytest.mark.slow
 def test_released_surface_is_a_subset_of_the_current_one(released, current, version, section):
     assert SAMPLES[section] in released[version][section]
     assert breaking_changes(released[version][section], current[section]) == []

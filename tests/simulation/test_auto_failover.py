@@ -22,6 +22,8 @@ from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_FENCING, FailoverVolumeRequest
 from swarmpy.testing.story import Broken
 from tests.simulation.standby_scene import Scene, simulate
 
+pytestmark = pytest.mark.slow
+
 DELAY_S = 20
 FAULTS = ("crash", "kill", "stop", "stop_for_restart", "cut", "cut", "cut", "pairs")
 MANAGERS = ("m1", "m2", "m3")
@@ -116,7 +118,6 @@ def test_a_lost_source_is_replaced_and_returns_as_the_standby(fault):
     simulate_auto(scenario, workers=0)
 
 
-@pytest.mark.slow
 @automatic(workers=0, volumes=("data", "log"), stateful=True)
 async def test_the_volumes_of_a_task_fail_over_together_when_the_leader_is_their_source(scene):
     source, standby = scene.source, scene.standby
@@ -128,7 +129,6 @@ async def test_the_volumes_of_a_task_fail_over_together_when_the_leader_is_their
     await fails_over(scene, standby)
 
 
-@pytest.mark.slow
 @automatic()
 async def test_lost_quorum_stops_nothing_even_if_both_daemons_restart(scene: Scene):
     nodes = scene.source, scene.standby
@@ -160,7 +160,6 @@ async def test_another_volume_without_a_lease_does_not_end_it_after_a_restart(sc
     await keeps_writing(scene, DELAY_S)
 
 
-@pytest.mark.slow
 @automatic()
 async def test_the_lease_outlasts_a_lost_standby_a_lost_leader_and_a_silent_engine(scene: Scene):
     await scene.swarm.crash(scene.standby)
@@ -172,7 +171,6 @@ async def test_the_lease_outlasts_a_lost_standby_a_lost_leader_and_a_silent_engi
     assert scene.swarm.hosts[source].fence.kills == 0
 
 
-@pytest.mark.slow
 @automatic()
 async def test_a_source_that_reaches_only_its_standby_keeps_running_until_a_user_decides(scene):
     source, standby = scene.source, scene.standby
@@ -203,7 +201,6 @@ async def test_a_fenced_task_starts_again_only_when_its_lease_returns(scene: Sce
     await scene.until(lambda: writing_nodes(scene) == [source], 15)
 
 
-@pytest.mark.slow
 @automatic(prepare=lambda scene: setattr(scene.policy, "max_age_s", 30))
 async def test_an_outdated_copy_needs_a_user(scene: Scene):
     source, standby = scene.source, scene.standby
@@ -219,7 +216,6 @@ async def test_an_outdated_copy_needs_a_user(scene: Scene):
     await fails_over(scene, standby)
 
 
-@pytest.mark.slow
 @automatic()
 async def test_a_shorter_delay_does_not_apply_to_a_source_that_has_not_confirmed_it(scene: Scene):
     source, standby = scene.source, scene.standby
@@ -234,7 +230,6 @@ async def test_a_shorter_delay_does_not_apply_to_a_source_that_has_not_confirmed
     await fails_over(scene, standby)
 
 
-@pytest.mark.slow
 @automatic()
 async def test_without_auto_the_fence_is_lifted(scene: Scene):
     host = scene.swarm.hosts[scene.source]
@@ -247,7 +242,6 @@ async def test_without_auto_the_fence_is_lifted(scene: Scene):
     await keeps_writing(scene, 2 * DELAY_S)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("broken", ["fence", "port"])
 def test_a_source_that_cannot_confirm_its_fence_says_why_and_is_not_replaced(broken):
     def prepare(scene: Scene):
@@ -266,7 +260,6 @@ def test_a_source_that_cannot_confirm_its_fence_says_why_and_is_not_replaced(bro
     simulate_auto(scenario, armed=False, prepare=prepare)
 
 
-@pytest.mark.slow
 @automatic()
 async def test_a_fence_that_breaks_later_disarms_the_lease_and_stops_nothing(scene: Scene):
     host = scene.swarm.hosts[scene.source]
@@ -300,7 +293,6 @@ async def isolate_the_source(scene: Scene):
     await scene.swarm.run_for(2)
 
 
-@pytest.mark.slow
 def test_the_delay_covers_a_slow_clock_and_the_checker_notices_a_lease_that_is_too_long(
     monkeypatch,
 ):
@@ -335,7 +327,6 @@ async def recover(scene: Scene, seconds):
     await asyncio.sleep(seconds)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [pytest.param(seed, marks=[pytest.mark.long] * (seed > 0)) for seed in range(20)]
 )

@@ -275,6 +275,7 @@ def test_without_a_route_the_update_pauses_until_it_is_promoted():
 @pytest.mark.parametrize(
     ("image", "state"), [("new", ROLLOUT_STATE_COMPLETED), ("bad", ROLLOUT_STATE_ROLLED_BACK)]
 )
+@pytest.mark.sample(2)
 def test_a_new_leader_finishes_the_canary(phase, image, state):
     async def scenario(swarm):
         await deploy(swarm, shop(image, prepare_s="2"), wait_s=0)

@@ -74,6 +74,7 @@ async def watch(swarm, node, seconds, hosts):
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.sample(1)
 def test_the_original_keeps_its_session_and_lease_through_restarts_and_elections(seed):
     async def scenario(scene):
         swarm, rng, before = scene.swarm, random.Random(seed), writers(scene)

@@ -110,6 +110,7 @@ def for_each(*values):
 
 
 @for_each(*KINDS)
+@pytest.mark.sample(2)
 async def test_the_data_outlasts_updates_a_stop_and_the_removal_of_the_stack(scene, source):
     await scene.apply(user(source))
     node = scene.fill()
@@ -473,6 +474,7 @@ async def test_the_heir_of_an_anonymous_volume_waits_for_its_writer(scene):
 
 
 @for_each(("postgres", 1), ("db", 1), ("db", 20))
+@pytest.mark.sample(2)
 async def test_a_failed_heir_returns_the_anonymous_volume(scene, case):
     name, crashes_after_s = case
     await scene.apply(user(ANONYMOUS))

@@ -315,6 +315,7 @@ def test_receivers_are_validated_replaced_limited_and_never_show_their_url():
     simulate(scenario, workers=0)
 
 
+@pytest.mark.long
 def test_an_hour_of_deployments_drains_and_restarts_sends_no_message():
     async def deploy(site, version):
         specs = [

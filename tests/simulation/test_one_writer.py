@@ -58,6 +58,7 @@ FAULTS = [outage, daemon_restart, service_recreated]
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.sample(2)
 def test_the_replacement_waits_for_its_predecessor(fault):
     run_scenario(fault)
 

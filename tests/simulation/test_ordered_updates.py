@@ -262,6 +262,7 @@ def test_only_a_new_spec_runs_a_migration_again_and_the_revision_waits_for_it():
         ({"type": t.MOUNT_TYPE_VOLUME, "source": "data"}, []),
     ],
 )
+@pytest.mark.sample(2)
 def test_the_previous_version_returns_if_a_failed_update_leaves_no_ready_task(mount, expected):
     def web(version, **behaviour):
         spec = spec_of("web", version, **behaviour)
@@ -301,6 +302,7 @@ LONG = pytest.mark.long
         ),
     ],
 )
+@pytest.mark.sample(2)
 def test_a_new_leader_continues_the_deployment(failing, kill_after_s):
     async def scenario(s):
         await s.deploy(shop(1), wait_s=15)

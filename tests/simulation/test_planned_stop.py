@@ -20,6 +20,8 @@ from tests.simulation.test_auto_failover import (
     writing_nodes,
 )
 
+pytestmark = pytest.mark.slow
+
 
 async def stop(scene: Scene, node) -> str:
     """Return what `swarmpy stop` prints about volumes."""
@@ -66,7 +68,6 @@ async def test_a_volume_whose_standby_is_down_keeps_running_and_status_says_so(s
     await returns(scene, source)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("delay_s", [8, 100])
 def test_a_slow_handover_is_cancelled_and_the_tasks_run_on(delay_s):
     async def scenario(scene: Scene):
@@ -93,7 +94,6 @@ async def test_a_restart_may_take_longer_than_the_lease(scene: Scene):
     await fails_over(scene, standby)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("first", ["source", "standby"])
 def test_without_a_leader_the_standby_prevents_a_later_failover(first):
     async def scenario(scene: Scene):
@@ -114,7 +114,6 @@ def test_without_a_leader_the_standby_prevents_a_later_failover(first):
     simulate_auto(scenario)
 
 
-@pytest.mark.slow
 @automatic(workers=0)
 async def test_stopping_the_standby_and_losing_quorum_stops_no_task(scene: Scene):
     others = [scene.standby, *set(MANAGERS) - {scene.source, scene.standby}]
@@ -124,7 +123,6 @@ async def test_stopping_the_standby_and_losing_quorum_stops_no_task(scene: Scene
     await returns(scene, *others)
 
 
-@pytest.mark.slow
 @automatic(workers=0)
 async def test_stopping_each_source_in_turn_loses_nothing(scene: Scene):
     stopped = []
@@ -137,7 +135,6 @@ async def test_stopping_each_source_in_turn_loses_nothing(scene: Scene):
     await returns(scene, *stopped)
 
 
-@pytest.mark.slow
 def test_a_leader_that_reports_no_handover_still_lifts_the_fence(monkeypatch):
     sync_leases = LeaseHandler.sync_leases
 
@@ -161,10 +158,10 @@ async def test_a_volume_with_a_manual_standby_stays(scene: Scene):
     await keeps_writing(scene, 10)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cause", "flaw"), [("crash", "memory"), ("stop", "constraint"), ("command", "memory")]
 )
+@pytest.mark.sample(2)
 def test_the_standby_takes_over_although_an_update_fits_nowhere(cause, flaw):
     async def scenario(scene: Scene):
         source, standby, spec = scene.source, scene.standby, scene.spec()

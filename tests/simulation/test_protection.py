@@ -53,6 +53,7 @@ def reported(run, index):
 
 @pytest.mark.parametrize("mounts", [DATA, ()])
 @pytest.mark.parametrize("is_older", [True, False])
+@pytest.mark.sample(2)
 def test_a_migration_that_a_restore_undoes_runs_with_the_next_deployment(mounts, is_older):
     first, second = (
         deploy(

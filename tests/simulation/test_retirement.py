@@ -59,6 +59,7 @@ def running(run):
         (WITH_DATA | {"stop_s": 8}, RENAMED),
     ],
 )
+@pytest.mark.sample(2)
 def test_a_good_deployment_fails_no_request(base, change):
     old = replace(WEB, **base)
     new = replace(old, **change)
@@ -81,6 +82,7 @@ def test_a_good_deployment_fails_no_request(base, change):
         (WITH_DATA | {"failure_action": "rollback"}, RENAMED),
     ],
 )
+@pytest.mark.sample(2)
 def test_the_old_entries_serve_after_a_failed_deployment(base, change):
     old = replace(WEB, **base)
     run = operate(deploy(old), deploy(replace(old, flaw="crash", **change), wait_s=16))

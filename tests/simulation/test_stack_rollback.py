@@ -81,6 +81,7 @@ async def roll_service_back(swarm, revision=0):
 @pytest.mark.parametrize(
     "action", [FAILURE_ACTION_ROLLBACK, FAILURE_ACTION_PAUSE, FAILURE_ACTION_CONTINUE]
 )
+@pytest.mark.sample(2)
 def test_stack_and_service_rollbacks_skip_a_failed_revision(action):
     async def scenario(swarm):
         for image in ("web:1", "bad:2", "web:3"):

@@ -21,6 +21,8 @@ from swarmpy.testing.volume_sim.journal import FILE
 from swarmpy.testing.volume_sim.standby import SERVICE, STACK
 from tests.simulation.standby_scene import Scene, simulate, simulated
 
+pytestmark = pytest.mark.slow
+
 REBUILD_S = REBUILD_AFTER_MS / 1000
 
 
@@ -130,7 +132,6 @@ def _hourly(scene: Scene) -> None:
     scene.policy.interval_s = 3600
 
 
-@pytest.mark.slow
 @simulated(prepare=_hourly, settle=False)
 async def test_an_idle_standby_writes_nothing_until_a_restore_makes_it_send_again(scene: Scene):
     await scene.swarm.run_for(40)

@@ -19,6 +19,7 @@ async def set_stopped(scene, *, stopped):
 
 
 @for_each(*KINDS)
+@pytest.mark.sample(2)
 async def test_the_data_outlasts_a_stop(scene, source):
     await scene.apply(user(source))
     node = scene.fill()

@@ -165,6 +165,7 @@ async def test_a_later_version_that_cannot_start_does_not_hide_one_that_did(clie
     ],
 )
 @simulated
+@pytest.mark.sample(2)
 async def test_a_late_crash_loop_gets_the_failure_action(
     client, swarm, action, image, problem, replicas
 ):
@@ -276,6 +277,7 @@ async def assert_not_blamed(client, swarm, for_s=100):
 @pytest.mark.parametrize("fault", ["node", "crash", "scale"])
 @pytest.mark.parametrize("is_declared", [False, True])
 @simulated
+@pytest.mark.sample(2)
 async def test_a_failed_dependency_is_not_blamed_on_the_revision(client, swarm, fault, is_declared):
     def services(version):
         spec = on("m1", app(version, action=FAILURE_ACTION_ROLLBACK))
@@ -374,6 +376,7 @@ async def test_crashes_on_one_of_several_nodes_are_not_blamed(client, swarm):
 @pytest.mark.parametrize("action", [FAILURE_ACTION_PAUSE, FAILURE_ACTION_ROLLBACK])
 @pytest.mark.parametrize("data", [False, True])
 @simulated
+@pytest.mark.sample(2)
 async def test_the_same_late_crash_fails_the_second_command(client, swarm, action, data):
     await deploy(client, app(1, action=action, data=data))
     await deploy(client, app(2, life_s=15, action=action, data=data))
@@ -386,6 +389,7 @@ async def test_the_same_late_crash_fails_the_second_command(client, swarm, actio
 
 @pytest.mark.parametrize("kind", ["first", "paused", "back-off", "not restarted", "job"])
 @simulated
+@pytest.mark.sample(2)
 async def test_deploying_again_retries_at_once(client, swarm, kind):
     spec = app(2, replicas=2, data=kind == "back-off")
     if kind in {"paused", "back-off"}:

@@ -186,6 +186,7 @@ async def test_a_conversion_stops_no_task_that_could_not_start_again(scene):
 
 
 @pytest.mark.parametrize("phase", ["COPYING", "STOPPING", "SYNCING", "COMMITTING", "STARTING"])
+@pytest.mark.sample(2)
 def test_the_setting_can_be_undone_in_any_phase_of_the_conversion(phase):
     async def scenario(scene):
         scene.swarm.slow(scene.source, "m1", 0.1)
@@ -205,6 +206,7 @@ def test_the_setting_can_be_undone_in_any_phase_of_the_conversion(phase):
 
 
 @pytest.mark.parametrize("how", ["failover", "move", "any node"])
+@pytest.mark.sample(2)
 def test_a_planned_failover_loses_nothing_and_the_source_gets_a_standby_again(how):
     async def scenario(scene):
         standby = await protect(scene)
@@ -252,6 +254,7 @@ async def test_a_drain_takes_a_plain_volume_to_its_standby(scene):
 
 
 @pytest.mark.parametrize("phase", ["COPYING", "STOPPING", "SYNCING", "COMMITTING"])
+@pytest.mark.sample(2)
 def test_a_cancelled_failover_leaves_the_standby_copy_usable(phase):
     async def scenario(scene):
         standby = await protect(scene)
@@ -273,6 +276,7 @@ def test_a_cancelled_failover_leaves_the_standby_copy_usable(phase):
 
 @pytest.mark.parametrize("stateful", [False, True], ids=["pinned", "slot"])
 @pytest.mark.parametrize("is_removed", [False, True], ids=["down", "removed"])
+@pytest.mark.sample(2)
 def test_a_forced_failover_starts_the_tasks_on_the_stored_snapshot(stateful, is_removed):
     async def scenario(scene):
         standby = await protect(scene)

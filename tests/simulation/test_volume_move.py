@@ -167,6 +167,7 @@ PHASES = ["COPYING", "STOPPING", "SYNCING", "COMMITTING", "STARTING", "COMPLETED
 @pytest.mark.parametrize("how", ["crash", pytest.param("stop", marks=pytest.mark.long)])
 @pytest.mark.parametrize("victim", ["source", "target", "leader"])
 @pytest.mark.parametrize("phase", PHASES)
+@pytest.mark.sample(4)
 def test_killing_a_node_in_any_phase_leaves_one_authoritative_copy(phase, victim, how):
     async def scenario(scene):
         swarm = scene.swarm

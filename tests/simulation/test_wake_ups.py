@@ -143,6 +143,7 @@ async def random_change(swarm, rng, modes, specs):
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.sample(1)
 def test_no_controller_has_work_left_when_the_swarm_is_at_rest(seed):
     async def scenario(swarm):
         rng, modes, specs, applied = random.Random(seed), {}, {}, 0

@@ -412,6 +412,7 @@ def test_a_role_constraint_counts_for_tasks_and_standbys(simulate, role, lost, f
 
 @pytest.mark.parametrize("policy", [STANDBY, AUTOMATIC, BACKUP])
 @pytest.mark.parametrize("wait_s", [5, 45])
+@pytest.mark.sample(1)
 def test_the_answer_holds_for_the_node_that_a_drain_has_moved_a_volume_to(simulate, policy, wait_s):
     async def scenario(site):
         await site.add_repository()
@@ -435,6 +436,7 @@ def test_the_answer_holds_for_the_node_that_a_drain_has_moved_a_volume_to(simula
 
 @pytest.mark.parametrize("policy", [STANDBY, AUTOMATIC])
 @pytest.mark.parametrize("constraint", ["node.hostname == w1", "node.labels.none == yes"])
+@pytest.mark.sample(1)
 def test_a_source_dies_during_an_update_that_fits_on_no_other_node(simulate, policy, constraint):
     async def scenario(site):
         await site.label("w1")

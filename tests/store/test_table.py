@@ -10,6 +10,7 @@ from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.table import Table
 from swarmpy.store.tables import BY_NAME
 from swarmpy.testing.builders import service, service_spec
+from tests.examples import examples
 
 IDS = st.sampled_from([f"t{n}" for n in range(6)])
 OWNERS = st.sampled_from(["", "s1", "s2"])
@@ -66,7 +67,7 @@ def _node(row: Task) -> str:
 
 
 TestTable = TableMachine.TestCase
-TestTable.settings = settings(max_examples=100, stateful_step_count=30, deadline=None)
+TestTable.settings = settings(max_examples=examples(100), stateful_step_count=30, deadline=None)
 
 
 @pytest.mark.parametrize("schema", BY_NAME.values(), ids=lambda schema: schema.name)

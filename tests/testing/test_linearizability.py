@@ -16,6 +16,7 @@ from swarmpy.testing.linearizability import (
     after,
     why_not_linearizable,
 )
+from tests.examples import examples
 
 
 def write(value: int, invoked: float, completed: float = FOREVER, key: str = "k") -> Operation:
@@ -140,7 +141,7 @@ def histories(draw: st.DrawFn) -> list[Operation]:
 
 
 @pytest.mark.slow
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=examples(400), deadline=None)
 @given(histories())
 def test_the_search_agrees_with_brute_force(history: list[Operation]) -> None:
     assert (why_not_linearizable(history) == "") == by_brute_force(history)

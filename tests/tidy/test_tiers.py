@@ -9,13 +9,14 @@ from itertools import compress, product
 
 import pytest
 
+from tests import conftest
 from tests.tiers import __main__ as command
 from tests.tiers.features import FEATURES, LOOPBACK_SWARM
 from tests.tiers.stage import ROOT, Access, Pytest, Stage
 from tests.tiers.table import LONG_SEEDS, NOT_UNIT, SIMULATIONS, files_in, tiers
 
 SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]
-MARKERS = [line.partition(":")[0] for line in SETTINGS["markers"]]
+MARKERS = [line.partition(":")[0] for line in SETTINGS["markers"] if "(count)" not in line]
 NEUTRAL_OPTIONS = (
     *("--cov", "--hypothesis-profile", "--import-mode", "--override-ini=pythonpath"),
     *("--maxschedchunk", "--no-loadscope-reorder"),
@@ -65,6 +66,20 @@ def test_a_tier_runs_all_of_its_tests(tier, without, others):
 def test_an_omission_is_noticed(change):
     runs = [replace(run, **change) for run in pytest_runs(TIERS["long"])]
     assert left_out(runs) >= set(files_in("tests/store"))
+
+
+def test_the_cases_outside_a_sample_are_long():
+    class Case(list):
+        add_marker = list.append
+
+        def __init__(self, nodeid, marker):
+            self.nodeid = nodeid
+            self.get_closest_marker = {"sample": marker}.get
+
+    sampled = [Case(f"test_a[{index}]", pytest.mark.sample(3)) for index in range(5)]
+    others = [Case("test_b[0]", pytest.mark.sample(3)), Case("test_c[0]", None)]
+    conftest.pytest_collection_modifyitems([*sampled, *others])
+    assert (sampled, others) == ([[], ["long"], [], ["long"], []], [[], []])
 
 
 def test_a_selection_by_name_is_refused():

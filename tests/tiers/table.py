@@ -12,6 +12,7 @@ NEWER_PYTHONS = ("3.14", "3.15")
 JOURNEYS = "tests/journeys/test_journeys.py"
 NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS)
 ONLY_UNIT = tuple(f"--ignore={path}" for path in NOT_UNIT)
+FEW_EXAMPLES = (*ONLY_UNIT, "--hypothesis-profile=quick")
 SLOWER = "slow or system or engine or hosts"
 FAST = f"not ({SLOWER} or long)"
 HOSTS = ("root", "dockerd")
@@ -95,7 +96,7 @@ def _ci_stages() -> Iterator[Stage]:
     yield Stage(
         "unit-slow",
         "unit tests that are slow, or need root or other programs",
-        (Pytest(("tests",), f"({SLOWER}) and not long", options=ONLY_UNIT),),
+        (Pytest(("tests",), f"({SLOWER}) and not long", options=FEW_EXAMPLES),),
     )
     yield _journeys("journeys", "not long")
     yield Stage(
@@ -207,8 +208,7 @@ def _split(name: str, files: list[str], count: int) -> Iterator[tuple[str, tuple
 
 
 def _fast_tests(python: str = Pytest.python) -> Pytest:
-    options = (*ONLY_UNIT, "--hypothesis-profile=quick")
-    return Pytest(("tests",), FAST, Access.USER, options, python=python)
+    return Pytest(("tests",), FAST, Access.USER, FEW_EXAMPLES, python=python)
 
 
 def _kernel(name: str, markers: str) -> Stage:

@@ -30,6 +30,7 @@ from swarmpy.pb.types_pb2 import (
     Probe,
 )
 from tests.agent.tasks.pod_simulator import PodSimulator, running
+from tests.examples import examples
 
 UNSET, ALWAYS = CONTAINER_RESTART_UNSPECIFIED, CONTAINER_RESTART_ALWAYS
 ON_FAILURE, NEVER = CONTAINER_RESTART_ON_FAILURE, CONTAINER_RESTART_NEVER
@@ -386,7 +387,7 @@ POLICIES = st.sampled_from([UNSET, ALWAYS, ON_FAILURE, NEVER])
 
 
 @given(POLICIES, st.lists(st.tuples(EVENTS, st.sampled_from(["web", "log", "fetch"])), max_size=25))
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(150), deadline=None)
 def test_states_never_regress_and_every_pod_is_removed_in_the_end(
     restart: ContainerRestart.ValueType, life: list[tuple[str, str]]
 ) -> None:

@@ -4,6 +4,8 @@ import pytest
 
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, REVISION_OUTCOME_SUCCEEDED
 
+pytestmark = pytest.mark.slow
+
 COMPOSE = """
 name: shop
 services:

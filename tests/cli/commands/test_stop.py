@@ -7,6 +7,8 @@ from swarmpy.core.model.task import is_live
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED
 from tests.operator_sim.compose import WORKLOAD
 
+pytestmark = pytest.mark.slow
+
 COMPOSE = """
 services:
   web:
@@ -136,6 +138,7 @@ def test_these_start_a_stopped_stack(ok, swarm, command):
         "stack rollback",
     ],
 )
+@pytest.mark.sample(2)
 def test_these_change_a_stopped_service_without_starting_it(ok, swarm, tmp_path, command):
     edit(tmp_path, "db:1", "db:2")
     ok("stack deploy")
@@ -193,6 +196,7 @@ CRASH = "--container-label-add fake.exit_after_s=0 --container-label-add fake.ex
         ({"service rollback shop_db": 0}, 1),
     ],
 )
+@pytest.mark.sample(2)
 def test_a_rollback_first_undoes_manual_updates(ok, swarm, tmp_path, commands, revision):
     edit(tmp_path, "db:1", "db:2")
     ok("stack deploy")

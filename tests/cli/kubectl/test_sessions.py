@@ -21,6 +21,8 @@ from swarmpy.cli.output import time
 from swarmpy.manager.controllers import base
 from tests.cli.kubectl.sample import NOON_MS, sample_swarm
 
+pytestmark = pytest.mark.slow
+
 SESSIONS = sorted((Path(__file__).parent / "sessions").glob("*.txt"))
 COMMAND = re.compile(r"^\$ kubectl (.*)\n", re.MULTILINE)
 RESOURCE_VERSION = re.compile(r"(resourceVersion\W+)\d+")

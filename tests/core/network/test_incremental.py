@@ -17,6 +17,7 @@ from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.gossip_pb2 import GOSSIP_HEALTH_HEALTHY, GOSSIP_HEALTH_STARTING, GossipEndpoint
 from swarmpy.pb.objects_pb2 import Network, Service, Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_ORPHANED, TASK_STATE_STARTING
+from tests.examples import examples
 
 MAPPINGS = st.dictionaries(st.sampled_from("abcd"), st.lists(st.booleans(), max_size=1))
 LOCAL_NODE = LocalNode("n0", {"net": Network(id="net", subnet="10.0.0.0/24")})
@@ -77,7 +78,7 @@ def test_derived_mappings_follow_their_source_and_keep_earlier_results(steps: li
 
 
 @pytest.mark.slow
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(st.lists(MANAGER_UPDATES, min_size=6))
 def test_a_routing_table_does_not_depend_on_earlier_ones(steps: list[Any]) -> None:
     tables, services = RoutingTableBuilder(), dict[str, ServiceEndpoints]()
@@ -87,7 +88,7 @@ def test_a_routing_table_does_not_depend_on_earlier_ones(steps: list[Any]) -> No
 
 
 @pytest.mark.slow
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(st.lists(MANAGER_UPDATES | st.tuples(GOSSIP_UPDATES, st.sets(st.just("n1"))), min_size=6))
 def test_incremental_gossip_corrections_match_a_full_recomputation(steps: list[Any]) -> None:
     corrections, services = EndpointMerger(), dict[str, ServiceEndpoints]()

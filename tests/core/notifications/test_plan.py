@@ -10,6 +10,7 @@ from swarmpy.core.notifications.tracker import CHECK_S, Tracker
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING, HealthProblem
 from swarmpy.pb.notifications_pb2 import Notification, Receiver
 from swarmpy.pb.objects_pb2 import Event
+from tests.examples import examples
 
 
 def problem(reason, kind, name, severity=SEVERITY_WARNING, namespace="", cause="why"):
@@ -290,7 +291,7 @@ def test_messages_that_release_0_3_has_queued_are_replaced():
     assert leader.see(70) == ["Resolved: NodeDown node n4"]
 
 
-@settings(max_examples=40)
+@settings(max_examples=examples(40))
 @given(
     st.lists(
         st.tuples(

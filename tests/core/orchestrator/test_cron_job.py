@@ -18,6 +18,7 @@ from swarmpy.pb.specs_pb2 import (
 )
 from swarmpy.testing.builders import cron_job_spec
 from tests.core.toy_cluster import ToyCluster, exits
+from tests.examples import examples
 
 MINUTE_MS = 60_000
 EVERY_MS = 5 * MINUTE_MS
@@ -146,7 +147,7 @@ def test_a_removed_cron_job_is_deleted_after_its_runs() -> None:
     value=st.sampled_from([row[0] for row in CONCURRENCY]),
     intervals_ms=st.lists(st.integers(1, 4 * EVERY_MS), max_size=20),
 )
-@settings(max_examples=50, deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 def test_no_scheduled_time_gets_two_runs_however_often_it_is_reconciled(
     value: ConcurrencyPolicy.ValueType, intervals_ms: list[int]
 ) -> None:

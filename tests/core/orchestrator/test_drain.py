@@ -16,6 +16,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing.builders import service_spec
 from tests.core.toy_cluster import ToyCluster
+from tests.examples import examples
 
 BATCHES = st.builds(
     UpdateConfig,
@@ -40,7 +41,7 @@ def max_unavailable(config: UpdateConfig, size: int) -> int:
     update=st.one_of(BATCHES, BUDGETS),
     drained=st.sets(st.sampled_from(["n1", "n2", "n3"]), min_size=1, max_size=2),
 )
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 def test_a_drain_respects_the_update_budget_and_finishes(
     replicas: int, update: UpdateConfig, drained: set[str]
 ) -> None:

@@ -24,6 +24,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing.builders import service_spec, task_spec
 from tests.core.toy_cluster import ToyCluster, exits
+from tests.examples import examples
 
 
 def web(image: str = "web:1", replicas: int | None = 3) -> ServiceSpec:
@@ -225,7 +226,7 @@ EVENTS = st.lists(
 @pytest.mark.slow
 @pytest.mark.parametrize("is_global", [False, True], ids=["replicated", "global"])
 @given(events=EVENTS)
-@settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(150), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 def test_the_service_converges_after_random_events(
     is_global: bool, events: list[tuple[str, Any]]
 ) -> None:

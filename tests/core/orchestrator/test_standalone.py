@@ -11,13 +11,14 @@ from swarmpy.pb.specs_pb2 import BareMode
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN
 from swarmpy.testing.builders import service_spec, task_spec
 from tests.core.toy_cluster import ToyCluster
+from tests.examples import examples
 
 DISRUPTIONS = st.lists(st.sampled_from(["kill", "drain", "crash", "revive", "update"]), max_size=8)
 
 
 @pytest.mark.slow
 @given(disruptions=DISRUPTIONS)
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 def test_each_version_has_one_task_and_at_most_one_runs_under_random_disruptions(
     disruptions: list[str],
 ) -> None:

@@ -28,6 +28,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing.builders import stateful_spec, task_spec
 from tests.core.toy_cluster import ToyCluster, exits
+from tests.examples import examples
 
 DAY_MS = 24 * 3600 * 1000
 
@@ -360,7 +361,7 @@ ACTS = st.lists(
 
 @pytest.mark.slow
 @given(acts=ACTS, parallel=st.booleans(), partition=st.integers(0, 2))
-@settings(max_examples=120, deadline=None, suppress_health_check=list(HealthCheck))
+@settings(max_examples=examples(120), deadline=None, suppress_health_check=list(HealthCheck))
 def test_each_name_runs_at_most_once_and_all_converge_after_random_events(
     acts: list[tuple[str, int]], parallel: bool, partition: int
 ) -> None:

@@ -29,6 +29,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing.builders import service, service_spec, stateful_spec, task_spec
 from tests.core.toy_cluster import ToyCluster
+from tests.examples import examples
 
 
 def with_data(image: str = "db:1") -> TaskSpec:
@@ -238,7 +239,7 @@ ACTS = st.lists(
 
 @pytest.mark.slow
 @given(acts=ACTS, parallel=st.booleans())
-@settings(max_examples=80, deadline=None, suppress_health_check=list(HealthCheck))
+@settings(max_examples=examples(80), deadline=None, suppress_health_check=list(HealthCheck))
 def test_slots_stay_with_their_volumes_and_converge_after_random_events(
     acts: list[tuple[str, int]], parallel: bool
 ) -> None:

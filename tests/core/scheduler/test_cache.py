@@ -26,6 +26,7 @@ from swarmpy.pb.types_pb2 import (
     TaskAffinity,
 )
 from tests.core.scheduler.placement_builders import node, service, task
+from tests.examples import examples
 
 NODES = ("a", "b", "c")
 STATES = (TASK_STATE_ASSIGNED, TASK_STATE_RUNNING, TASK_STATE_FAILED, TASK_STATE_SHUTDOWN)
@@ -306,7 +307,7 @@ def assignments(actions: Iterable[Any]) -> list[AssignTask]:
 
 @pytest.mark.slow
 @given(events())
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 def test_an_incrementally_updated_cache_equals_a_rebuilt_one(
     happened: list[tuple[str, Any]],
 ) -> None:

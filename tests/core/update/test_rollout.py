@@ -34,6 +34,7 @@ from swarmpy.pb.types_pb2 import (
 )
 from swarmpy.testing.builders import service_spec, task_spec
 from tests.core.toy_cluster import STOP_MS, TaskBehavior, ToyCluster, exits
+from tests.examples import examples
 
 MONITOR_MS = 1000
 FIRST_BATCH_MS = 4000
@@ -430,7 +431,7 @@ def test_a_node_that_dies_in_the_middle_is_no_failure_of_the_update() -> None:
     ),
     behavior=st.sampled_from([None, exits(0), exits(400), exits(30_000)]),
 )
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 def test_no_update_makes_more_than_one_batch_unavailable(
     replicas: int,
     parallelism: int,

@@ -12,6 +12,7 @@ from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_PAUSED
 from swarmpy.pb.types_pb2 import Budget, UpdateConfig
 from tests.core.toy_cluster import STOP_MS, ToyCluster, exits
 from tests.core.update.test_rollout import FIRST_BATCH_MS, MONITOR_MS, deployed
+from tests.examples import examples
 
 
 class Extremes:
@@ -110,7 +111,7 @@ def test_each_node_of_a_global_service_may_surge() -> None:
     unavailable=st.integers(0, 3),
     crashes=st.lists(st.integers(0, 4000), max_size=3),
 )
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=examples(40), deadline=None)
 def test_no_update_breaks_its_budgets_by_itself(
     replicas: int, surge: int, unavailable: int, crashes: list[int]
 ) -> None:

@@ -20,6 +20,7 @@ from swarmpy.dataplane.dns.listener import IDLE_TIMEOUT_S
 from swarmpy.dataplane.dns.responder import Responder
 from swarmpy.dataplane.dns.wire import SIZE_MAX_BYTES, Question, parse_query
 from tests.dataplane.dns.harness import CLIENT, GATEWAY, NETWORK, dns_harness, service, zone_of
+from tests.examples import examples
 
 pytestmark = pytest.mark.slow
 
@@ -39,7 +40,7 @@ def rcode(query: bytes) -> dns.rcode.Rcode:
 
 
 @given(st.binary(max_size=2000))
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 def test_arbitrary_bytes_never_raise(data: bytes) -> None:
     response = responder().respond(data, NETWORK, CLIENT)
     assert response is None or isinstance(response, Question) or len(response) <= SIZE_MAX_BYTES
@@ -49,7 +50,7 @@ def test_arbitrary_bytes_never_raise(data: bytes) -> None:
     st.lists(st.tuples(st.integers(0, len(QUERY) - 1), st.integers(0, 255)), max_size=6),
     st.integers(0, len(QUERY)),
 )
-@settings(max_examples=500)
+@settings(max_examples=examples(500))
 def test_corrupted_queries_never_raise(damage: list[tuple[int, int]], length: int) -> None:
     data = bytearray(QUERY)
     for index, value in damage:

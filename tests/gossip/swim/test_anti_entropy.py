@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from swarmpy.core.cluster.gossip_profile import DEFAULT
 from swarmpy.testing.gossip_sim.swarm import GossipSwarm
 from swarmpy.testing.gossip_sim.tasks import endpoint
+from tests.examples import examples
 
 CUT = {1: 1}
 
@@ -29,7 +30,7 @@ def tables(swarm: GossipSwarm) -> set[tuple[int, int]]:
     return {(len(list(m.gossip.endpoints())), m.gossip.table_hash) for m in swarm.machines}
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=examples(40), deadline=None)
 @given(
     changes=st.lists(
         st.tuples(st.integers(0, 1), st.integers(0, 5), st.booleans()), min_size=1, max_size=12

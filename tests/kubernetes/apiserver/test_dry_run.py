@@ -131,17 +131,10 @@ async def requests_for(api, root, resource, verb):  # noqa: C901, PLR0911, PLR09
     pytest.fail(f"add a request for {verb} {resource} to this test")
 
 
-def route_case(root, resource, verb):
-    """The default tier creates every kind, and uses every verb and subresource on a few."""
-    is_default = verb == "create" or resource.partition("/")[0] in EVERY_VERB
-    marks = () if is_default else pytest.mark.long
-    return pytest.param(root, resource, verb, id=f"{resource} {verb}", marks=marks)
-
-
-EVERY_VERB = {"configmaps", "deployments", "ingresses", "namespaces", "nodes", "pods"}
-
-
-@pytest.mark.parametrize(("root", "resource", "verb"), [route_case(*route) for route in ROUTES])
+@pytest.mark.parametrize(
+    ("root", "resource", "verb"), ROUTES, ids=[f"{resource} {verb}" for _, resource, verb in ROUTES]
+)
+@pytest.mark.sample(12)
 def test_a_rest_dry_run_changes_nothing(root, resource, verb):
     async def scenario(api):
         requests = await requests_for(api, root, resource, verb)

@@ -186,6 +186,7 @@ def test_a_dry_run_needs_the_same_permission():
 
 @pytest.mark.parametrize("owned", [True, False], ids=["of a deployment", "bare"])
 @pytest.mark.parametrize(("grace_s", "ends_after_s"), [(None, 30), (0, 1), (10, 10), (60, 60)])
+@pytest.mark.sample(2)
 def test_a_pod_that_ignores_the_stop_signal_is_killed_after_the_requested_grace_period(
     owned, grace_s, ends_after_s
 ):

@@ -195,6 +195,7 @@ async def test_create_rejects_duplicates_and_invalid_bodies(call: HttpClient) ->
     ids=str,
 )
 @pytest.mark.parametrize("part", ["", "/scale"])
+@pytest.mark.sample(4)
 async def test_a_malformed_body_is_rejected(call: HttpClient, body: object, part: str) -> None:
     path = f"/apis/apps/v1/namespaces/default/deployments/webserver-blue{part}"
     for method, kind in (("PATCH", "strategic-merge-patch+json"), ("PUT", "json")):

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.load import load_objects
+from tests.examples import examples
 from tests.kubernetes.decode.recorded import CASES
 
 VALID_CASES = ("deployment", "node-agent", "pod", "supporting-objects", "traffic", "workloads")
@@ -43,7 +44,7 @@ def field_paths(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, .
 
 
 @pytest.mark.slow
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 @given(st.data())
 def test_a_corrupted_manifest_is_decoded_or_rejected(data: st.DataObject) -> None:
     item = copy.deepcopy(data.draw(st.sampled_from(OBJECTS)))

@@ -22,7 +22,7 @@ _NUMBERS = itertools.count(1)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    item.add_marker(pytest.mark.slow)
+    item.add_marker(pytest.mark.long if "reference" in item.fixturenames else pytest.mark.slow)
 
 
 @pytest.fixture(scope="session")

@@ -110,6 +110,7 @@ async def race(rng: random.Random) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(25))
+@pytest.mark.sample(5)
 def test_the_service_converges_in_any_commit_order(seed: int) -> None:
     run(race, seed)
 

@@ -57,6 +57,8 @@ from tests.manager.one_manager import put
 from tests.manager.tenants import SETUP, manifest
 from tests.manager.two_managers import SETTINGS, two_managers
 
+pytestmark = pytest.mark.slow
+
 LARGE = random.Random(1).randbytes(3_000_000)
 ONE, TWO = SampleImage(LARGE, b"one"), SampleImage(LARGE, b"two")
 WORKERS = ("w1", "w2", "w3")
@@ -171,7 +173,6 @@ async def test_only_missing_layers_travel_and_none_through_the_store(swarm, enco
     assert sum(map(len, await swarm.store.snapshot())) < 100_000
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("was_exported", [False, True])
 async def test_a_push_is_audited_as_succeeded(swarm, monkeypatch, was_exported):
     if was_exported:
@@ -197,7 +198,6 @@ def exports(swarm):
     return (swarm.directory / "bin/calls").read_text().split().count("save")
 
 
-@pytest.mark.slow
 async def test_a_built_image_is_exported_again_only_if_the_swarm_lacks_it(swarm):
     await swarm.push(ONE, built=True)
     await swarm.push(TWO, built=True)
@@ -213,7 +213,6 @@ async def test_a_built_image_is_exported_again_only_if_the_swarm_lacks_it(swarm)
     assert exports(swarm) == 4
 
 
-@pytest.mark.slow
 async def test_a_copy_in_the_engine_needs_no_export_until_it_is_pruned(swarm):
     await swarm.push(ONE, built=True)
     await swarm.deploy()
@@ -225,13 +224,11 @@ async def test_a_copy_in_the_engine_needs_no_export_until_it_is_pruned(swarm):
     assert (await swarm.push(ONE, built=True)).sent_bytes > len(LARGE)
 
 
-@pytest.mark.slow
 async def test_concurrent_pushes_send_a_layer_once(swarm):
     results = await asyncio.gather(*(swarm.push(ONE, name, built=True) for name in ("x", "y")))
     assert sorted(result.sent_bytes > 0 for result in results) == [False, True]
 
 
-@pytest.mark.slow
 async def test_a_task_gets_the_pinned_content_after_the_tag_has_moved(swarm):
     await swarm.push(ONE)
     await swarm.deploy()
@@ -255,7 +252,6 @@ async def test_a_node_may_fetch_an_image_while_an_update_has_it_pull(swarm):
     assert not may_fetch(view, "w2", "w1", subject)
 
 
-@pytest.mark.slow
 async def test_a_damaged_copy_is_skipped_and_replaced(swarm):
     await swarm.push(ONE)
     await swarm.deploy()
@@ -283,7 +279,6 @@ async def test_a_task_is_rejected_if_no_copy_is_intact_or_its_node_has_another_p
     assert swarm.engines["w3"].archives == {}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("encode", "error", "message"),
     [
@@ -303,8 +298,8 @@ async def test_a_bad_layer_is_refused_and_the_name_keeps_its_content(swarm, enco
     await until(lambda: not swarm.files("*.tmp"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("cut", ["client", "node"])
+@pytest.mark.sample(1)
 async def test_an_interrupted_push_records_nothing_and_can_be_resumed(swarm, cut):
     image = SampleImage(LARGE, random.Random(2).randbytes(30_000_000))
     async with swarm.client() as client:
@@ -327,7 +322,6 @@ async def test_an_interrupted_push_records_nothing_and_can_be_resumed(swarm, cut
     assert (result.sent_bytes < 31_000_000) == (cut == "client"), "w1 has the first layer"
 
 
-@pytest.mark.slow
 async def test_a_full_disk_is_skipped_and_reported(swarm, monkeypatch):
     real, full = shutil.disk_usage, {"w1", "w2"}
     monkeypatch.setattr(
@@ -347,7 +341,6 @@ async def test_a_full_disk_is_skipped_and_reported(swarm, monkeypatch):
     }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("loss", ["down", "drained", "removed"])
 async def test_the_second_copy_is_restored(swarm, loss):
     await swarm.push(ONE)
@@ -365,7 +358,6 @@ async def test_the_second_copy_is_restored(swarm, loss):
     assert (swarm.directory / f"w3/v1/a/{ONE.digests[0][7:]}.layer").exists()
 
 
-@pytest.mark.slow
 async def test_an_image_that_only_an_engine_has_is_found_after_a_restore(swarm):
     await swarm.push(ONE)
     await swarm.deploy()
@@ -387,7 +379,6 @@ async def test_disk_usage_finds_a_node_by_its_hostname(swarm):
     assert [usage.node_id for usage in await swarm.admin.disk_usage(["second"])] == ["m2"]
 
 
-@pytest.mark.slow
 async def test_an_account_reaches_only_the_images_of_its_namespace(swarm):
     await swarm.push(ONE, namespace="b")
     for call in (
@@ -414,7 +405,6 @@ async def test_an_account_reaches_only_the_images_of_its_namespace(swarm):
     assert not (await swarm.admin.pushed_images("b")).images[0].superseded
 
 
-@pytest.mark.slow
 async def test_a_prune_removes_replaced_images_that_no_revision_needs(swarm):
     unused = SampleImage(LARGE, b"never deployed")
     for image in (ONE, unused, TWO):
@@ -439,7 +429,6 @@ async def test_a_prune_removes_replaced_images_that_no_revision_needs(swarm):
     assert len((await swarm.admin.pushed_images()).used_ids) == 2
 
 
-@pytest.mark.slow
 async def test_a_used_image_is_removed_only_by_force_or_with_its_namespace(swarm):
     await swarm.push(ONE)
     await swarm.push(TWO, "other:1")

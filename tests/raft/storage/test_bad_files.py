@@ -21,6 +21,7 @@ from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.file_header import read_header
 from swarmpy.raft.storage.records import HEAD_BYTES, RecordKind, encode_record
 from swarmpy.security.data_keys import DataKeys
+from tests.examples import examples
 from tests.raft.make_golden import version_1
 from tests.raft.storage.manager_files import (
     DURABLE,
@@ -576,7 +577,7 @@ def outcome(files: ManagerFiles) -> Start | StorageCorrupt:
         return refusal
 
 
-@settings(deadline=None, max_examples=400)
+@settings(deadline=None, max_examples=examples(400))
 @given(
     make_files=st.sampled_from([trimmed, whole, ahead, old, upgraded]),
     file=st.integers(0, 20),

@@ -27,6 +27,7 @@ from swarmpy.raft.storage.segments import Segments
 from swarmpy.testing.clock import VirtualClock
 from swarmpy.testing.faulty_disk import FaultyDisk
 from swarmpy.testing.virtual_loop import VirtualLoop
+from tests.examples import examples
 from tests.raft.cluster import make_encryption
 
 DIRECTORY = Path("/log")
@@ -86,7 +87,7 @@ def test_truncation_reverts_entries_members_and_the_durable_index() -> None:
     assert words(opened(disk)) == ["one", "other"]
 
 
-@settings(deadline=None, max_examples=60)
+@settings(deadline=None, max_examples=examples(60))
 @given(
     cut=st.integers(0, 2000),
     synced=st.integers(0, 20),
