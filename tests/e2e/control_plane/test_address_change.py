@@ -1,4 +1,4 @@
-"""After a host's address changes, one command updates its node. The tests run in order."""
+"""After a host's address changes, one command updates its node."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import NET, Host
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(400), pytest.mark.long]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200), pytest.mark.long]
 
 STACK = """
 services:
@@ -111,7 +111,7 @@ class Site:
         return self.cluster.swarmpy(self.cluster.hosts[0], "net", "doctor", check=False)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def site(make_hosts, tmp_path_factory):
     """h1 is the only manager, h4 a worker; h2 and h3 join later."""
     cluster = Cluster(make_hosts(4))
@@ -125,7 +125,7 @@ def site(make_hosts, tmp_path_factory):
     return Site(cluster, {host: host.address for host in cluster.hosts})
 
 
-def test_a_worker_reports_its_lost_address_and_keeps_its_volume(site: Site) -> None:
+def renumber_a_worker_with_a_volume(site: Site) -> None:
     worker, ids = site.cluster.hosts[3], {row["id"] for row in site.nodes()}
     data = site.inside(worker, "shop_db", "cat", "/data/id")
     assert data
@@ -140,14 +140,14 @@ def test_a_worker_reports_its_lost_address_and_keeps_its_volume(site: Site) -> N
     until(lambda: site.inside(worker, "shop_db", "cat", "/data/id") == data, 90, "the data is kept")
 
 
-def test_a_worker_reconnects_after_the_only_manager_changes_address(site: Site) -> None:
+def renumber_the_only_manager(site: Site) -> None:
     manager, ids = site.cluster.hosts[0], {row["id"] for row in site.nodes()}
     site.renumber(manager, 21)
     site.follow(manager)
     site.assert_works(ids)
 
 
-def test_one_of_three_managers_changes_address(site: Site) -> None:
+def renumber_one_of_three_managers(site: Site) -> None:
     cluster = site.cluster
     first, second, third, _ = cluster.hosts
     for host in (second, third):
@@ -161,7 +161,7 @@ def test_one_of_three_managers_changes_address(site: Site) -> None:
     site.assert_works(ids)
 
 
-def test_all_hosts_change_address_at_once(site: Site) -> None:
+def renumber_all_hosts_at_once(site: Site) -> None:
     first, *others = site.cluster.hosts
     ids = {row["id"] for row in site.nodes()}
     for host in site.cluster.hosts:
@@ -172,3 +172,10 @@ def test_all_hosts_change_address_at_once(site: Site) -> None:
     for host in others:
         site.follow(host, "--manager", site.address[first])
     site.assert_works(ids)
+
+
+def test_a_worker_a_manager_and_then_all_hosts_change_address(site: Site):
+    renumber_a_worker_with_a_volume(site)
+    renumber_the_only_manager(site)
+    renumber_one_of_three_managers(site)
+    renumber_all_hosts_at_once(site)

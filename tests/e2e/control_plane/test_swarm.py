@@ -1,9 +1,10 @@
-"""The lifecycle of a five-host swarm: setup, updates and failures. The tests run in order."""
+"""The lifecycle of a five-host swarm: setup, updates and failures."""
 
 from __future__ import annotations
 
 import subprocess
 import time
+from collections.abc import Iterator
 
 import pytest
 
@@ -15,7 +16,41 @@ pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 
 @pytest.fixture(scope="module")
 def cluster(make_hosts) -> Cluster:
-    return Cluster(make_hosts(5))
+    cluster = Cluster(make_hosts(5))
+    h1, h2, h3, h4, h5 = cluster.hosts
+    cluster.init(h1)
+    for host in (h2, h3):
+        cluster.join(host, "manager")
+    for host in (h4, h5):
+        cluster.join(host, "worker")
+    until(lambda: cluster.all_ready(h1), 30, "five nodes are ready")
+    return cluster
+
+
+@pytest.fixture
+def hello(cluster: Cluster) -> Iterator[None]:
+    """The stack `hello`, with three replicas."""
+    cluster.deploy(cluster.hosts[1], "hello.yaml", "hello")
+    yield
+    remove_stack(cluster, "hello")
+
+
+@pytest.fixture
+def six_replicas(cluster: Cluster, hello: None) -> None:
+    """Every host runs a replica of `hello`."""
+    cluster.swarmpy(cluster.hosts[0], "service", "scale", "hello_web=6")
+    assert all(map(containers, cluster.hosts))
+    until(lambda: all(cluster.get(host, 8080) for host in cluster.hosts), 60, "every host serves")
+
+
+def remove_stack(cluster: Cluster, stack: str) -> None:
+    """Remove the swarm's only stack, and check that no container is left."""
+    cluster.swarmpy(cluster.hosts[0], "stack", "rm", stack)
+    until(
+        lambda: not any(host.docker("ps", "-aq").split() for host in cluster.hosts),
+        60,
+        "no container is left",
+    )
 
 
 def containers(host: Host) -> dict[str, str]:
@@ -39,14 +74,7 @@ def pages(cluster: Cluster, host: Host, port: int, times: int = 30) -> set[str]:
 
 
 def test_a_five_node_swarm_is_created_with_one_command_per_host(cluster: Cluster) -> None:
-    h1, h2, h3, h4, h5 = cluster.hosts
-    cluster.init(h1)
-    for host in (h2, h3):
-        cluster.join(host, "manager")
-    for host in (h4, h5):
-        cluster.join(host, "worker")
-    until(lambda: cluster.all_ready(h1), 30, "five nodes are ready")
-    roles = sorted(node["role"] for node in cluster.json(h3, "node", "ls"))
+    roles = sorted(node["role"] for node in cluster.json(cluster.hosts[2], "node", "ls"))
     assert roles == ["manager"] * 3 + ["worker"] * 2
 
 
@@ -59,14 +87,15 @@ def test_init_a_second_time_changes_nothing(cluster: Cluster) -> None:
     assert "is already in a swarm" in result.stderr
 
 
+@pytest.mark.usefixtures("hello")
 def test_every_host_routes_to_every_replica(cluster: Cluster) -> None:
-    cluster.deploy(cluster.hosts[1], "hello.yaml", "hello")
     for host in cluster.hosts:
         found = pages(cluster, host, 8080)
         assert len(found) == 3, f"{host.name} shows {found}"
 
 
 @pytest.mark.parametrize("replicas", [10, 2])
+@pytest.mark.usefixtures("hello")
 def test_scaling_reaches_the_requested_replica_count(cluster: Cluster, replicas: int) -> None:
     cluster.swarmpy(cluster.hosts[0], "service", "scale", f"hello_web={replicas}")
     assert len(cluster.running_on(cluster.hosts[0], "hello_web")) == replicas
@@ -94,10 +123,11 @@ def test_an_update_fails_no_request(cluster: Cluster) -> None:
     assert len(codes) == 2000
     assert [code for code in codes if code != "200"] == []
     assert all("version 2" in page for page in pages(cluster, cluster.hosts[2], 8083, 10))
+    remove_stack(cluster, "shop")
 
 
+@pytest.mark.usefixtures("six_replicas")
 def test_tasks_of_a_dead_host_run_elsewhere_within_20_s(cluster: Cluster) -> None:
-    cluster.swarmpy(cluster.hosts[0], "service", "scale", "hello_web=6")
     victim = cluster.hosts[4]
     victim.power_off()
     cluster_without = [host for host in cluster.hosts if host is not victim]
@@ -116,7 +146,7 @@ def test_tasks_of_a_dead_host_run_elsewhere_within_20_s(cluster: Cluster) -> Non
     victim.power_on()
     cluster.start_node(victim)
     until(lambda: cluster.all_ready(cluster.hosts[0]), 30, "the host is back")
-    # It is ready before gossip has set up its tunnels, and the next test cuts it off.
+    # It is ready before gossip has set up its tunnels.
     until(lambda: all(cluster.get(victim, 8080) for _ in range(10)), 30, "the host serves again")
 
 
@@ -140,6 +170,7 @@ def assert_engine_failure_reschedules_tasks(cluster: Cluster, node: Host, cut_of
     assert cluster.node_states(first)[node.address] == "down"
 
 
+@pytest.mark.usefixtures("six_replicas")
 def test_a_host_serves_within_2_s_after_a_30_s_partition(cluster: Cluster) -> None:
     victim, *others = reversed(cluster.hosts)
     victim.unplug()
@@ -160,13 +191,13 @@ def test_a_host_serves_within_2_s_after_a_30_s_partition(cluster: Cluster) -> No
         lambda: (
             sum(len(containers(host)) for host in cluster.hosts)
             == len(cluster.running_on(cluster.hosts[0], "hello_web"))
-            + len(cluster.running_on(cluster.hosts[0], "shop_web"))
         ),
         30,
         "no extra containers are running",
     )
 
 
+@pytest.mark.usefixtures("six_replicas")
 def test_writes_resume_within_5_s_after_the_leader_dies(cluster: Cluster) -> None:
     leader = cluster.leader(cluster.hosts[0])
     other = next(host for host in cluster.hosts[:3] if host is not leader)
@@ -188,6 +219,7 @@ def test_writes_resume_within_5_s_after_the_leader_dies(cluster: Cluster) -> Non
     until(lambda: cluster.all_ready(leader), 30, "the manager reports all nodes ready")
 
 
+@pytest.mark.usefixtures("six_replicas")
 def test_acknowledged_writes_survive_a_crash_of_all_managers(cluster: Cluster) -> None:
     managers = cluster.hosts[:3]
     names = [f"kept-{number}" for number in range(20)]
@@ -211,6 +243,7 @@ def test_acknowledged_writes_survive_a_crash_of_all_managers(cluster: Cluster) -
     assert {host.name: containers(host) for host in cluster.hosts} == before
 
 
+@pytest.mark.usefixtures("six_replicas")
 def test_a_restarted_agent_adopts_its_containers(cluster: Cluster) -> None:
     first = cluster.hosts[0]
     cluster.swarmpy(
@@ -230,13 +263,3 @@ def test_a_restarted_agent_adopts_its_containers(cluster: Cluster) -> None:
     time.sleep(5)  # long enough for a replacement to show up
     assert agent_on(host) == agents, "the global task was kept"
     cluster.swarmpy(first, "service", "rm", "agent")
-
-
-def test_removing_the_stacks_removes_all_containers(cluster: Cluster) -> None:
-    for stack in ("hello", "shop"):
-        cluster.swarmpy(cluster.hosts[0], "stack", "rm", stack)
-    until(
-        lambda: not any(host.docker("ps", "-aq").split() for host in cluster.hosts),
-        30,
-        "no container is left",
-    )

@@ -1,7 +1,7 @@
 """PostgreSQL keeps every acknowledged row, however its data is mounted.
 
-The tests share one swarm and run in order. All databases start on one of two workers, so the
-scheduler would prefer the other one. The rename is last, because its remedy ends anonymous volumes.
+All databases start on one of two workers, so the scheduler would prefer the other one.
+The rename is the last step, because its remedy ends anonymous volumes.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from tests.e2e.cluster import until
 from tests.e2e.data.databases import ANONYMOUS, check_rows, for_all, prepare_databases
 from tests.e2e.data.site import WAIT_S, Site, has_volume
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1800)]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def site(make_hosts, tmp_path_factory):
     site = Site(make_hosts(3), tmp_path_factory.mktemp("workstation"))
     site.start("worker", "worker")
     return site
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def databases(site):
     databases = prepare_databases(site)
     site.set_availability(site.hosts[2], "pause")
@@ -56,25 +56,21 @@ def remove_and_deploy(site, databases):
         for_all(databases, lambda one: one.deploy())
 
 
-def test_a_crash(site, databases):
+def crash(site, databases):
     with restarting_in_place(site, databases, "after a crash"):
         for one in databases:
             [(container, host)] = site.containers(one.service).items()
             host.docker("kill", container)
 
 
-def test_a_deployment(site, databases):
+def deploy_a_new_revision(site, databases):
     with restarting_in_place(site, databases, "after a deployment"):
         for one in databases:
             one.revision += 1
         for_all(databases, lambda one: one.deploy())
 
 
-def test_stack_rm_and_a_new_deployment(site, databases):
-    remove_and_deploy(site, databases)
-
-
-def test_an_outage_of_the_node(site, databases):
+def power_the_node_off_and_on(site, databases):
     _, home, other = site.hosts
     anonymous = [one for one in databases if one.stack in ANONYMOUS]
     waiting = [one for one in databases if one not in anonymous]
@@ -104,7 +100,7 @@ def test_an_outage_of_the_node(site, databases):
     site.swarmpy("status")
 
 
-def test_a_drain(site, databases):
+def drain_the_node(site, databases):
     _, home, other = site.hosts
     moving = [one for one in databases if one.stack in {"named", *ANONYMOUS}]
     waiting = [one for one in databases if one not in moving]
@@ -125,11 +121,7 @@ def test_a_drain(site, databases):
             site.set_availability(home, "active")
 
 
-def test_stack_rm_and_a_new_deployment_after_the_drain(site, databases):
-    remove_and_deploy(site, databases)
-
-
-def test_a_rename_of_the_service(site, databases):
+def rename_the_services(site, databases):
     def rename(one):
         old, one.name = one.service, "postgres"
         if one.stack in ANONYMOUS:
@@ -144,3 +136,13 @@ def test_a_rename_of_the_service(site, databases):
     with restarting_in_place(site, databases, "after a rename"):
         for_all(databases, rename)
     site.swarmpy("status")
+
+
+def test_no_acknowledged_row_is_lost(site, databases):
+    crash(site, databases)
+    deploy_a_new_revision(site, databases)
+    remove_and_deploy(site, databases)
+    power_the_node_off_and_on(site, databases)
+    drain_the_node(site, databases)
+    remove_and_deploy(site, databases)
+    rename_the_services(site, databases)

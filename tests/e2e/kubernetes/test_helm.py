@@ -1,4 +1,4 @@
-"""Helm 4 with default settings manages a release. The tests follow one release, in order."""
+"""Helm 4 with default settings manages a release."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from tests.e2e.cluster import until
 from tests.e2e.kubernetes.real_clients import RealClient, tool, write_kubeconfig
 from tests.e2e.local_swarm import LocalSwarm, local_swarm
 
-pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(600)]
 
 CHART = str(Path(__file__).parent / "charts" / "shop")
 WAIT = ("--wait", "--timeout=120s")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def swarm() -> Iterator[LocalSwarm]:
     with local_swarm(workers=0) as swarm:
         yield swarm
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def kubectl(swarm: LocalSwarm, tmp_path_factory: pytest.TempPathFactory) -> RealClient:
     path = write_kubeconfig(swarm, tmp_path_factory.mktemp("helm"))
     kubectl = RealClient(tool("SWARMPY_TEST_KUBECTL"), path)
@@ -31,11 +31,9 @@ def kubectl(swarm: LocalSwarm, tmp_path_factory: pytest.TempPathFactory) -> Real
     return kubectl
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def helm(kubectl: RealClient) -> RealClient:
-    helm = RealClient(tool("SWARMPY_TEST_HELM"), kubectl.kubeconfig)
-    helm("install", "a", CHART, "--create-namespace", *WAIT)
-    return helm
+    return RealClient(tool("SWARMPY_TEST_HELM"), kubectl.kubeconfig)
 
 
 def history(helm: RealClient) -> list[str]:
@@ -57,7 +55,8 @@ def greeting(kubectl: RealClient) -> str:
     return kubectl("exec", "deployment/a-web", "--", "sh", "-c", "echo $GREETING").strip()
 
 
-def test_install_waits_for_the_hook_and_the_pods(helm: RealClient, kubectl: RealClient) -> None:
+def check_install_waits_for_the_hook_and_the_pods(helm: RealClient, kubectl: RealClient) -> None:
+    helm("install", "a", CHART, "--create-namespace", *WAIT)
     assert (len(pods(kubectl, "web")), len(pods(kubectl, "db"))) == (2, 1)
     assert [(row["name"], row["status"]) for row in helm.json("list", "-A")] == [("a", "deployed")]
     assert kubectl("logs", "job/a-migrate") == "migrated to revision 1\n"
@@ -66,7 +65,7 @@ def test_install_waits_for_the_hook_and_the_pods(helm: RealClient, kubectl: Real
     assert kubectl.run("exec", "a-db-0", "--", "ls", "/var/run/secrets").returncode == 1
 
 
-def test_upgrade_keeps_the_generated_password_and_unchanged_pods(
+def check_upgrade_keeps_the_generated_password_and_unchanged_pods(
     helm: RealClient, kubectl: RealClient
 ) -> None:
     secret, web, db = (
@@ -82,14 +81,13 @@ def test_upgrade_keeps_the_generated_password_and_unchanged_pods(
     assert history(helm) == ["superseded", "deployed"]
 
 
-def test_the_chart_s_test_reaches_both_services(helm: RealClient) -> None:
+def check_chart_test_reaches_both_services(helm: RealClient) -> None:
     output = helm("test", "a", "--logs", "--timeout=120s")
     assert "Succeeded" in output
     assert "hi from a-web-" in output
 
 
-@pytest.mark.long
-def test_a_failed_hook_fails_the_upgrade(helm: RealClient, kubectl: RealClient) -> None:
+def check_failed_hook_fails_the_upgrade(helm: RealClient, kubectl: RealClient) -> None:
     web = pods(kubectl, "web")
     result = helm.run("upgrade", "a", CHART, "--set", "migration=false", *WAIT)
     assert (result.returncode, "deadline exceeded" in result.stderr) == (1, False), result.stderr
@@ -98,14 +96,13 @@ def test_a_failed_hook_fails_the_upgrade(helm: RealClient, kubectl: RealClient) 
     assert history(helm)[-1] == "failed"
 
 
-def test_rollback_restores_the_first_revision(helm: RealClient, kubectl: RealClient) -> None:
+def check_rollback_restores_the_first_revision(helm: RealClient, kubectl: RealClient) -> None:
     helm("rollback", "a", "1", *WAIT)
     assert greeting(kubectl) == "hello"
     assert history(helm)[-1] == "deployed"
 
 
-@pytest.mark.long
-def test_pods_that_never_get_ready_roll_an_upgrade_back(
+def check_pods_that_never_get_ready_roll_an_upgrade_back(
     helm: RealClient, kubectl: RealClient
 ) -> None:
     flags = ("--set", "ready=false,greeting=broken", "--rollback-on-failure", "--timeout=40s")
@@ -114,7 +111,7 @@ def test_pods_that_never_get_ready_roll_an_upgrade_back(
     assert greeting(kubectl) == "hello"
 
 
-def test_uninstall_keeps_only_the_claim(helm: RealClient, kubectl: RealClient) -> None:
+def check_uninstall_keeps_only_the_claim(helm: RealClient, kubectl: RealClient) -> None:
     helm("uninstall", "a", *WAIT)
     assert helm.json("list", "-A") == []
     kinds = "deploy,sts,svc,secret,cm,pdb,netpol,coupons,pvc"
@@ -123,10 +120,31 @@ def test_uninstall_keeps_only_the_claim(helm: RealClient, kubectl: RealClient) -
     assert "a-cleanup" not in kubectl("get", "jobs")
 
 
+def test_a_release_is_installed_upgraded_rolled_back_and_uninstalled(
+    helm: RealClient, kubectl: RealClient
+) -> None:
+    check_install_waits_for_the_hook_and_the_pods(helm, kubectl)
+    check_upgrade_keeps_the_generated_password_and_unchanged_pods(helm, kubectl)
+    check_chart_test_reaches_both_services(helm)
+    check_rollback_restores_the_first_revision(helm, kubectl)
+    check_uninstall_keeps_only_the_claim(helm, kubectl)
+
+
+@pytest.mark.long
+def test_failed_upgrades_are_rolled_back(helm: RealClient, kubectl: RealClient) -> None:
+    check_install_waits_for_the_hook_and_the_pods(helm, kubectl)
+    check_upgrade_keeps_the_generated_password_and_unchanged_pods(helm, kubectl)
+    check_failed_hook_fails_the_upgrade(helm, kubectl)
+    check_rollback_restores_the_first_revision(helm, kubectl)
+    check_pods_that_never_get_ready_roll_an_upgrade_back(helm, kubectl)
+    check_uninstall_keeps_only_the_claim(helm, kubectl)
+
+
 @pytest.mark.long
 def test_an_editor_installs_helm_s_starter_chart(
     swarm: LocalSwarm, kubectl: RealClient, helm: RealClient, tmp_path: Path
 ) -> None:
+    kubectl("create", "namespace", "store")
     kubectl("create", "serviceaccount", "ci")
     kubectl("create", "rolebinding", "ci", "--clusterrole=edit", "--serviceaccount=store:ci")
     editor = RealClient(helm.program, write_kubeconfig(swarm, tmp_path, "--account=store:ci"))
@@ -187,6 +205,7 @@ def test_an_operator_can_switch_the_primary_and_recreate_a_stateful_set(
         fetch = ("exec", "pg-0", "--", "timeout", "5", "wget", "-qO-", "http://primary/starts")
         until(lambda: kubectl.run(*fetch).stdout == f"{name}\n", 60, f"{name} answers")
 
+    kubectl("create", "namespace", "store")
     deploy("1Gi")
     promote("pg-0")
     promote("pg-1")

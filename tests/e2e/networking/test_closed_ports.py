@@ -104,7 +104,11 @@ for first in range(1, 65536, 900):
 def cluster(make_hosts, tmp_path_factory):
     cluster = MixedCluster(make_hosts(3))
     cluster.upgraded.update(cluster.hosts)
-    return start_swarm(cluster, tmp_path_factory.mktemp("closed"))
+    start_swarm(cluster, tmp_path_factory.mktemp("closed"))
+    check_serving(cluster)
+    first, second, _ = cluster.hosts
+    until(lambda: fetch(second, 8080) == fetch(first, 8081) == CLIENT, 60, "the tunnels are up")
+    return cluster
 
 
 def start_swarm(cluster, directory):

@@ -14,7 +14,7 @@ import pytest
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import FABRIC, NET, run
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200)]
 
 WAIT_S = 90
 PRIVATE, ROUTER = "192.168.77.2", "192.168.77.1"
@@ -115,7 +115,7 @@ def set_path_mtu(host, mtu):
         run(*OUTSIDE, "nft", BLACK_HOLE.format(host.address, mtu))
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(make_hosts, tmp_path_factory):
     cluster = Cluster(make_hosts(3))
     first, second, third = cluster.hosts
@@ -185,7 +185,7 @@ def path_routes(host):
     return host.exec("ip", "route", "show", "table", str(0x53500), check=False)
 
 
-def test_nodes_behind_nat_and_a_small_path_mtu_serve_everything(cluster):
+def check_nat_and_a_small_path_mtu(cluster):
     first, second, third = cluster.hosts
     check_serving(cluster)
     for host in cluster.hosts:
@@ -207,7 +207,7 @@ def test_nodes_behind_nat_and_a_small_path_mtu_serve_everything(cluster):
     )
 
 
-def test_a_changed_path_mtu_is_named_and_adapted_to(cluster):
+def check_changed_path_mtu_is_named_and_adapted_to(cluster):
     third = cluster.hosts[2]
     until(lambda: path_routes(third).count("mtu 1400") == 2, WAIT_S, "the first limit")
     set_path_mtu(third, 1350)
@@ -220,7 +220,7 @@ def test_a_changed_path_mtu_is_named_and_adapted_to(cluster):
     assert "5009" not in third.exec("ip", "rule")
 
 
-def test_sysctls_are_restored_and_named_if_they_cannot_be(cluster):
+def check_sysctls_are_restored_or_named(cluster):
     third = cluster.hosts[2]
     check_serving(cluster, [third])
     tunnels = ("swarmpy-nodes", "swarmpy-plain", "swarmpy-secure")
@@ -238,7 +238,7 @@ def test_sysctls_are_restored_and_named_if_they_cannot_be(cluster):
     assert third.exec("sysctl", "-n", "net.bridge.bridge-nf-call-iptables").strip() == "1"
 
 
-def test_net_doctor_names_a_nat_that_forwards_nothing(cluster):
+def check_nat_that_forwards_nothing_is_named(cluster):
     second = cluster.hosts[1]
     in_router(second, "nft", """table ip closed { chain forward {
       type filter hook forward priority 0; iifname eth0 ct state new drop; }; }""")  # fmt: skip
@@ -268,7 +268,7 @@ def run_printed_commands(cluster, host, tool):
     return commands
 
 
-def test_the_commands_that_doctor_prints_open_ufw_and_nftables(cluster, tmp_path):
+def check_doctors_commands_open_ufw_and_nftables(cluster, tmp_path):
     first, second, third = cluster.hosts
     shutil.copytree("/etc/ufw", tmp_path / "ufw")
     third.exec("mount", "--bind", str(tmp_path / "ufw"), "/etc/ufw")
@@ -306,8 +306,7 @@ def test_the_commands_that_doctor_prints_open_ufw_and_nftables(cluster, tmp_path
         third.exec("umount", "/etc/ufw")
 
 
-@pytest.mark.long
-def test_leaving_removes_the_rules_and_routes_of_the_host(cluster):
+def check_leaving_removes_rules_and_routes(cluster):
     third = cluster.hosts[2]
     set_path_mtu(third, 1400)
     net_doctor(cluster, "h3 → h1: path MTU is 1400 bytes", code=0)
@@ -316,3 +315,12 @@ def test_leaving_removes_the_rules_and_routes_of_the_host(cluster):
     assert "swarmpy-host" not in third.exec("nft", "list", "tables")
     assert "connmark" not in third.exec("iptables", "-S", "INPUT")
     assert (path_routes(third), "5009" in third.exec("ip", "rule")) == ("", False)
+
+
+def test_hosts_behind_nat_and_firewalls_serve_and_their_faults_are_named(cluster, tmp_path):
+    check_nat_and_a_small_path_mtu(cluster)
+    check_changed_path_mtu_is_named_and_adapted_to(cluster)
+    check_sysctls_are_restored_or_named(cluster)
+    check_nat_that_forwards_nothing_is_named(cluster)
+    check_doctors_commands_open_ufw_and_nftables(cluster, tmp_path)
+    check_leaving_removes_rules_and_routes(cluster)

@@ -225,9 +225,13 @@ def test_two_services_share_requests_by_weight(routed: LoopbackSwarm) -> None:
 
 def test_a_mirror_is_listed_and_its_requests_are_counted(routed: LoopbackSwarm) -> None:
     assert not any(http_get(routed, 1)[1].startswith("shadow") for _ in range(100))
-    with SyncClient.connect(routed.host(1)) as client:
-        served = [one for node in client.ingress().nodes for one in node.report.services]
-    assert sum(one.answers[2] for one in served if one.name == "shop_shadow:80") >= 4
+
+    def count_mirrored() -> int:
+        with SyncClient.connect(routed.host(1)) as client:
+            served = [one for node in client.ingress().nodes for one in node.report.services]
+        return sum(one.answers[2] for one in served if one.name == "shop_shadow:80")
+
+    until(lambda: count_mirrored() >= 4, 60, "the mirror's responses are counted")
     assert "mirrors" in routed.swarmpy(1, "ingress", "ls").stdout
 
 

@@ -124,6 +124,11 @@ def cluster(make_hosts, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
     file = tmp_path_factory.mktemp("stack") / "stack.yaml"
     file.write_text(STACK)
     new_cluster.swarmpy(first, "stack", "deploy", "-c", str(file), "t")
+    until(
+        lambda: all(request_from_outside(host)[1:] == [CLIENT] for host in new_cluster.hosts),
+        60,
+        "the tunnels are up",
+    )
     return new_cluster
 
 
@@ -238,7 +243,6 @@ def test_a_published_port_works_on_every_host_and_preserves_the_client_address(
     cluster: Cluster,
 ) -> None:
     for host in cluster.hosts:
-        until(lambda: request_from_outside(host)[1:] == [CLIENT], 10, f"{host.name} answers")  # noqa: B023
         assert {request_from_outside(host)[1] for _ in range(20)} == {CLIENT}
 
 
@@ -454,7 +458,7 @@ def test_ports_follow_a_task_that_moves(cluster: Cluster) -> None:
         until_responsive(one, 20)
 
 
-def test_leaving_removes_every_rule(cluster: Cluster) -> None:
+def check_leaving_removes_every_rule(cluster: Cluster) -> None:
     leaver = cluster.hosts[2]
     state_dir = str(cluster.state_dir(leaver))
     cluster.swarmpy(leaver, "leave", "--state-dir", state_dir)
@@ -466,13 +470,18 @@ def test_leaving_removes_every_rule(cluster: Cluster) -> None:
     assert not Path(state_dir).exists()
 
 
-def test_a_node_without_kernel_rules_reaches_the_same_addresses(cluster: Cluster) -> None:
+def test_a_node_leaves_and_reaches_the_same_addresses_without_kernel_rules(
+    cluster: Cluster,
+) -> None:
     *others, plain = cluster.hosts
+    options = ("-s", "colour=green", "-p", "8093@8000:80", "--network", "t_wide")
+    cluster.swarmpy(others[0], "balancer", "create", "front", *options)
+    check_leaving_removes_every_rule(cluster)
     cluster.join(plain, "worker", "--data-plane", "mesh")
     until(lambda: hostnames_of([plain], "t_ask"), 30, "it runs a client task")
     address = virtual_addresses(cluster, "t_web")["t_wide"]
     own = plain.docker("exec", container(plain, "t_ask"), "ip", "-o", "addr")
-    for asked, service in ((address, "t_web"), ("site:8000", "t_green")):
+    for asked, service in ((address, "t_web"), ("front:8000", "t_green")):
         until(lambda: all(request_repeatedly(plain, "t_ask", asked, 10)), 30, f"{asked} answers")  # noqa: B023
         names, seen = map(set, zip(*request_repeatedly(plain, "t_ask", asked, 60), strict=True))
         assert len(names & hostnames_of(others, service)) >= 2

@@ -1,4 +1,4 @@
-"""Overlay networks across three hosts. The tests run in order."""
+"""Overlay networks across three hosts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
 from tests.packets import capture_frames, inject_frames
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 
 CANARY = "nobody-else-reads-this"
 STACK = """
@@ -35,7 +35,7 @@ networks:
 
 @pytest.fixture(scope="module")
 def cluster(make_hosts: Callable[[int], list[Host]]) -> Cluster:
-    """One manager and two workers, on hosts that drop forwarded traffic by default."""
+    """Three nodes with the stack `lan`, on hosts that drop forwarded traffic by default."""
     cluster = Cluster(make_hosts(3))
     for host in cluster.hosts:
         host.exec("iptables", "-P", "FORWARD", "DROP")
@@ -44,6 +44,10 @@ def cluster(make_hosts: Callable[[int], list[Host]]) -> Cluster:
     for host in others:
         cluster.join(host, "worker")
     until(lambda: cluster.all_ready(first), 30, "three nodes are ready")
+    cluster.swarmpy(first, "stack", "deploy", "-c", "-", "lan", stdin=STACK)
+    web = ServiceContainers(cluster, "lan_web")
+    for one, other in pairs(cluster):
+        until(partial(web.reaches, one, web.address[other.address]), 60, "the tunnels are up")
     return cluster
 
 
@@ -110,10 +114,7 @@ def overlay_state(host: Host) -> list[str]:
     ]
 
 
-def test_a_stack_with_three_networks_runs_everywhere(cluster: Cluster, tmp_path: Path) -> None:
-    file = tmp_path / "stack.yaml"
-    file.write_text(STACK)
-    cluster.swarmpy(cluster.hosts[0], "stack", "deploy", "-c", str(file), "lan")
+def test_a_stack_with_three_networks_runs_everywhere(cluster: Cluster) -> None:
     for service in ("lan_web", "lan_db", "lan_inner"):
         assert len(ServiceContainers(cluster, service).address) == 3
 

@@ -13,7 +13,7 @@ from tests.e2e.cluster import until
 from tests.e2e.postgres_image import UID, write_root_filesystem
 from tests.e2e.workloads.test_volume_move import STACK, TIMEOUT_S, Site
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1200)]
 
 STANDBY = "{standby: {every: 2s, pool_size: 512m}}"
 
@@ -65,7 +65,7 @@ class StandbySite(Site):
         until(lambda: self.cluster.all_ready(self.manager), TIMEOUT_S, "all nodes are ready")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def site(make_hosts, tmp_path_factory):
     directory = tmp_path_factory.mktemp("failover")
     site = StandbySite(make_hosts(3), directory)
@@ -81,7 +81,7 @@ def site(make_hosts, tmp_path_factory):
     return site
 
 
-def test_the_standby_setting_converts_the_volume(site):
+def add_the_standby_setting(site):
     source, _ = site.source_and_target()
     with site.losing_nothing():
         deployed = site.deploy(STANDBY)
@@ -91,7 +91,7 @@ def test_the_standby_setting_converts_the_volume(site):
     site.swarmpy("status")
 
 
-def test_a_planned_failover_loses_nothing(site):
+def check_planned_failover_loses_nothing(site):
     _, standby = site.source_and_target()
     with site.losing_nothing():
         done = site.swarmpy("volume", "failover", "pg_data")
@@ -102,7 +102,7 @@ def test_a_planned_failover_loses_nothing(site):
     assert not site.volume().standby.diverged
 
 
-def test_a_forced_failover_keeps_every_row_from_before_the_snapshot(site):
+def check_forced_failover_keeps_the_snapshots_rows(site):
     source, standby = site.source_and_target()
     with site.databases[source].writing():
         site.until_more_rows()
@@ -125,7 +125,7 @@ def test_a_forced_failover_keeps_every_row_from_before_the_snapshot(site):
     site.swarmpy("volume", "prune-diverged", "pg_data")
 
 
-def test_the_promoted_copy_survives_a_reboot(site):
+def check_promoted_copy_survives_a_reboot(site):
     source, _ = site.source_and_target()
     before = site.rows()
     source.power_off()
@@ -133,10 +133,18 @@ def test_the_promoted_copy_survives_a_reboot(site):
     assert site.rows() == before
 
 
-def test_removing_the_setting_converts_the_volume_back(site):
+def remove_the_standby_setting(site):
     with site.losing_nothing():
         site.deploy("{}")
         site.until_at_rest(has_standby=False)
     for host in site.workers:
         assert host.exec("find", str(host.root), "-name", "pool.img", check=False) == ""
     site.swarmpy("status")
+
+
+def test_a_volume_is_converted_failed_over_and_converted_back(site):
+    add_the_standby_setting(site)
+    check_planned_failover_loses_nothing(site)
+    check_forced_failover_keeps_the_snapshots_rows(site)
+    check_promoted_copy_survives_a_reboot(site)
+    remove_the_standby_setting(site)

@@ -89,7 +89,7 @@ def site(make_hosts, tmp_path_factory):
     site.swarmpy("image", "push", "counter:1", "-n", "shop")
     file.write_text(STACK)
     site.swarmpy("stack", "deploy", "-c", str(file), "shop")
-    site.next_snapshot()
+    until(lambda: len(site.line_counts(site.next_snapshot())) == 2, TIMEOUT_S, "the data is copied")
     return site
 
 

@@ -1,6 +1,6 @@
 """Images without a registry, on three hosts that mix both image stores, from a fourth engine.
 
-The tests share one swarm and run in order; the last one powers off a host.
+The tests share one swarm; the last one powers off a host.
 """
 
 from __future__ import annotations
@@ -185,9 +185,11 @@ def test_a_rebuild_sends_only_its_changed_layer_and_can_be_rolled_back(
 
 
 def test_another_namespace_cannot_run_an_image_by_its_id_or_its_engine_tag(site: Site) -> None:
+    site.create(MB)
+    site.deploy("private", stack="owner")
     host = site.cluster.hosts[0]
     listed = host.docker("images", "--no-trunc", "--format", "{{.ID}} {{.Repository}}:{{.Tag}}")
-    names = next(line for line in listed.splitlines() if "swarmpy.invalid/shop" in line).split()
+    names = next(line for line in listed.splitlines() if "swarmpy.invalid/owner" in line).split()
     for number, image in enumerate(names):
         create = ("service", "create", "--detach", "--constraint", "node.hostname==h1")
         site.run(*create, "--name", f"other{number}", image)
@@ -198,6 +200,7 @@ def test_another_namespace_cannot_run_an_image_by_its_id_or_its_engine_tag(site:
 
     until(are_rejected, 60, "the tasks are rejected")
     site.run("service", "rm", "other0", "other1")
+    site.run("stack", "rm", "owner")
 
 
 @pytest.mark.long

@@ -85,6 +85,7 @@ def test_an_earlier_snapshot_is_restored_by_its_time_or_its_id(site):
     def shell(script):
         return swarm.run("task", "exec", "shop_store.1", "sh", "-c", script).stdout
 
+    swarm.must("stack", "deploy", "-c", str(EXAMPLES / "restic/stack.yaml"), "shop")
     shell("echo first >/data/version")
     swarm.must("volume", "backup", "shop_data")
     between = datetime.now(UTC).isoformat()
