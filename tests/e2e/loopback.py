@@ -196,7 +196,7 @@ class LoopbackSwarm:
         """Stop a daemon that a command started in the background."""
         pid = (self.dir(number) / "daemon.pid").read_text()
         subprocess.run(["kill", pid], check=False)
-        until(lambda: not Path(f"/proc/{pid}").exists(), 20, "the daemon exits")
+        until(lambda: not Path(f"/proc/{pid}").exists(), 60, "the daemon exits")
 
     def end(self) -> None:
         for process in self._nodes.values():

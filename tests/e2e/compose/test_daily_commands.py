@@ -64,7 +64,7 @@ def test_the_daily_commands_do_what_those_of_docker_compose_do(cluster: Cluster)
         for *lines, _ in DAY:
             run(one, *lines)
             running.append(" ".join(name for name in ("db", "web") if one.containers(name)))
-        until(lambda: one.observe("db", "tail -1 /data/order") == "start-web", 20, "web runs")
+        until(lambda: one.observe("db", "tail -1 /data/order") == "start-web", 60, "web runs")
         copy = one.directory / "order"
         run(one, f"cp db:/data/order {copy}", f"cp db:/data/order {copy}")
         found = {

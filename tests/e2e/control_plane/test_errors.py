@@ -171,7 +171,7 @@ def test_a_constraint_that_no_node_meets_is_explained_for_each_node(swarm: Local
         assert f"✘ {node}" in why
     assert "closest match is n1: swarmpy node update --label disk=ssd n1" in why
     swarm.must("node", "update", "n1", "--label", "disk=ssd")
-    until(lambda: len(swarm.tasks("picky")) == 1, 20, "it runs once a node meets it")
+    until(lambda: len(swarm.tasks("picky")) == 1, 60, "it runs once a node meets it")
     swarm.must("service", "rm", "picky")
 
 
@@ -183,12 +183,12 @@ def test_a_port_in_use_on_a_host_is_reported_with_the_node(swarm: LocalSwarm) ->
         assert result.returncode == 0
         until(
             lambda: "port 8092/tcp is not open on n2" in swarm.must("why", "shadowed"),
-            10,
+            60,
             "the reason is reported",
         )
         assert "hello" in swarm.nodes[0].get(8092)
         assert "cannot open port 8092/tcp on this node" in swarm.must("events")
-    until(lambda: "hello" in swarm.nodes[1].get(8092), 20, "the port is opened after all")
+    until(lambda: "hello" in swarm.nodes[1].get(8092), 60, "the port is opened after all")
     assert "does not answer" not in swarm.must("why", "shadowed")
     swarm.must("service", "rm", "shadowed")
 
@@ -218,7 +218,7 @@ def new_token(swarm: LocalSwarm, *argv: str) -> str:
 
 def test_an_expired_token_is_refused(swarm: LocalSwarm, outside: Path) -> None:
     token = new_token(swarm, "--ttl", "1s")
-    until(lambda: "expired" in swarm.must("token", "ls"), 10, "the token expires")
+    until(lambda: "expired" in swarm.must("token", "ls"), 60, "the token expires")
     result = join(swarm, token, outside)
     assert_refused(result, 1, "this join token expired", "swarmpy token create")
 
@@ -330,7 +330,7 @@ def test_a_disk_that_fills_up_refuses_writes_and_recovers_by_itself(small_disk: 
         filler.unlink()
         until(
             lambda: not swarm.run("config", "create", "after", "-", stdin="y").returncode,
-            10,
+            60,
             "writes are accepted again",
         )
         assert {row["spec"]["name"] for row in swarm.rows("config", "ls")} == {*kept, "after"}

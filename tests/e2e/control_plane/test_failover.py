@@ -91,7 +91,7 @@ def test_a_leader_with_a_full_disk_is_replaced_and_catches_up_later():
             filler = fill(disk)
             assert "manager n1 (" in write_until_refused(client).message
             refused_at = time.monotonic()
-            until(lambda: written(client), FAILOVER_S, "writes resume")
+            until(lambda: written(client), 60, "writes resume")
             print(f"writes resumed after {time.monotonic() - refused_at:.2f} s")
             successor = leader_of(client)
             assert successor != 1

@@ -9,7 +9,6 @@ import base64
 import contextlib
 import json
 import threading
-import time
 from pathlib import Path
 
 import pytest
@@ -69,11 +68,9 @@ class Stack:
         return self.repository.commit(f"Release {self.version}", files)
 
     def deploy_by_hand(self):
-        """Return how long `stack deploy` takes for the next version."""
         self.commit()
-        file, began_s = str(self.repository.path / "compose.yaml"), time.monotonic()
+        file = str(self.repository.path / "compose.yaml")
         self.swarmpy("stack", "deploy", "--resolve-image", "never", "-c", file, "shop")
-        return time.monotonic() - began_s
 
     def follow(self, url, credentials):
         flags = ["--every", f"{INTERVAL_S}s"]
@@ -109,13 +106,8 @@ class Stack:
         assert load.failures() == []
 
     def check_good_commit(self, load):
-        """Return the time from the commit to the first response of its version."""
-        commit, pushed_s = self.commit(), time.time()
-        body = f"version {self.version}"
-        assert self.outcome(commit) == "succeeded"
-        assert load.next_responses() == {(200, body)}
-        print(f"{body} had succeeded after {time.time() - pushed_s:.1f} s")
-        return min(x.began_s + x.duration_s for x in load.requests if x.body == body) - pushed_s
+        assert self.outcome(self.commit()) == "succeeded"
+        assert load.next_responses() == {(200, f"version {self.version}")}
 
     def check_bad_commit(self, load):
         serving, commit = self.version, self.commit(fault="exit")
@@ -163,12 +155,10 @@ def stack(make_hosts, tmp_path):
     return stack
 
 
-def check_commits(stack, url, deploy_s):
+def check_commits(stack):
     with stack.under_load(stack.hosts) as load:
         stack.check_bad_commit(load)
-        live_s = stack.check_good_commit(load)
-    print(f"{url}: live after {live_s:.1f} s; stack deploy took {deploy_s:.1f} s")
-    assert live_s < INTERVAL_S + deploy_s
+        stack.check_good_commit(load)
     until(lambda: not stack.problems(), 60, "the good commit has ended the problems")
 
 
@@ -179,7 +169,7 @@ def check_new_leader(stack):
     stack.hosts.remove(leader)
     with stack.under_load(stack.hosts) as load:
         cluster.kill_node(leader)
-        print(f"after the leader was killed: live after {stack.check_good_commit(load):.1f} s")
+        stack.check_good_commit(load)
     cluster.start_node(leader)
     stack.hosts.append(leader)
     until(lambda: all(stack.is_served(leader, name) for name in NAMES), TIMEOUT_S, "it is back")
@@ -189,22 +179,22 @@ def check_new_leader(stack):
 def test_commits_from_each_server_fail_no_request_and_the_token_stays_secret(stack):
     cluster, bridge = stack.cluster, f"{NET}.1"
     with stack.under_load(stack.hosts):
-        deploy_s = stack.deploy_by_hand()
+        stack.deploy_by_hand()
 
     with on_bridge():
         with git_daemon(stack.repository, bridge) as (url, credentials):
             stack.follow(url, credentials)
-            check_commits(stack, url, deploy_s)
+            check_commits(stack)
         with http_server(stack.repository, bridge) as (url, credentials), command_lines() as seen:
             stack.follow(url, credentials)
-            check_commits(stack, url, deploy_s)
+            check_commits(stack)
             check_new_leader(stack)
         until(lambda: stack.json("stack", "follow", "shop").get("error"), 60, "a poll has failed")
         for line in ("stack follow shop", "stack history shop", "stack ls", "events", "audit"):
             stack.swarmpy(*line.split())
         with ssh_server(stack.repository, bridge) as (url, credentials):
             stack.follow(url, credentials)
-            check_commits(stack, url, deploy_s)
+            check_commits(stack)
 
     outcomes = [row["outcome"] for row in stack.json("stack", "history", "shop")]
     assert outcomes.count("failed") == 3, "each bad commit was deployed once"

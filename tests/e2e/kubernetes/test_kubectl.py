@@ -93,7 +93,7 @@ def test_the_tutorial_commands_run_verbatim(kubectl: Kubectl) -> None:
     assert not set(others) & set(pods), "the Deployment recreated its ReplicaSet"
     pods = others
     assert kubectl("delete", "pod", pods[0]) == f'pod "{pods[0]}" deleted\n'
-    until(lambda: len(kubectl.column("pods", "-l", "color=blue")) == 3, 20, "the pod is replaced")
+    until(lambda: len(kubectl.column("pods", "-l", "color=blue")) == 3, 60, "the pod is replaced")
     assert pods[0] not in kubectl.column("pods")
     assert kubectl.column("services") == ["kubernetes", "webserver"]
     assert kubectl.column("cronjob") == ["showdate"]
@@ -103,7 +103,7 @@ def test_the_tutorial_commands_run_verbatim(kubectl: Kubectl) -> None:
     for name in ("deployment-blue", "service", "cronjob"):
         assert "deleted" in kubectl("delete", "-f", f"config/{name}.yaml")
     built_in = ["service/kubernetes"]
-    until(lambda: kubectl("get", "all", "-o", "name").split() == built_in, 20, "nothing is left")
+    until(lambda: kubectl("get", "all", "-o", "name").split() == built_in, 60, "nothing is left")
     watching.send_signal(signal.SIGINT)
     lines = [line for line in watching.communicate()[0].splitlines() if line.startswith(run)]
     states = dict.fromkeys(line.split()[1] for line in lines)

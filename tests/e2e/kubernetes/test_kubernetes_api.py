@@ -95,7 +95,7 @@ def test_real_kubectl_runs_the_tutorial(kubectl: Kubectl, tmp_path: Path) -> Non
     kubectl("delete", pods[0])
     until(
         lambda: kubectl("get", "deploy", "webserver-green", "--no-headers").split()[1] == "3/3",
-        20,
+        60,
         "the pod is replaced",
     )
     assert "showdate" in kubectl("get", "cronjob")
@@ -114,10 +114,10 @@ def test_real_kubectl_updates_a_deployment(kubectl: Kubectl) -> None:
         image = "jsonpath={.items[*].spec.containers[0].image}"
         return kubectl("get", "pods", "-l", "app=web", "-o", image).split()
 
-    until(lambda: images() == ["swarmpy/hello:2"] * 2, 20, "all pods are new")
+    until(lambda: images() == ["swarmpy/hello:2"] * 2, 60, "all pods are new")
     kubectl("rollout", "undo", "deployment/web")
     kubectl("rollout", "status", "deployment/web", "--timeout=60s")
-    until(lambda: images() == ["swarmpy/hello:1"] * 2, 20, "all pods are as before")
+    until(lambda: images() == ["swarmpy/hello:1"] * 2, 60, "all pods are as before")
     kubectl("label", "deployment/web", "tier=front")
     assert "web" in kubectl("get", "deployments", "-l", "tier=front")
     assert kubectl("auth", "can-i", "delete", "pods") == "yes\n"
@@ -146,7 +146,7 @@ def test_the_python_client_can_watch_exec_and_port_forward(api: str) -> None:
                 watch.stop()
         output = "serving on port 80"
         until(
-            lambda: output in core.read_namespaced_pod_log("shell", "default"), 10, "it has logged"
+            lambda: output in core.read_namespaced_pod_log("shell", "default"), 60, "it has logged"
         )
         command = ["sh", "-c", "read line; echo heard $line; exit 3"]
         exec_stream = kubernetes.stream.stream(

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import subprocess
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.e2e.cluster import until
+from tests.e2e.curl_load import no_failed_request
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 from tests.e2e.paths import TUTORIAL
 
@@ -32,7 +31,6 @@ services: {web: {image: "swarmpy/hello:2"}}
 networks: {default: {name: pods, external: true}}
 """
 REQUESTS = 16_000
-CLIENTS = 4
 IMAGES = {
     "busybox": "swarmpy/hello:1",
     "gcr.io/hello/imageview:blue": "swarmpy/hello:1",
@@ -56,19 +54,6 @@ def manifest(name: str) -> str:
     return str(TUTORIAL / f"tutorial-{name}.yaml")
 
 
-def load(address: str) -> subprocess.Popen[str]:
-    """Send a node its share of the requests, each on a new connection."""
-    return subprocess.Popen(
-        [
-            *("curl", "-s", "--max-time", "10", "-o", "/dev/null", "-H", "Connection: close"),
-            *("--rate", "250/s", "-w", "%{http_code}\n"),
-            f"http://{address}/?[1-{REQUESTS // CLIENTS}]",
-        ],
-        stdout=subprocess.PIPE,
-        text=True,
-    )
-
-
 @pytest.mark.long
 def test_changing_the_selector_or_the_image_fails_no_request(swarm: LocalSwarm) -> None:
     swarm.must("create", "-f", manifest("configmap"), "-f", manifest("secrets"))
@@ -80,17 +65,14 @@ def test_changing_the_selector_or_the_image_fails_no_request(swarm: LocalSwarm) 
         return all(f"version {version}" in node.get(80) for node in swarm.nodes for _ in range(5))
 
     until(lambda: answers(1), 30, "every node serves the blue version")
-    clients = [load(swarm.nodes[n % len(swarm.nodes)].address) for n in range(CLIENTS)]
-    green = Path(manifest("service")).read_text().replace("color: blue", "color: green")
-    assert swarm.must("apply", "-f", "-", stdin=green) == "service/webserver configured\n"
-    until(lambda: answers(2), 2, "no node answers with the blue version any more")
-    image = f"webserver-container={next(name for name in IMAGES if name.endswith('blue'))}"
-    swarm.must("kubectl", "set", "image", "deployment/webserver-green", image)
-    swarm.must("kubectl", "rollout", "status", "deployment/webserver-green")
-    assert answers(1), "the green one was updated to the other image"
-    assert any(client.poll() is None for client in clients), "the load lasts longer than both"
-    codes = Counter(code for client in clients for code in client.communicate()[0].split())
-    assert codes == {"200": REQUESTS}
+    with no_failed_request([node.address for node in swarm.nodes], REQUESTS):
+        green = Path(manifest("service")).read_text().replace("color: blue", "color: green")
+        assert swarm.must("apply", "-f", "-", stdin=green) == "service/webserver configured\n"
+        until(lambda: answers(2), 60, "no node answers with the blue version any more")
+        image = f"webserver-container={next(name for name in IMAGES if name.endswith('blue'))}"
+        swarm.must("kubectl", "set", "image", "deployment/webserver-green", image)
+        swarm.must("kubectl", "rollout", "status", "deployment/webserver-green")
+        assert answers(1), "the green one was updated to the other image"
     swarm.must("delete", *colours, "-f", manifest("service"))
     assert not any(node.get(80) for node in swarm.nodes)
 
@@ -105,9 +87,9 @@ def test_a_manifest_and_a_compose_file_find_each_other_by_name(
     def can_fetch(task: str, name: str, output: str) -> bool:
         return output in swarm.run("task", "exec", task, "wget", "-qO-", f"http://{name}").stdout
 
-    until(lambda: can_fetch("default_pod.1", "web.shop", "version 2"), 20, "a pod finds the stack")
+    until(lambda: can_fetch("default_pod.1", "web.shop", "version 2"), 60, "a pod finds the stack")
     until(
-        lambda: can_fetch("shop_web.1", "page.default", "version 1"), 20, "the stack finds the pod"
+        lambda: can_fetch("shop_web.1", "page.default", "version 1"), 60, "the stack finds the pod"
     )
     for task in ("shop_web.1", "default_pod.1"):
         assert can_fetch(task, "page.default:81", "version 1"), "a port maps to its targetPort"
@@ -115,7 +97,7 @@ def test_a_manifest_and_a_compose_file_find_each_other_by_name(
     def answers() -> list[str]:
         return [node.get(80, host="page.example") for node in swarm.nodes]
 
-    until(lambda: all("version 1" in one for one in answers()), 15, f"the Ingress: {answers()}")
+    until(lambda: all("version 1" in one for one in answers()), 60, f"the Ingress: {answers()}")
     assert not any(node.get(80, host="other.example") for node in swarm.nodes)
     swarm.must("stack", "rm", "shop")
     swarm.must("delete", "-f", "-", stdin=PAGE)

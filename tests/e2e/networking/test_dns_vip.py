@@ -80,4 +80,4 @@ def test_the_vip_works_without_the_daemon(cluster: Cluster) -> None:
     fetch = f"for i in $(seq 10); do timeout 5 wget -q -O - http://{address}/; done"
     assert len(exec_output(host, "sh", "-c", fetch).splitlines()) == 10
     cluster.start_node(host)
-    until(lambda: resolve(host, "web") == [address], 20, "the name resolves again")
+    until(lambda: resolve(host, "web") == [address], 60, "the name resolves again")

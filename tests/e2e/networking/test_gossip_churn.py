@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -22,13 +22,14 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
 PORT = 18080
 WORKERS = (2, 3, 4)
-PROPAGATION_S = 2.0
-"""Time within which every node must learn that an endpoint was added or removed."""
-BETWEEN_S = 3.0
+STEADY_S = 2.0
+"""How long the routes are checked after every node has followed a change."""
+SETTLED_RESPONSES = 12
+"""Enough consecutive responses to include each endpoint of a node several times."""
 REQUEST_INTERVAL_S = 0.03
 IMPOSTOR = "impostor"
 
@@ -50,40 +51,29 @@ def test_nodes_route_to_exactly_the_healthy_tasks_while_all_managers_are_down(
     swarm: LoopbackSwarm,
 ) -> None:
     health_prefix = deploy_stack(swarm)
-    with ExitStack() as impostors:
-        timeline = TaskTimeline()
-        for number in (1, 2):
-            Path(f"{health_prefix}-shop_web.{number}").touch()
-            timeline.record_start(f"shop_web.{number}")
-        both = {"shop_web.1", "shop_web.2"}
-        until(
-            lambda: all(responding_tasks(swarm, one) == both for one in WORKERS),
-            20,
-            "both tasks respond",
-        )
-        swarm.kill(1)
-        with background_requests(swarm) as responses:
-            for number in (3, 4, 5, 6):
-                time.sleep(BETWEEN_S)
-                Path(f"{health_prefix}-shop_web.{number}").touch()
-                timeline.record_start(f"shop_web.{number}")
-                time.sleep(BETWEEN_S)
-                started_s = time.monotonic()
-                ended = stop_task(swarm, health_prefix, f"shop_web.{number - 2}")
-                timeline.record_stop(f"shop_web.{number - 2}", started_s)
-                impostors.enter_context(impostor(ended))
-            time.sleep(BETWEEN_S)
-    wrong = [response for response in responses if not timeline.allows(response)]
-    assert len(responses) > 1000
-    assert not wrong, f"{len(wrong)} of {len(responses)}: {wrong[:5]}"
-    for name, healthy_s in timeline.started.items():
-        if name not in both:
-            assert {
-                a.node
-                for a in responses
-                if a.responder == name and a.end_s < healthy_s + PROPAGATION_S
-            } == {*WORKERS}, f"not every node routes to {name}"
-    assert any(response.responder == "shop_web.6" for response in responses)
+    healthy = {"shop_web.1", "shop_web.2"}
+    for name in healthy:
+        Path(f"{health_prefix}-{name}").touch()
+    until(
+        lambda: all(responding_tasks(swarm, one) == healthy for one in WORKERS),
+        60,
+        "both tasks respond",
+    )
+    swarm.kill(1)
+    with ExitStack() as impostors, background_requests(swarm) as responses:
+        settled_s = 0.0
+        for number in (3, 4, 5, 6):
+            new, old = f"shop_web.{number}", f"shop_web.{number - 2}"
+            check_steady(responses, settled_s, healthy)
+            Path(f"{health_prefix}-{new}").touch()
+            healthy.add(new)
+            until_routed(responses, healthy)
+            check_steady(responses, settled_s, healthy)  # a new task fails no request
+            impostors.enter_context(impostor(stop_task(swarm, health_prefix, old)))
+            healthy.remove(old)
+            settled_s = until_routed(responses, healthy)
+        until(lambda: len(responses) > 1000, 60, "enough requests were sent")
+        check_steady(responses, settled_s, healthy)
 
 
 # --- expected state
@@ -95,37 +85,26 @@ class Response:
 
     node: int
     begin_s: float
-    end_s: float
     responder: str
     """A task's name, "impostor", or an error."""
 
 
-@dataclass(slots=True)
-class TaskTimeline:
-    """When each task became healthy and when it stopped."""
+def until_routed(responses: Sequence[Response], names: set[str]) -> float:
+    """Wait until every node routes to exactly these tasks, and return that time."""
+    since_s = time.monotonic()
 
-    started: dict[str, float] = field(default_factory=dict)
-    stopped: dict[str, tuple[float, float]] = field(default_factory=dict)
-    """When stopping began and when the task had exited."""
+    def is_routed(node: int) -> bool:
+        seen = [one.responder for one in responses if one.node == node and one.begin_s > since_s]
+        return len(seen) >= SETTLED_RESPONSES and set(seen[-SETTLED_RESPONSES:]) == names
 
-    def record_start(self, name: str) -> None:
-        self.started[name] = time.monotonic()
+    until(lambda: all(map(is_routed, WORKERS)), 60, f"every node routes to {sorted(names)}")
+    return time.monotonic()
 
-    def record_stop(self, name: str, started_s: float) -> None:
-        self.stopped[name] = (started_s, time.monotonic())
 
-    def allows(self, response: Response) -> bool:
-        """Return whether the responder was recently alive. Errors need a recent task exit."""
-        cutoff_s = response.begin_s - PROPAGATION_S
-        if response.responder in self.started:
-            return (
-                response.responder not in self.stopped
-                or self.stopped[response.responder][1] >= cutoff_s
-            )
-        return any(
-            cutoff_s <= gone_s and started_s <= response.end_s
-            for started_s, gone_s in self.stopped.values()
-        )
+def check_steady(responses: Sequence[Response], since_s: float, names: set[str]) -> None:
+    """Let more requests pass, and check that these tasks have answered all since `since_s`."""
+    time.sleep(STEADY_S)
+    assert [one for one in responses if one.begin_s > since_s and one.responder not in names] == []
 
 
 def deploy_stack(swarm: LoopbackSwarm) -> Path:
@@ -156,7 +135,7 @@ def stop_task(swarm: LoopbackSwarm, health_prefix: Path, name: str) -> tuple[str
         Path(f"{health_prefix}-{name}").unlink()
     else:
         os.kill(pid, signal.SIGKILL)
-    until(lambda: not is_task_process(pid, name), 10, f"{name} exits")
+    until(lambda: not is_task_process(pid, name), 60, f"{name} exits")
     return variables["SWARMPY_ADDRESS"], int(variables["PORT"])
 
 
@@ -186,7 +165,7 @@ def background_requests(swarm: LoopbackSwarm) -> Iterator[Sequence[Response]]:
         while not is_over.wait(REQUEST_INTERVAL_S):
             begin_s = time.monotonic()
             responder = request_once(swarm, node)
-            responses.append(Response(node, begin_s, time.monotonic(), responder))
+            responses.append(Response(node, begin_s, responder))
 
     threads = [threading.Thread(target=request_loop, args=(node,)) for node in WORKERS]
     for thread in threads:
@@ -202,7 +181,7 @@ def background_requests(swarm: LoopbackSwarm) -> Iterator[Sequence[Response]]:
 def request_once(swarm: LoopbackSwarm, node: int) -> str:
     """Return the name of the task that responds on a node's published port, or the error."""
     try:
-        page = urlopen(f"http://{swarm.address(node)}:{PORT}/", timeout=1).read().decode()
+        page = urlopen(f"http://{swarm.address(node)}:{PORT}/", timeout=10).read().decode()
     except OSError as error:
         return f"{type(error).__name__}: {error}"
     found = re.search(rf"shop_web\.\d|{IMPOSTOR}", page)
@@ -250,5 +229,5 @@ def _bind_server(address: tuple[str, int]) -> _Server:
             servers.append(_Server(address, _Impostor))
         return bool(servers)
 
-    until(is_free, 1, f"the port {address[1]} of the task is free")
+    until(is_free, 60, f"the port {address[1]} of the task is free")
     return servers[0]

@@ -250,21 +250,21 @@ def test_the_proxy_protocol_is_accepted_only_from_trusted_load_balancers(
 
 def test_a_node_label_disables_the_router(routed: LoopbackSwarm) -> None:
     routed.swarmpy(1, "node", "update", "n2", "--label-add", "swarmpy.ingress=false")
-    until(lambda: not workers(routed.pid(2)), 20, "n2 has no router")
+    until(lambda: not workers(routed.pid(2)), 60, "n2 has no router")
     assert [http_get(routed, node)[0] for node in NODES] == [200, 0, 200]
     routed.swarmpy(1, "node", "update", "n2", "--label-rm", "swarmpy.ingress")
-    until(lambda: http_get(routed, 2)[0] == 200, 20, "n2 responds again")
+    until(lambda: http_get(routed, 2)[0] == 200, 60, "n2 responds again")
 
 
 def test_killing_an_ingress_worker_only_resets_its_open_connections(
     routed: LoopbackSwarm,
 ) -> None:
     with load(routed, 1) as results:
-        until(lambda: results["answered"] > 100, 20, "requests are in flight")
+        until(lambda: results["answered"] > 100, 60, "requests are in flight")
         for worker in workers(routed.pid(1)):
             worker.kill()
         before = results["answered"]
-        until(lambda: results["answered"] > before + 100, 20, "requests continue")
+        until(lambda: results["answered"] > before + 100, 60, "requests continue")
     del results["answered"]
     assert results.total() <= CLIENTS, results
     assert all("Reset" in why or "Disconnected" in why for why in results), results

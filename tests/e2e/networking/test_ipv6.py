@@ -12,7 +12,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
 from tests.e2e.networking.test_overlay import ServiceContainers, pairs
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 
 STACK = """
 services:
@@ -84,7 +84,7 @@ def test_dns_returns_ipv6_addresses(cluster: Cluster) -> None:
                 set(addresses.values())  # type: ignore[misc]
                 <= set(containers.run(host, "nslookup", "tasks.web").split())
             ),
-            10,
+            60,
             "every task is in DNS",
         )
 

@@ -48,7 +48,7 @@ def test_published_ports_and_vips_answer(make_hosts, tmp_path):
     outside = ("nsenter", f"--net=/run/netns/{FABRIC}", "curl", "-gsf", "-m", "1")
     until(lambda: run(*outside, f"[{ADDRESSES[1]}]:8082", check=False), WAIT_S, "another host")
     task_port = second.docker("port", second.docker("ps", "-q").strip(), "80").strip()
-    until(lambda: not run(*outside, task_port, check=False), 15, "the task port is closed")
+    until(lambda: not run(*outside, task_port, check=False), 60, "the task port is closed")
     assert "IPv6 clients" in deployed.stderr
 
     entries = [(second, f"[{ADDRESSES[0]}]"), (second, first.address), (first, f"[{ADDRESSES[1]}]")]

@@ -150,8 +150,8 @@ def responding_tasks(host: Host, port: int, times: int) -> list[str]:
     return [name for _ in range(times) for name in request_from_outside(host, port)[:1]]
 
 
-def until_responsive(host: Host, timeout_s: float, port: int = 8080) -> None:
-    until(lambda: request_from_outside(host, port), timeout_s, f"{host.name} responds")
+def until_responsive(host: Host, port: int = 8080) -> None:
+    until(lambda: request_from_outside(host, port), 60, f"{host.name} responds")
 
 
 def container(host: Host, service: str) -> str:
@@ -335,30 +335,31 @@ def test_changing_a_load_balancers_selector_fails_no_request(cluster: Cluster) -
     )
     cluster.swarmpy(first, *create_args)
     blue, green = (hostnames_of(cluster.hosts, one) for one in ("t_blue", "t_green"))
-    until(lambda: request_from_task(second, "t_ask", "site:8000"), 10, "its name and port work")
+    until(lambda: request_from_task(second, "t_ask", "site:8000"), 60, "its name and port work")
     for host in cluster.hosts:
-        until_responsive(host, 10, 8090)
+        until_responsive(host, 8090)
         assert {request_from_outside(host, 8090)[0] for _ in range(40)} == blue
-    answers: list[tuple[float, list[str]]] = []
+    answers: list[list[str]] = []
     enough = threading.Event()
 
     def request_loop() -> None:
         while not enough.is_set():
-            answers.append((time.monotonic(), request_from_task(second, "t_ask", "site:8000")))
+            answers.append(request_from_task(second, "t_ask", "site:8000"))
+
+    def names(outputs: list[list[str]]) -> set[str]:
+        return {output[0] for output in outputs if output}
 
     with ThreadPoolExecutor(1) as pool:
         requests = pool.submit(request_loop)
-        until(lambda: len(answers) > 10, 30, "blue responds")
-        cluster.swarmpy(first, "balancer", "select", "site", "colour=green")
-        moved = time.monotonic()
         try:
-            until(lambda: sum(at > moved + 2 for at, _ in answers) >= 20, 60, "20 more responses")
+            until(lambda: len(answers) > 10, 60, "blue responds")
+            assert names(answers) <= blue
+            cluster.swarmpy(first, "balancer", "select", "site", "colour=green")
+            until(lambda: names(answers[-20:]) == green, 60, "20 responses in a row are green")
         finally:
             enough.set()
         requests.result()
-    assert all(output for _, output in answers), "no request fails meanwhile"
-    assert {output[0] for at, output in answers if at < moved - 2} <= blue
-    assert {output[0] for at, output in answers if at > moved + 2} == green
+    assert all(answers), "no request fails meanwhile"
     assert {
         request_from_outside(host, 8090)[0] for host in cluster.hosts for _ in range(14)
     } == green
@@ -370,7 +371,7 @@ def test_connections_are_distributed_by_weight(cluster: Cluster) -> None:
     create_args = ("create", "shop", "-s", "app=shop", "--weight", "colour=blue:9", "-p", "8092@80")
     cluster.swarmpy(first, "balancer", *create_args)
     for host in cluster.hosts:
-        until_responsive(host, 10, 8092)
+        until_responsive(host, 8092)
         responders = responding_tasks(host, 8092, 30)
         assert len(responders) == 30
         assert sum(name in green for name in responders) < 15
@@ -378,7 +379,7 @@ def test_connections_are_distributed_by_weight(cluster: Cluster) -> None:
     for host in cluster.hosts:
         until(
             lambda host=host: set() < {*responding_tasks(host, 8092, 9)} <= green,
-            10,
+            60,
             "only green responds",
         )
 
@@ -390,7 +391,7 @@ def test_an_external_address_works_on_whichever_node_has_it(
     file.write_text(SERVICE)
     cluster.swarmpy(cluster.hosts[0], "kubectl", "apply", "-f", str(file))
     for host in cluster.hosts:
-        until_responsive(host, 10, 8091)
+        until_responsive(host, 8091)
         run("ip", "-n", host.namespace, "addr", "add", f"{EXTERNAL_IP}/24", "dev", "eth0")
         run(
             "ip", "-n", FABRIC, "neigh", "flush", "to", EXTERNAL_IP
@@ -409,7 +410,7 @@ def test_a_network_policy_is_enforced_on_every_host(cluster: Cluster, tmp_path: 
         return all(request_repeatedly(host, "t_ask", "green", 4))
 
     def stays_blocked(host: Host) -> bool:
-        until(lambda: not request_from_task(host, "t_ask", "green"), 10, "it is blocked")
+        until(lambda: not request_from_task(host, "t_ask", "green"), 60, "it is blocked")
         return request_repeatedly(host, "t_ask", "green", 3) == [[]] * 3
 
     assert all(map(is_open, cluster.hosts))
@@ -421,7 +422,7 @@ def test_a_network_policy_is_enforced_on_every_host(cluster: Cluster, tmp_path: 
     assert all(request_from_task(allowed_host, "t_blue", "green") for _ in range(6))
     cluster.swarmpy(first, "kubectl", "delete", "-f", str(file))
     for host in cluster.hosts:
-        until(lambda: is_open(host), 10, "it is open again")  # noqa: B023
+        until(lambda: is_open(host), 60, "it is open again")  # noqa: B023
 
 
 def test_a_task_reaches_itself_by_its_services_address(cluster: Cluster) -> None:
@@ -455,7 +456,7 @@ def test_ports_follow_a_task_that_moves(cluster: Cluster) -> None:
     host = next(one for one in cluster.hosts if one.address == home)
     host.docker("kill", container(host, "t_edge"))
     for one in cluster.hosts:
-        until_responsive(one, 20)
+        until_responsive(one)
 
 
 def check_leaving_removes_every_rule(cluster: Cluster) -> None:

@@ -132,7 +132,7 @@ def test_containers_on_different_hosts_reach_each_other(cluster: Cluster, servic
         assert containers.can_fetch(one, address)
         name = f"{address.replace('.', '-')}.{service.removeprefix('lan_')}"
         until(
-            partial(containers.can_fetch, one, name), 10, f"{one.name} finds {other.name} by {name}"
+            partial(containers.can_fetch, one, name), 60, f"{one.name} finds {other.name} by {name}"
         )
 
 
@@ -234,7 +234,7 @@ def test_a_standalone_container_can_join_an_attachable_network(cluster: Cluster)
     web = ServiceContainers(cluster, "lan_web")
     for name in ("lan_web", web.address[second.address]):
         assert "hello from" in first.docker("exec", guest, "wget", "-qO-", f"http://{name}/")
-    until(partial(web.can_fetch, second, "guest"), 10, "another host finds it by its name")
+    until(partial(web.can_fetch, second, "guest"), 60, "another host finds it by its name")
     first.docker("rm", "-f", guest)
     cluster.swarmpy(first, "service", "rm", "guest")
 
@@ -320,18 +320,17 @@ def test_deleted_vxlan_devices_are_recreated(cluster: Cluster) -> None:
     links = json.loads(one.exec("ip", "-j", "link", "show", "type", "vxlan"))
     for link in links:
         one.exec("ip", "link", "del", link["ifname"])
-    took_s = until(
+    until(
         lambda: containers.reaches(one, containers.address[other.address]),
-        15,
+        60,
         "containers reach each other",
     )
-    print(f"removed devices were back after {took_s:.1f} s")
 
 
 def test_nothing_is_left_when_the_stack_is_gone(cluster: Cluster) -> None:
     assert all(overlay_state(host) for host in cluster.hosts)
     cluster.swarmpy(cluster.hosts[0], "stack", "rm", "lan")
     for host in cluster.hosts:
-        until(lambda host=host: not overlay_state(host), 15, f"nothing is left on {host.name}")  # type: ignore[misc]
+        until(lambda host=host: not overlay_state(host), 60, f"nothing is left on {host.name}")  # type: ignore[misc]
     for node in cluster.json(cluster.hosts[0], "node", "ls"):
         assert not (NAMESPACES / f"swarmpy-{node['id']}").exists()

@@ -73,7 +73,7 @@ def test_the_rules_of_tailscale_and_wg_quick_take_no_swarm_traffic(cluster):
         assert answers(first, 8082)
         first.exec("ip", "rule", "add", "not", "fwmark", "51820", "table", "52")
         first.exec("ip", "rule", "add", "table", "main", "suppress_prefixlength", "0")
-        until(lambda: answers(first, 8082), 15, "the rules move before those of wg-quick")
+        until(lambda: answers(first, 8082), 60, "the rules move before those of wg-quick")
         assert "table 52" not in first.exec("ip", "route", "get", "192.0.2.1")
     finally:
         first.exec("sh", "-c", "ip rule flush table 52; ip rule del suppress_prefixlength 0; :")
@@ -87,7 +87,7 @@ def test_systemd_networkd_leaves_the_rules(tmp_path):
         box.run("systemctl", "restart", "systemd-networkd")
         # Without udev, it deletes rules only for a link that appears after its start.
         box.run("ip", "link", "add", "spare", "type", "veth")
-        until(lambda: "9000" not in box.run("ip", "rule").stdout, 15, "it deletes other rules")
+        until(lambda: "9000" not in box.run("ip", "rule").stdout, 60, "it deletes other rules")
         assert box.run("ip", "rule").stdout.count("fwmark") == 3
 
 

@@ -84,7 +84,7 @@ def test_a_promoted_node_is_locked_and_a_demoted_node_deletes_its_keys(
     assert not (swarm.dir(2) / "raft-keys.pb").exists()
     swarm.swarmpy(1, "node", "promote", "n2")
     swarm.until_ready(1, 2, 2)
-    until(lambda: "data_keys_wrapped" in swarm.log_tail(2, 200), 20, "the new manager follows")
+    until(lambda: "data_keys_wrapped" in swarm.log_tail(2, 200), 60, "the new manager follows")
     swarm.kill(2)
     swarm.start(2)
     assert "this manager is locked" in swarm.swarmpy(2, "node", "ls", code=1).stderr
@@ -166,7 +166,7 @@ def test_a_rotated_key_unlocks_all_managers_except_one_that_was_down(swarm: Loop
     swarm.kill(3)
     new = swarm.swarmpy(1, "unlock-key", "--rotate", "-q").stdout.strip()
     assert new != old
-    until(lambda: unlock_key(swarm, 2) == new, 10, "the other manager has seen it")
+    until(lambda: unlock_key(swarm, 2) == new, 60, "the other manager has seen it")
     swarm.kill(2)
     swarm.start(2)
     assert "wrong unlock key" in swarm.swarmpy(2, "unlock", stdin=old, code=1).stderr
@@ -177,7 +177,7 @@ def test_a_rotated_key_unlocks_all_managers_except_one_that_was_down(swarm: Loop
     swarm.until_ready(1, 3, 3)
     until(
         lambda: '"newest": 3' in swarm.log_tail(3, 200),
-        10,
+        60,
         "the manager that was down follows",
     )
     swarm.kill(3)

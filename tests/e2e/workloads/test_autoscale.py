@@ -7,7 +7,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
 CPU_LOAD_SCRIPT = """
 import os, sys, time
@@ -55,7 +55,7 @@ spec:
       resource: {{name: cpu, target: {{type: Utilization, averageUtilization: 50}}}}
   behavior: {{scaleDown: {{stabilizationWindowSeconds: 0}}}}
 """
-SCALED_S = 60
+SCALED_S = 120
 
 
 def test_services_scale_up_to_the_maximum_and_down_to_the_minimum(swarm: LoopbackSwarm) -> None:

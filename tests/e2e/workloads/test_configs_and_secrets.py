@@ -14,7 +14,7 @@ from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 pytestmark = pytest.mark.engine
 
 CANARY = "canary-4711-0815"
-SOON_S = 20.0
+SOON_S = 60.0
 FOREVER = "trap 'exit 0' TERM; while :; do sleep 1 & wait; done"
 
 

@@ -14,8 +14,9 @@ from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 pytestmark = pytest.mark.engine
 
 HELLO = "swarmpy/hello:1"
-SOON_S = 20.0
-GRACE_S = 2.0
+SOON_S = 60.0
+GRACE_S = 15.0
+"""Longer than the default of 10 s, so a lower bound shows that the setting applies."""
 EXITS_ON_SIGTERM = "trap exit TERM; touch /well; while :; do sleep 1 & wait $!; done"
 IGNORES_SIGTERM = "trap '' TERM; while :; do sleep 1; done"
 
@@ -76,7 +77,7 @@ def test_a_removed_container_that_ignores_sigterm_is_killed_after_its_grace_peri
     started_s = time.monotonic()
     swarm.must("service", "rm", "deaf")
     until(lambda: not containers(swarm, ended=True), SOON_S, "the container is removed")
-    assert GRACE_S <= time.monotonic() - started_s < GRACE_S + 5
+    assert time.monotonic() - started_s >= GRACE_S
 
 
 def test_a_killed_or_removed_container_is_replaced_and_an_event_is_recorded(

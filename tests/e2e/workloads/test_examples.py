@@ -141,17 +141,17 @@ def test_everywhere_runs_with_limits_on_every_node_including_a_new_one(
     swarm.until_all_ready()
     until(
         lambda: [len(on_node) for on_node in containers(swarm, ended=False)] == [1] * 4,
-        20,
+        60,
         "the new node runs a task",
     )
-    until(lambda: len(swarm.tasks("everywhere_agent")) == 4, 20, "four tasks are running")
+    until(lambda: len(swarm.tasks("everywhere_agent")) == 4, 60, "four tasks are running")
     for [container] in containers(swarm, ended=False):
         [limits] = docker("inspect", "-f", "{{json .HostConfig}}", container)
         assert json.loads(limits)["Memory"] == 32 * 1024 * 1024
         assert json.loads(limits)["NanoCpus"] == 100_000_000
     until(
         lambda: swarm.must("service", "logs", "everywhere_agent").count("everywhere_agent@") >= 4,
-        10,
+        60,
         "the logs of all are shown",
     )
 
@@ -159,7 +159,7 @@ def test_everywhere_runs_with_limits_on_every_node_including_a_new_one(
 @pytest.mark.long
 def test_pod_serves_what_its_other_container_writes(swarm: LocalSwarm, stack: str) -> None:
     deploy_example(swarm, stack, "pod.yaml")
-    until(lambda: "news of" in swarm.nodes[1].get(8085), 10, "the page is served")
+    until(lambda: "news of" in swarm.nodes[1].get(8085), 60, "the page is served")
     [task] = swarm.tasks("pod_web")
     assert {one["name"] for one in task["status"]["containers"]} == {"first", "web", "writer"}
 
@@ -181,7 +181,7 @@ def test_cron_runs_on_schedule_and_on_demand(swarm: LocalSwarm, stack: str) -> N
     runs = swarm.rows("cronjob", "runs", "cron_date")
     [manual_run] = [run for run in runs if run["scheduled_at_ms"] == 0]
     name = manual_run["spec"]["name"]
-    until(lambda: "Hello from cron" in swarm.must("service", "logs", name), 20, "it has run")
+    until(lambda: "Hello from cron" in swarm.must("service", "logs", name), 60, "it has run")
 
     def is_done() -> bool:
         runs = swarm.rows("cronjob", "runs", "cron_date")
@@ -197,7 +197,7 @@ def test_cron_runs_on_schedule_and_on_demand(swarm: LocalSwarm, stack: str) -> N
 def test_ingress_routes_by_path_and_weight(swarm: LocalSwarm, stack: str) -> None:
     deploy_example(swarm, stack, "ingress.yaml")
     for node in swarm.nodes:
-        until(lambda node=node: "api" in node.get(80, "/api", SHOP), 10, f"{node.name} routes")  # type: ignore[misc]
+        until(lambda node=node: "api" in node.get(80, "/api", SHOP), 60, f"{node.name} routes")  # type: ignore[misc]
         versions = "".join(node.get(80, "/", SHOP).strip()[-1:] for _ in range(20))
         assert versions.count("1") + versions.count("2") == 20, versions
         assert 1 <= versions.count("2") <= 3, versions

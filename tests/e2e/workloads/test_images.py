@@ -73,7 +73,7 @@ def test_a_service_is_pulled_with_the_swarms_login_and_keeps_its_digest(
         [service] = [row for row in swarm.rows("service", "ls") if row["spec"]["name"] == "app"]
         return dict(service.get("image_pins", {}).get("digests", {}))
 
-    until(lambda: pins() == {f"{host}/app:1": old}, 10, "the digest is pinned")
+    until(lambda: pins() == {f"{host}/app:1": old}, 60, "the digest is pinned")
     new = registry.put("app", "1", saved, layer=b"new")
     assert new != old
     swarm.must("service", "scale", "app=2", "--timeout", "30s")

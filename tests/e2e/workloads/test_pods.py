@@ -12,7 +12,7 @@ from tests.e2e.local_swarm import LocalNode, LocalSwarm, docker, local_swarm
 
 pytestmark = pytest.mark.engine
 
-SOON_S = 20.0
+SOON_S = 60.0
 
 SHARING = """
 services:

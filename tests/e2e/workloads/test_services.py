@@ -8,7 +8,6 @@ import signal
 import subprocess
 import threading
 import time
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from swarmpy import SyncClient
 from swarmpy.core.model.task import is_serving
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY, CommandResult
+from tests.e2e.curl_load import no_failed_request
 from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 from tests.e2e.terminal import on_terminal
 
@@ -25,7 +25,6 @@ pytestmark = [pytest.mark.engine, pytest.mark.timeout(300)]
 
 PORT = 8090
 REQUESTS = 20_000
-CLIENTS = 4
 HELLO = "swarmpy/hello:1"
 RUN_FOREVER = ("--", "/bin/sh", "-c", "trap exit TERM; while :; do sleep 1 & wait $!; done")
 """A command that runs until SIGTERM and then exits immediately."""
@@ -82,20 +81,6 @@ def sample_serving_count(swarm: LocalSwarm, service: str) -> Iterator[list[int]]
         counting.join()
 
 
-def load(address: str) -> subprocess.Popen[str]:
-    """Send a node its share of the requests, each on a new connection."""
-    return subprocess.Popen(
-        [
-            *("curl", "-s", "--max-time", "10", "-o", "/dev/null", "-H", "Connection: close"),
-            *("--rate", "200/s"),
-            *("-w", "%{http_code} %{errormsg}\n"),
-            f"http://{address}:{PORT}/?[1-{REQUESTS // CLIENTS}]",
-        ],
-        stdout=subprocess.PIPE,
-        text=True,
-    )
-
-
 # --- updates
 
 
@@ -103,12 +88,8 @@ def load(address: str) -> subprocess.Popen[str]:
 @pytest.mark.long
 def test_an_update_under_load_fails_none_of_20000_requests(swarm: LocalSwarm, order: str) -> None:
     serve(swarm, order)
-    addresses = [node.address for node in swarm.nodes]
-    clients = [load(addresses[number % len(addresses)]) for number in range(CLIENTS)]
-    swarm.must("service", "update", "web", "--image", "swarmpy/hello:2")
-    assert any(client.poll() is None for client in clients), "the load lasts longer than the update"
-    output = Counter(line for client in clients for line in client.communicate()[0].splitlines())
-    assert output == {"200 ": REQUESTS}
+    with no_failed_request([f"{node.address}:{PORT}" for node in swarm.nodes], REQUESTS):
+        swarm.must("service", "update", "web", "--image", "swarmpy/hello:2")
     assert all("version 2" in node.get(PORT) for node in swarm.nodes)
 
 
@@ -248,8 +229,8 @@ def test_the_only_task_of_a_service_is_never_missing_while_its_node_drains(
 def test_a_maintenance_window_drains_a_node_and_ends(swarm: LocalSwarm) -> None:
     create(swarm, "app", "--replicas", "3")
     node = swarm.nodes[2]
-    swarm.must("node", "maintenance", node.name, "--for", "8s")
     started_at = time.monotonic()
+    swarm.must("node", "maintenance", node.name, "--for", "8s")
     until(lambda: not node.containers(), 30, "the node is empty")
 
     def in_maintenance() -> bool:

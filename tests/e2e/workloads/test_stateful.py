@@ -15,7 +15,7 @@ from tests.e2e.local_swarm import LocalSwarm, docker, local_swarm
 pytestmark = pytest.mark.engine
 
 NAMES = ["stateful_db-0", "stateful_db-1", "stateful_db-2"]
-SOON_S = 20.0
+SOON_S = 60.0
 
 
 @pytest.fixture(scope="module")
