@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 import shlex
+import struct
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -119,6 +120,15 @@ class S3Server:
             check=True,
             timeout=120,
         ).stdout
+
+    def written_chunks(self, bucket: str = "backups") -> set[int]:
+        """Return the ids of all chunks that were written to a bucket, including deleted ones.
+
+        An index entry is an id, an offset and a size. The server deletes chunks in the background,
+        after it has acknowledged the request, by appending another entry with the same id.
+        """
+        indexes = (path.read_bytes() for path in self._directory.glob(f"data/{bucket}_*.idx"))
+        return {key for index in indexes for key, _, _ in struct.iter_unpack(">QIi", index)}
 
     def _is_listening(self) -> bool:
         assert self._process is not None

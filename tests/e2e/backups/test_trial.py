@@ -64,13 +64,15 @@ def test_a_restore_after_a_trial_asks_and_returns_the_chosen_history(make_hosts,
         assert (refused.returncode, cluster.state_dir(new).exists()) == (1, False)
 
         def stored():
-            """The server only appends to these files, so even a removed lock would show."""
-            return {path: path.read_bytes() for path in tmp_path.rglob("backups_*.dat")}
+            """The listing shows a deletion, and the chunks show even a lock that was removed."""
+            listing = s3.rclone("lsl", "--use-server-modtime", ":s3:backups")
+            return sorted(listing.splitlines()), s3.written_chunks()
 
         before = stored()
+        assert all(before)
         drill = restore(new, "--drill", "--snapshot", original)
         assert drill.stdout.count("verified") == 3
-        assert stored() == before != {}
+        assert stored() == before
         restore(new, "--snapshot", original)
         until(lambda: shell(new, "cat /data/log") == "real", WAIT_S, "production's data is back")
         until(lambda: has_state(new), WAIT_S, "the restored swarm has saved its state")
