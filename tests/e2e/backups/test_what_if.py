@@ -157,8 +157,10 @@ class Site:
         for name in (name for name, keys in self.volumes.items() if "backup" in keys):
             self.run(f"volume backup shop_{name}")
 
-    def wait_for_state_backup(self):
+    def back_up_state(self):
+        """Only a changed spec starts a backup, and the last change may already have been saved."""
         since_ms = time.time() * 1000
+        self.run("config create backup-trigger -", stdin="x")
 
         def is_saved():
             [row] = self.cluster.json(self.via, "repository", "ls")
@@ -257,7 +259,7 @@ def test_the_printed_commands_lose_no_more_than_the_answer(make_site, case):
         site.deploy(2)
         assert site.sql("db", "select release from runs") == ["1", "2"]
         if "manager" not in case.roles[1:]:
-            site.wait_for_state_backup()  # or the restore undoes the whole deployment
+            site.back_up_state()  # or the restore undoes the whole deployment
         text = site.run(f"node what-if {lost.name}").stdout
         answer = site.cluster.json(lost, "node", "what-if", lost.name)
         lost.power_off()
@@ -291,7 +293,7 @@ def test_a_drill_only_reads_the_bucket_and_fails_on_a_damaged_pack(make_site, tm
     site = make_site(("manager",), {"db": HOURLY, "cache": {}}, spare_hosts=1)
     s3 = site.s3
     site.back_up()
-    site.wait_for_state_backup()
+    site.back_up_state()
     site.via.power_off()  # so that only the drill could change the bucket
     site.via = site.cluster.hosts[1]
     (scratch := tmp_path / "scratch").mkdir()
