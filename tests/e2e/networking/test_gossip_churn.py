@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
 PORT = 18080
 WORKERS = (2, 3, 4)
-STEADY_S = 2.0
+STEADY_S = 3.0
 """How long the routes are checked after every node has followed a change."""
 SETTLED_RESPONSES = 12
 """Enough consecutive responses to include each endpoint of a node several times."""
@@ -42,7 +42,10 @@ services:
     ports: ["{port}:80"]
     healthcheck:
       {{test: "test -f {go}-$$HOSTNAME", interval: 200ms, retries: 1, start_period: 5m}}
-    deploy: {{replicas: 6, placement: {{constraints: [node.role == worker]}}}}
+    deploy:
+      replicas: 6
+      placement: {{constraints: [node.role == worker]}}
+      restart_policy: {{condition: none}}  # or its node restarts it on the impostor's port
 """
 """Each replica serves its name. It is healthy while a file with that name exists, then stops."""
 
