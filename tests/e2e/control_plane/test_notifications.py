@@ -58,3 +58,22 @@ def test_a_dead_node_and_a_lost_quorum_are_reported(swarm):
     shown = "".join(output.stdout + output.stderr for output in outputs).encode()
     stored = [path.read_bytes() for path in Path(swarm.root).rglob("*") if path.is_file()]
     assert not any(b"url-secret" in data or b"ping-secret" in data for data in (shown, *stored))
+
+
+def test_a_failed_job_is_reported(swarm):
+    """Unlike most problems, it is sent without a delay of a minute."""
+    deploy = {"mode": "replicated-job", "restart_policy": {"condition": "none"}}
+    job = {"image": "process", "entrypoint": ["false"], "deploy": deploy}
+    stack = json.dumps({"services": {"report": job}})
+    swarm.init(1)
+    with webhook_server() as webhook:
+        swarm.swarmpy(1, "notify", "add", "hook", f"json://{webhook.address}/")
+        flags = ("--resolve-image", "never", "-c", "-")
+        swarm.swarmpy(1, "stack", "deploy", *flags, "shop", stdin=stack, code=4)
+        until(
+            lambda: any(
+                "shop_report" in json.loads(body)["message"] for _, body in webhook.requests
+            ),
+            150,
+            "the failure is reported",
+        )

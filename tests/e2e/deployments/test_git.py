@@ -1,6 +1,7 @@
 """A stack follows a repository on real servers: git daemon, HTTP with a token, and sshd.
 
-Three managers run plain_app.py under load. The servers listen on the hosts' bridge.
+In the first test, three managers run plain_app.py under load, and the servers listen
+on the hosts' bridge.
 """
 
 from __future__ import annotations
@@ -8,8 +9,10 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import sys
 import threading
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
@@ -21,7 +24,7 @@ from tests.e2e.hosts import NET
 from tests.gitops.servers import TOKEN, Repository, git_daemon, http_server, ssh_server
 from tests.operator_sim.real import on_bridge
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 IMAGE = "127.0.0.1:1/plain:1"
 """Only the hosts have it. Its registry refuses connections, so nothing leaves a host."""
@@ -176,6 +179,7 @@ def check_new_leader(stack):
     until(lambda: not stack.problems(), TIMEOUT_S, "the swarm has recovered")
 
 
+@pytest.mark.hosts
 def test_commits_from_each_server_fail_no_request_and_the_token_stays_secret(stack):
     cluster, bridge = stack.cluster, f"{NET}.1"
     with stack.under_load(stack.hosts):
@@ -205,3 +209,34 @@ def test_commits_from_each_server_fail_no_request_and_the_token_stays_secret(sta
     texts |= {"output": stack.output, "arguments": "\n".join(seen)}
     forms = (TOKEN, base64.b64encode(f"git:{TOKEN}".encode()).decode())
     assert [name for name, text in texts.items() if any(form in text for form in forms)] == []
+
+
+def test_a_single_node_deploys_each_new_commit(swarm, tmp_path):
+    def commit(version):
+        service = {
+            "image": IMAGE,
+            "entrypoint": [sys.executable, "-m", "swarmpy.testing.hello"],
+            "environment": {"VERSION": version},
+            "ports": ["8080:80"],
+            "deploy": {"update_config": {"monitor": "1s"}},
+        }
+        files = {"compose.yaml": json.dumps({"services": {"web": service}})}
+        return repository.commit(f"Release {version}", files)
+
+    def states():
+        rows = swarm.json(1, "stack", "follow", "shop")["commits"]
+        return {row["id"]: row["state"] for row in rows}
+
+    def page():
+        with urlopen(f"http://{swarm.address(1)}:8080/", timeout=60) as response:
+            return response.read().decode()
+
+    repository = Repository(tmp_path)
+    commit(1)
+    swarm.init(1)
+    with git_daemon(repository) as (url, _):
+        swarm.swarmpy(1, "stack", "follow", "shop", url, "--every", f"{INTERVAL_S}s")
+        assert "version 1" in page()
+        second = commit(2)
+        until(lambda: states().get(second) == "succeeded", 120, "the commit is deployed")
+    assert "version 2" in page()
