@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import subprocess
 import time
 from collections.abc import Iterator
 
 import pytest
 
 from tests.e2e.cluster import Cluster, until
+from tests.e2e.curl_load import no_failed_request
 from tests.e2e.hosts import Host
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
@@ -109,19 +109,10 @@ def test_scaling_reaches_the_requested_replica_count(cluster: Cluster, replicas:
 
 def test_an_update_fails_no_request(cluster: Cluster) -> None:
     cluster.deploy(cluster.hosts[0], "rolling-update.yaml", "shop")
-    url = f"http://{cluster.hosts[3].address}:8083/?[1-2000]"
-    load = subprocess.Popen(
-        cluster.hosts[4].inside(
-            "curl", "-s", "--max-time", "10", "-o", "/dev/null", "--no-keepalive",
-            "-H", "Connection: close", "-w", "%{http_code}\n", "--rate", "200/s", url,
-        ),
-        stdout=subprocess.PIPE,
-        text=True,
-    )  # fmt: skip
-    cluster.deploy(cluster.hosts[0], "rolling-update.yaml", "shop", HELLO_IMAGE="swarmpy/hello:2")
-    codes = load.communicate(timeout=120)[0].split()
-    assert len(codes) == 2000
-    assert [code for code in codes if code != "200"] == []
+    with no_failed_request([f"{cluster.hosts[3].address}:8083"], 2000, cluster.hosts[4].inside()):
+        cluster.deploy(
+            cluster.hosts[0], "rolling-update.yaml", "shop", HELLO_IMAGE="swarmpy/hello:2"
+        )
     assert all("version 2" in page for page in pages(cluster, cluster.hosts[2], 8083, 10))
     remove_stack(cluster, "shop")
 

@@ -65,7 +65,7 @@ def test_changing_the_selector_or_the_image_fails_no_request(swarm: LocalSwarm) 
         return all(f"version {version}" in node.get(80) for node in swarm.nodes for _ in range(5))
 
     until(lambda: answers(1), 30, "every node serves the blue version")
-    with no_failed_request([node.address for node in swarm.nodes], REQUESTS):
+    with no_failed_request([node.address for node in swarm.nodes] * 2, REQUESTS):
         green = Path(manifest("service")).read_text().replace("color: blue", "color: green")
         assert swarm.must("apply", "-f", "-", stdin=green) == "service/webserver configured\n"
         until(lambda: answers(2), 60, "no node answers with the blue version any more")

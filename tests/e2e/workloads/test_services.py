@@ -88,7 +88,8 @@ def sample_serving_count(swarm: LocalSwarm, service: str) -> Iterator[list[int]]
 @pytest.mark.long
 def test_an_update_under_load_fails_none_of_20000_requests(swarm: LocalSwarm, order: str) -> None:
     serve(swarm, order)
-    with no_failed_request([f"{node.address}:{PORT}" for node in swarm.nodes], REQUESTS):
+    addresses = [f"{node.address}:{PORT}" for node in swarm.nodes]
+    with no_failed_request([*addresses, addresses[0]], REQUESTS):
         swarm.must("service", "update", "web", "--image", "swarmpy/hello:2")
     assert all("version 2" in node.get(PORT) for node in swarm.nodes)
 
