@@ -1,4 +1,4 @@
-"""The swarm of test hosts on which the volume benchmarks run, and their common options."""
+"""The swarm of test hosts on which several benchmarks run, and the volume benchmarks' options."""
 
 from __future__ import annotations
 
