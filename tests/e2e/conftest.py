@@ -17,6 +17,13 @@ from tests.e2e.paths import REPO_ROOT
 
 SCRIPTS = REPO_ROOT / "scripts"
 LOG_LINES = 80
+TIMEOUT_S = 400
+"""For a test without its own limit. Any test may be the one that starts its file's swarm."""
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if not item.get_closest_marker("timeout"):
+        item.add_marker(pytest.mark.timeout(TIMEOUT_S))
 
 
 @pytest.hookimpl(wrapper=True)

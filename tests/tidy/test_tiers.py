@@ -11,9 +11,16 @@ import pytest
 
 from tests import conftest
 from tests.tiers import __main__ as command
-from tests.tiers.features import FEATURES, LOOPBACK_SWARM
 from tests.tiers.stage import ROOT, Access, Pytest, Stage
-from tests.tiers.table import LONG_SEEDS, NOT_UNIT, SIMULATIONS, files_in, tiers
+from tests.tiers.table import (
+    FEATURES,
+    LONG_SEEDS,
+    LOOPBACK_SWARM,
+    NOT_UNIT,
+    SIMULATIONS,
+    files_in,
+    tiers,
+)
 
 SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]
 MARKERS = [line.partition(":")[0] for line in SETTINGS["markers"] if "(count)" not in line]
@@ -22,6 +29,7 @@ NEUTRAL_OPTIONS = (
     *("--maxschedchunk", "--no-loadscope-reorder"),
 )
 """The options that select no tests."""
+IN_JOURNEYS = {"backups", "compose", "data"}
 TIERS = tiers(first_seed=5000)
 
 
@@ -99,11 +107,11 @@ def test_a_name_means_one_stage():
 
 
 def test_each_area_has_a_feature_test_that_exists():
-    for test in (LOOPBACK_SWARM, *FEATURES.values()):
+    for test in (LOOPBACK_SWARM, *FEATURES):
         file, name = test.partition("[")[0].split("::")
         assert f"def {name}(" in (ROOT / file).read_text()
     areas = {path.parent.name for path in ROOT.glob("tests/e2e/*/test_*.py")}
-    assert areas <= {test.split("/")[2] for test in FEATURES.values()}
+    assert areas - {test.split("/")[2] for test in FEATURES} <= IN_JOURNEYS
 
 
 @pytest.mark.parametrize("simulation", SIMULATIONS)

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 import os
+import tomllib
 from collections.abc import Iterator
 
-from tests.tiers.features import FEATURES, LOOPBACK_SWARM
 from tests.tiers.stage import ROOT, Access, Pytest, Stage, cores
 
 NEWER_PYTHONS = ("3.14", "3.15")
 JOURNEYS = "tests/journeys/test_journeys.py"
+LOOPBACK_SWARM = (
+    "tests/e2e/workloads/test_quickstart.py::test_hello_process_runs_as_processes_without_an_engine"
+)
+FEATURES = tuple(
+    f"tests/e2e/{file}::{test}"
+    for file, tests in tomllib.loads((ROOT / "tests/tiers/features.toml").read_text()).items()
+    for test in tests.values()
+)
 NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS)
 ONLY_UNIT = tuple(f"--ignore={path}" for path in NOT_UNIT)
 FEW_EXAMPLES = (*ONLY_UNIT, "--hypothesis-profile=quick")
@@ -102,7 +110,7 @@ def _ci_stages() -> Iterator[Stage]:
     yield Stage(
         "features",
         "one end-to-end test of each feature",
-        (Pytest(tuple(dict.fromkeys(FEATURES.values())), options=("--no-loadscope-reorder",)),),
+        (Pytest(FEATURES, options=("--no-loadscope-reorder",)),),
         needs=HOSTS,
     )
 
