@@ -346,11 +346,12 @@ async def test_the_second_copy_is_restored(swarm, loss):
     await swarm.push(ONE)
     if loss == "drained":
         await swarm.admin.update_node("w1", availability=AVAILABILITY_DRAIN)
-    elif loss == "down":
-        await swarm.edit_node("w1", lambda node: node.status.ClearField("state"))
-    else:
+    else:  # a node that is still connected would become ready again
         swarm.workers["w1"].stop.set()
         await until(lambda: "w1" not in swarm.managers.managers["m1"].leader_state().sessions)
+    if loss == "down":
+        await swarm.edit_node("w1", lambda node: node.status.ClearField("state"))
+    elif loss == "removed":
         async with swarm.store.update() as tx:
             tx.nodes.delete("w1")
     expected = ["w2", "w3"] if loss == "removed" else list(WORKERS)
