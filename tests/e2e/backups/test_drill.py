@@ -20,7 +20,7 @@ from swarmpy.runtime.storage.restic.engine import Restic
 from tests.e2e.cluster import until
 from tests.simulation.test_drill import Saved, simulated_repository
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 AS_NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
 

@@ -14,7 +14,7 @@ from swarmpy.security.operator_keys import RECOVERY_KEY
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.s3_server import s3_server
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(600)]
 
 WAIT_S = 120
 STACK = """

@@ -10,7 +10,7 @@ from tests.e2e.backups.test_lost_hosts import PASSWORD, WAIT_S
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.s3_server import s3_server
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(600)]
 
 STACK = """
 services:

@@ -14,7 +14,7 @@ import pytest
 from tests.e2e.backups.test_lost_hosts import PASSWORD, WAIT_S
 from tests.e2e.cluster import Cluster, until
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(600)]
 
 STACK = """
 services:

@@ -24,7 +24,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.postgres_image import import_postgres, postgres_bin
 from tests.e2e.s3_server import READER_KEY, s3_server
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
 PORTS = {"db": 5432, "archive": 5433, "cache": 5434}
 """Each of these services is a database with a volume of the same name."""

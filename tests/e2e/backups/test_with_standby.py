@@ -11,7 +11,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.postgres_image import import_postgres
 from tests.e2e.s3_server import s3_server
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(450)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(450)]
 
 STACK = """
 services:

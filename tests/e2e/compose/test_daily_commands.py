@@ -10,7 +10,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.compose.deployments import ComposeDeployment, Deployment, SwarmDeployment
 from tests.e2e.compose.test_differential import cluster  # noqa: F401  a fixture
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 COMPOSE = """
 x-app: &app

@@ -31,7 +31,6 @@ from tests.e2e.kubernetes.real_clients import tool
 from tests.manifest.test_compose_schema import keys_of
 
 PROJECTS = sorted((Path(__file__).parent / "projects").glob("*.yaml"))
-DEFAULT_TIER = "shop"
 OBSERVE_S = 60.0
 AFTER_MISMATCH_S = 2.0
 """The timeout once the test has failed, so that it reports the other mismatches soon."""
@@ -97,12 +96,7 @@ def mismatches(deployment: Deployment, project: Path) -> list[str]:
 
 @pytest.mark.parametrize(
     "project",
-    [
-        pytest.param(
-            path, id=path.stem, marks=[] if path.stem == DEFAULT_TIER else pytest.mark.long
-        )
-        for path in PROJECTS
-    ],
+    [pytest.param(path, id=path.stem) for path in PROJECTS],
 )
 def test_a_project_behaves_as_under_docker_compose(cluster: Cluster, project: Path) -> None:
     deployments = {

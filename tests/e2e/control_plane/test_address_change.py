@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import NET, Host
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200), pytest.mark.long]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200)]
 
 STACK = """
 services:

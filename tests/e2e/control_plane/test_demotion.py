@@ -5,7 +5,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
-pytestmark = [pytest.mark.timeout(240), pytest.mark.long]
+pytestmark = pytest.mark.timeout(240)
 
 
 def test_a_demoted_manager_is_listed_as_a_worker_even_if_it_is_down(swarm: LoopbackSwarm) -> None:

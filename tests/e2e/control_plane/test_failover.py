@@ -19,8 +19,6 @@ from swarmpy.errors import OutcomeUnknown, StorageFull
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
 
-pytestmark = pytest.mark.long
-
 FAILOVER_S = 20.0
 """Far above the expected 5 s, for loaded machines, and below the 30 s deadline of a call."""
 NAMES = (f"c{number}" for number in itertools.count())

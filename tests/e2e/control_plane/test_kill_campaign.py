@@ -8,8 +8,6 @@ import pytest
 
 from tests.e2e.campaign import Campaign
 
-pytestmark = pytest.mark.long
-
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("managers", [3, 5])

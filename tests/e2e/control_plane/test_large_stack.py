@@ -6,8 +6,6 @@ import hashlib
 import json
 import sys
 
-import pytest
-
 from swarmpy import SyncClient
 from tests.e2e.control_plane.test_failover import leader_of, three_managers
 from tests.e2e.loopback import LoopbackSwarm
@@ -37,7 +35,6 @@ def digests(files) -> set[bytes]:
     return {hashlib.sha256(data).digest() for data in files}
 
 
-@pytest.mark.long
 def test_a_large_stack_is_deployed_rolled_back_and_caught_up_with(swarm: LoopbackSwarm) -> None:
     three_managers(swarm)
     with SyncClient.connect(swarm.host(1)) as client:

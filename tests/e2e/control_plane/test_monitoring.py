@@ -222,7 +222,6 @@ def test_stopping_a_host_fires_an_alert_and_fails_status(healthy):
     until(lambda: alert not in healthy.firing(), 120, "the alert is resolved")
 
 
-@pytest.mark.long
 def test_loss_of_quorum_fires_alerts_without_a_leader(healthy):
     healthy.swarm.kill(1, 2)
     try:
@@ -238,7 +237,6 @@ def test_loss_of_quorum_fires_alerts_without_a_leader(healthy):
         healthy.swarm.start(2)
 
 
-@pytest.mark.long
 def test_status_of_a_missing_a_degraded_and_a_locked_node(swarm):
     assert "this host has no node" in swarm.swarmpy(1, "status", code=1).stderr
     swarm.init(1, "--autolock")

@@ -7,14 +7,11 @@ import subprocess
 import urllib.request
 from contextlib import suppress
 
-import pytest
-
 from swarmpy.daemon.log_file import MAX_BYTES
 from tests.e2e.cluster import until
 from tests.e2e.command_line import SWARMPY
 
 
-@pytest.mark.long
 def test_the_only_manager_changes_its_ports_and_its_worker_follows(swarm):
     state_dir = ("--state-dir", str(swarm.dir(1)))
     swarm.swarmpy(1, "init", *swarm.flags(1))
@@ -45,7 +42,6 @@ def test_the_only_manager_changes_its_ports_and_its_worker_follows(swarm):
     assert [node["status"]["state"] for node in nodes] == ["ready", "ready"]
 
 
-@pytest.mark.long
 def test_a_listener_gets_its_port_from_other_programs_and_keeps_it_from_services(swarm):
     address, state_dir = swarm.address(1), ("--state-dir", str(swarm.dir(1)))
 
@@ -108,7 +104,6 @@ def test_the_log_is_rotated_and_followed(swarm):
     assert log.read_text().startswith("{")
 
 
-@pytest.mark.long
 def test_doctor_reports_other_programs_on_the_transfer_and_dashboard_ports(swarm):
     def port_findings():
         argv = ("doctor", "--state-dir", str(swarm.dir(1)), "--format", "json")

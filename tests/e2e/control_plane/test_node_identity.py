@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import NET
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(400), pytest.mark.long]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(400)]
 
 STACK = """
 services:

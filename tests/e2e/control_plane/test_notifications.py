@@ -8,7 +8,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.manager.notifications.servers import mail_server, webhook_server
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 
 def test_a_dead_node_and_a_lost_quorum_are_reported(swarm):

@@ -149,7 +149,6 @@ def test_stop_keeps_the_task_and_the_unit_and_leave_removes_both(box):
     assert box.pids("/srv/server.py$") == set()
 
 
-@pytest.mark.long
 def test_a_stack_comes_back_unattended_after_a_reboot(tmp_path, image_file):
     with systemd_box(tmp_path) as box:
         box.write("/etc/systemd/system/docker.service", DOCKER_UNIT)
@@ -193,7 +192,6 @@ time.sleep(600)
 """
 
 
-@pytest.mark.long
 def test_the_lease_watchdog_outlives_every_process_of_the_unit(tmp_path):
     with systemd_box(tmp_path) as box:
         box.write("/srv/guard.py", GUARD)

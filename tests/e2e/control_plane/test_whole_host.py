@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.systemd_guest import STEP_S, systemd_guest
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
+pytestmark = pytest.mark.timeout(3600)
 
 POLL_S = 3  # each poll takes time from the guest's only CPU
 STACK = r"""

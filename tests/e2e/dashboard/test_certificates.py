@@ -92,7 +92,6 @@ def test_an_acme_failure_is_reported_and_a_working_server_issues_it(swarm, tmp_p
     assert problems(swarm) == ""
 
 
-@pytest.mark.long
 def test_chromium_logs_in_and_acts_through_the_ingress_over_http_2(swarm) -> None:
     swarm.swarmpy(1, "dashboard", "enable", "--host", HOST)
     authority = swarm.swarmpy(1, "swarm", "ca").stdout

@@ -215,7 +215,6 @@ def test_failed_logins_are_limited_for_each_address_and_audited(admin, browsers)
     assert len(admin.audit_entries(query).entries) == 10
 
 
-@pytest.mark.long
 def test_without_a_quorum_tokens_log_in_and_a_log_resumes_afterwards(
     swarm, admin, browsers
 ) -> None:
@@ -394,7 +393,6 @@ def test_a_person_signs_in_to_the_cli_and_the_dashboard(swarm, admin, browsers, 
             person.service("shop_web")
 
 
-@pytest.mark.long
 def test_chromium_signs_in_through_the_provider(browsers, provider) -> None:
     url = f"https://{browsers[1].authority}/"
     with chromium() as browser, open_tab(browser, url, ignore_https_errors=True) as page:

@@ -8,7 +8,7 @@ from playwright.sync_api import Browser, expect
 from tests.e2e.dashboard.driver import check_page, open_tab, swarmpy_ui
 from tests.e2e.loopback import LoopbackSwarm
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 
 def test_a_lost_quorum_is_explained_and_the_page_recovers(browser: Browser, swarm: LoopbackSwarm):

@@ -210,7 +210,6 @@ def test_logs_have_colours_and_can_be_followed_and_searched(page, client) -> Non
     expect(log.locator(".line").last).to_be_in_viewport()
 
 
-@pytest.mark.long
 def test_the_previous_run_of_a_task_and_of_a_container_in_a_pod(page, client) -> None:
     old = task_of(client, "shop_worker")
     run_in(
@@ -302,7 +301,6 @@ def test_lists_of_cron_jobs_volumes_networks_routes_configs_and_secrets(page) ->
     check_page(page, "config")
 
 
-@pytest.mark.long
 def test_a_stack_has_logs_and_a_service_its_configuration(page, client) -> None:
     for service in ("web", "worker"):
         run_in(client, task_of(client, f"shop_{service}"), f"echo from {service} >/proc/1/fd/1")
@@ -330,7 +328,6 @@ def submit(page: Page, label: str) -> None:
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
-@pytest.mark.long
 def test_a_config_is_uploaded_and_edited(page, client) -> None:
     go(page, "configs")
     page.get_by_role("button", name="New config").click()
@@ -349,7 +346,6 @@ def test_a_config_is_uploaded_and_edited(page, client) -> None:
     assert client.config("motd").spec.data == "tschüß\n".encode()
 
 
-@pytest.mark.long
 def test_a_secret_is_rotated_a_registry_added_and_a_join_command_shown(page, client) -> None:
     client.create_secret("api", b"old")
     go(page, "secrets?search=api")
@@ -380,7 +376,6 @@ def test_a_secret_is_rotated_a_registry_added_and_a_join_command_shown(page, cli
     submit(page, "Done")
 
 
-@pytest.mark.long
 def test_a_member_is_invited_deploys_a_first_stack_and_is_removed(browser, page, client) -> None:
     go(page, "members")
     page.get_by_role("button", name="Add member").click()
@@ -418,7 +413,6 @@ def test_a_member_is_invited_deploys_a_first_stack_and_is_removed(browser, page,
     client.remove_stack("lab")
 
 
-@pytest.mark.long
 def test_repeated_failures_are_one_event_that_links_to_each(page, swarm, client) -> None:
     args = ("--detach", "--name", "crash", "--replicas", "2", "swarmpy/hello:1", "false")
     swarm.must("service", "create", *args)
@@ -473,7 +467,6 @@ def test_a_view_account_is_offered_nothing_and_refused_everything(browser, clien
     assert client.service("shop_web").spec.replicated.replicas == 2
 
 
-@pytest.mark.long
 def test_an_edit_account_may_run_a_cron_job_and_the_audit_log_shows_it(
     browser, client, page
 ) -> None:
@@ -498,7 +491,6 @@ def test_an_edit_account_may_run_a_cron_job_and_the_audit_log_shows_it(
     expect(page.get_by_text("No audit entries.")).to_be_visible()
 
 
-@pytest.mark.long
 def test_graphs_have_data_from_before_the_page_was_opened(page, client) -> None:
     def history():
         return [s for s in client.metric_history(service="shop_web").series if s.latency_p95_s]

@@ -265,7 +265,6 @@ def test_a_stack_is_edited_planned_and_deployed_against_the_plan(page: Page, swa
     check_page(page, "stack-history")
 
 
-@pytest.mark.long
 def test_every_list_is_accessible(page: Page) -> None:
     for route in ("stacks", "stacks/shop", "tasks", "nodes", "events"):
         go(page, route)
@@ -274,7 +273,6 @@ def test_every_list_is_accessible(page: Page) -> None:
         check_page(page, route.replace("/", "-"))
 
 
-@pytest.mark.long
 def test_a_stack_is_created_and_rolled_back_and_a_removal_asks_first(page: Page, client) -> None:
     one = "services:\n  a: {image: 'swarmpy/hello:1'}\n"
     go(page, "stacks")
@@ -346,7 +344,6 @@ def test_a_node_is_drained_and_activated(page: Page) -> None:
     expect(status_of(page)).to_have_text("ready")
 
 
-@pytest.mark.long
 def test_the_tasks_of_a_dead_node_move(page: Page, swarm) -> None:
     node = page.locator(".node-map > li", has=page.get_by_role("link", name="n3", exact=True))
     expect(node.locator(".chip.ok").first).to_be_visible()
@@ -418,7 +415,6 @@ def test_a_lost_connection_is_shown_and_recovers(browser: Browser, url: str, cli
             client.scale("shop_web", 3)
 
 
-@pytest.mark.long
 def test_lost_managers_are_shown_and_the_page_recovers(page: Page, swarm) -> None:
     expect(page.locator(".tiles")).to_be_visible()
     swarm.kill(1)

@@ -62,7 +62,6 @@ def test_the_first_task_goes_to_the_node_that_already_has_its_volume(site):
     assert site.volumes()["prev_data"] == [host]
 
 
-@pytest.mark.long
 def test_copies_on_several_nodes_stop_the_deployment_until_one_is_chosen(site):
     for host in site.hosts[1:]:
         leave_volume(host, "twice_data", host.name)
@@ -88,7 +87,6 @@ def test_two_replicas_and_a_proxy_share_one_volume(site):
     assert len(site.shell("media_proxy", "ls /media")) == 2
 
 
-@pytest.mark.long
 def test_a_renamed_service_starts_after_the_old_one_has_stopped_writing(site):
     def deploy(name):
         # Like a database, it keeps writing for a while after the stop signal.
@@ -105,7 +103,6 @@ def test_a_renamed_service_starts_after_the_old_one_has_stopped_writing(site):
     assert site.shell("rename_postgres", "uniq /data/log") == ["db", "db-stopped", "postgres"]
 
 
-@pytest.mark.long
 def test_a_changed_source_is_announced_with_a_remedy_that_works(site):
     def change(source, volumes):
         site.write("src", {"db": service("", f"{source}:/data")}, volumes)
@@ -130,7 +127,6 @@ def test_a_changed_source_is_announced_with_a_remedy_that_works(site):
         assert site.shell("src_db", READ) == [name]
 
 
-@pytest.mark.long
 def test_a_standby_that_a_second_mount_makes_useless_is_not_promised(site):
     standby = {"x-swarmpy": {"standby": {"every": "30s", "failover": "auto"}}}
     services = {
@@ -169,7 +165,6 @@ def test_a_task_returns_to_its_host_path_after_a_deployment_and_a_crash(site):
     assert site.volumes("--host-paths")["/srv/hop"] == [host]
 
 
-@pytest.mark.long
 def test_services_that_share_a_written_path_run_on_one_node(site):
     site.make_directories("/srv/media")
     app = service("echo photo >/media/a.jpg", "/srv/media:/media")
@@ -179,7 +174,6 @@ def test_services_that_share_a_written_path_run_on_one_node(site):
     assert site.shell("split_proxy", "cat /media/a.jpg") == ["photo"]
 
 
-@pytest.mark.long
 def test_a_device_decides_the_node_and_host_gateway_gets_a_warning(site):
     host = site.hosts[2]
     host.exec("mknod", "/srv/ttyUSB0", "c", "1", "3")
@@ -200,7 +194,6 @@ def test_a_device_decides_the_node_and_host_gateway_gets_a_warning(site):
 # --- Project directories
 
 
-@pytest.mark.long
 def test_small_directories_are_seeded_once_and_large_ones_are_refused_together(site):
     files = [site.project("conf") / name / "app.ini" for name in ("one", "two")]
     for file in files:
@@ -220,7 +213,6 @@ def test_small_directories_are_seeded_once_and_large_ones_are_refused_together(s
     assert site.shell("conf_app", "cat /etc/*/app.ini") == ["one=1", "changed", "two=1"]
 
 
-@pytest.mark.long
 def test_a_member_deploys_an_ordinary_file(site, tmp_path):
     member = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "NO_COLOR": "1"}
     invitation = site.swarmpy("user", "add", "alice", "--role", "edit", "-n", "shop", "--quiet")
@@ -236,7 +228,6 @@ def test_a_member_deploys_an_ordinary_file(site, tmp_path):
     assert site.host_of("shop_web").exec("cat", own) == "orders\n"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("source", ["workstation", "node"])
 def test_inviting_a_viewer_blocks_no_deployment(site, source):
     stack = f"wiki-{source}"
@@ -288,7 +279,6 @@ def test_a_drain_moves_the_volume_of_an_image_and_stack_rm_keeps_it_until_volume
     until(lambda: name not in site.volumes(), WAIT_S, "the volume is no longer listed")
 
 
-@pytest.mark.long
 def test_stack_rm_right_after_the_first_deployment_keeps_an_anonymous_volume(site):
     site.write("brief", {"db": service("echo started >>/data/rows", "/data")})
     site.deploy("brief")
@@ -300,7 +290,6 @@ def test_stack_rm_right_after_the_first_deployment_keeps_an_anonymous_volume(sit
     assert site.shell("brief_db", READ) == ["started"] * 2
 
 
-@pytest.mark.long
 def test_an_empty_anonymous_volume_goes_with_its_stack(site):
     site.write("unused", {"db": service("", "/data")})
     site.deploy("unused")
@@ -311,7 +300,6 @@ def test_an_empty_anonymous_volume_goes_with_its_stack(site):
     until(lambda: name not in site.volumes(), WAIT_S, "the volume is no longer listed")
 
 
-@pytest.mark.long
 def test_a_rollback_finds_the_data_of_a_service_that_a_partial_file_removed(site):
     site.write("part", {"web": service(), "db": service("", "/data")})
     site.deploy("part")
@@ -327,7 +315,6 @@ def test_a_rollback_finds_the_data_of_a_service_that_a_partial_file_removed(site
     assert site.shell("part_db", READ) == ["orders"]
 
 
-@pytest.mark.long
 def test_scaling_to_zero_keeps_the_logs_and_the_anonymous_volume(site):
     site.write("halt", {"db": service("echo started | tee -a /data/rows", "/data")})
     site.deploy("halt")
@@ -340,7 +327,6 @@ def test_scaling_to_zero_keeps_the_logs_and_the_anonymous_volume(site):
     assert site.shell("halt_db", READ) == ["started"] * 2
 
 
-@pytest.mark.long
 def test_start_first_warns_beforehand_and_keeps_the_old_anonymous_volume(site):
     def write(version):
         app = service(f"echo {version} >>/data/rows", "/data", order="start-first")
@@ -360,7 +346,6 @@ def test_start_first_warns_beforehand_and_keeps_the_old_anonymous_volume(site):
     assert site.anonymous_volumes("sf_app")[name] == [host]
 
 
-@pytest.mark.long
 def test_host_paths_wait_for_a_stopped_engine_and_an_anonymous_volume_is_reported(site):
     first, host, last = site.hosts
     site.make_directories("/srv/db", "/srv/opt")

@@ -9,7 +9,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.data.site import WAIT_S, Site, has_volume, service
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(400)]
 
 
 def test_a_task_waits_for_the_host_that_had_its_volume(make_hosts, tmp_path):

@@ -15,7 +15,7 @@ from tests.e2e.cluster import until
 from tests.e2e.data.databases import ANONYMOUS, check_rows, for_all, prepare_databases
 from tests.e2e.data.site import WAIT_S, Site, has_volume
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1800)]
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from tests.e2e.data.site import WAIT_S, Site, at, service, stays
 from tests.release.checkout import RELEASES
 from tests.release.mixed_cluster import containers
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1100)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1100)]
 
 OLD = "0.3.0"
 """The last release that recorded no host paths or anonymous volumes."""

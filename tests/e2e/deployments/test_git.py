@@ -24,7 +24,7 @@ from tests.e2e.hosts import NET
 from tests.gitops.servers import TOKEN, Repository, git_daemon, http_server, ssh_server
 from tests.operator_sim.real import on_bridge
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 IMAGE = "127.0.0.1:1/plain:1"
 """Only the hosts have it. Its registry refuses connections, so nothing leaves a host."""

@@ -20,7 +20,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.deployments.load import Load
 from tests.e2e.deployments.shop import TIMEOUT_S, write_root_filesystem
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200)]
 
 APP = Path(__file__).with_name("plain_app.py")
 IMAGE = "test/plain:1"

@@ -18,7 +18,6 @@ from tests.operator_sim.scenario import Scenario, from_json
 from tests.operator_sim.trace import timeline
 
 pytestmark = [
-    pytest.mark.long,
     pytest.mark.hosts,
     pytest.mark.timeout(1800),
     pytest.mark.skipif(

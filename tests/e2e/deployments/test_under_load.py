@@ -3,7 +3,7 @@ with the previous version serving.
 
 Three managers run the application in project/ under GET and POST load. Every test runs with a route
 to the file's nginx, and with a route to the web service. workloads/test_plain_volume.py has a short
-form for the default tier.
+form.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.deployments.shop import TIMEOUT_S, Shop, import_images
 from tests.e2e.postgres_image import import_postgres
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1800)]
 
 MISSING_IMAGE = "127.0.0.1:1/shop:missing"
 

@@ -24,8 +24,8 @@ SERVICE_FILES = (
     "configs", "logging", "mounts", "networks", "options", "placement", "resources",
     "restart_config", "rollback_config", "secrets", "update_config",
 )  # fmt: skip
-FAST = ("docker_stack",)
-SLOW = (
+NAMES = (
+    "docker_stack",
     "docker_swarm_service/misc",
     "docker_config",
     "docker_node",
@@ -83,9 +83,7 @@ def reset(http):
     http("POST", f"/nodes/{node['ID']}/update", spec, version=node["Version"]["Index"])
 
 
-@pytest.mark.parametrize(
-    "name", [*FAST, *(pytest.param(name, marks=pytest.mark.long) for name in SLOW)]
-)
+@pytest.mark.parametrize("name", NAMES)
 def test_the_target_passes(sockets, pushed_image, name):
     manager, engine = sockets
     with state_directory() as directory:

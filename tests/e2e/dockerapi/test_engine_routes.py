@@ -146,7 +146,6 @@ def test_a_remote_account_has_only_the_rights_of_its_roles(swarm, container, tmp
     assert "revoked" in docker.run("service", "ls").stderr
 
 
-@pytest.mark.long
 def test_a_member_manages_its_stack_until_its_role_binding_is_removed(swarm, tmp_path):
     swarm.must("kubectl", "create", "namespace", "team")
     swarm.must("kubectl", "create", "serviceaccount", "dev", "-n", "team")

@@ -36,7 +36,7 @@ def swarm():
         yield one
 
 
-@pytest.fixture(params=[CURRENT_CLI, pytest.param(OLD_CLI, marks=pytest.mark.long)])
+@pytest.fixture(params=[CURRENT_CLI, OLD_CLI])
 def docker(request, swarm):
     return docker_cli(swarm.dir(1), request.param)
 

@@ -130,7 +130,6 @@ def test_a_release_is_installed_upgraded_rolled_back_and_uninstalled(
     check_uninstall_keeps_only_the_claim(helm, kubectl)
 
 
-@pytest.mark.long
 def test_failed_upgrades_are_rolled_back(helm: RealClient, kubectl: RealClient) -> None:
     check_install_waits_for_the_hook_and_the_pods(helm, kubectl)
     check_upgrade_keeps_the_generated_password_and_unchanged_pods(helm, kubectl)
@@ -140,7 +139,6 @@ def test_failed_upgrades_are_rolled_back(helm: RealClient, kubectl: RealClient) 
     check_uninstall_keeps_only_the_claim(helm, kubectl)
 
 
-@pytest.mark.long
 def test_an_editor_installs_helm_s_starter_chart(
     swarm: LocalSwarm, kubectl: RealClient, helm: RealClient, tmp_path: Path
 ) -> None:
@@ -191,7 +189,6 @@ spec:
 """
 
 
-@pytest.mark.long
 def test_an_operator_can_switch_the_primary_and_recreate_a_stateful_set(
     kubectl: RealClient,
 ) -> None:

@@ -201,7 +201,6 @@ def test_traefik_routes_an_ingress_to_the_current_pods(kubectl: RealClient, tmp_
     kubectl("delete", "-n", "edge", "deployment/traefik", "--wait=false")
 
 
-@pytest.mark.long
 def test_prometheus_discovers_pods_endpoints_services_and_nodes(
     kubectl: RealClient, tmp_path: Path
 ) -> None:

@@ -91,7 +91,6 @@ def test_a_crash_loop_shows_its_restarts_and_each_runs_log(kubectl: RealClient) 
     assert "not found" in kubectl.run("logs", "db-0", "--previous").stderr
 
 
-@pytest.mark.long
 def test_a_crashing_pod_and_a_crashing_compose_service_back_off(
     kubectl: RealClient, swarm: LocalSwarm, tmp_path: Path
 ) -> None:
@@ -193,7 +192,6 @@ def test_stateful_pods_and_claims_have_the_standard_names(kubectl: RealClient) -
     assert "db-0" in "".join(shell(kubectl, "around", "wget -qO- http://db-0/"))
 
 
-@pytest.mark.long
 def test_another_pod_mounts_the_claim_of_a_stateful_pod(kubectl: RealClient) -> None:
     shell(kubectl, "db-0", "echo saved > /state/file")
     create_pod(
@@ -212,7 +210,6 @@ def test_a_pod_fails_at_its_deadline(kubectl: RealClient) -> None:
     assert pods(kubectl, "late")[0]["status"]["phase"] == "Failed"
 
 
-@pytest.mark.long
 def test_a_private_image_needs_its_pull_secret(kubectl: RealClient) -> None:
     registry = Registry(login="me:right")
     saved = subprocess.run(["docker", "-H", ENGINE, "save", IMAGE], capture_output=True, check=True)
@@ -235,7 +232,6 @@ def test_a_private_image_needs_its_pull_secret(kubectl: RealClient) -> None:
         assert shell(kubectl, "private", "cat /layer") == ["private"]
 
 
-@pytest.mark.long
 def test_a_restarted_container_starts_from_its_image(kubectl: RealClient) -> None:
     script = """
         mkdir /tmp/lock; echo started
@@ -259,7 +255,6 @@ def test_a_restarted_container_starts_from_its_image(kubectl: RealClient) -> Non
     assert kubectl("logs", "locked", "--since-time=2099-01-01T00:00:00Z") == ""
 
 
-@pytest.mark.long
 def test_a_missing_command_is_retried_in_the_same_pod(kubectl: RealClient) -> None:
     create_pod(
         kubectl, "typo", containers=[{"name": "main", "image": IMAGE, "command": ["absent"]}]
@@ -270,7 +265,6 @@ def test_a_missing_command_is_retried_in_the_same_pod(kubectl: RealClient) -> No
     kubectl("delete", "pod", "typo", "--wait=false")
 
 
-@pytest.mark.long
 def test_downward_api_files_follow_the_labels(kubectl: RealClient) -> None:
     items = [
         {"path": name, "fieldRef": {"fieldPath": f"metadata.{name}"}} for name in ("name", "labels")

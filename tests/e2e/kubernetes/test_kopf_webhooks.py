@@ -19,7 +19,7 @@ from tests.kubernetes.reference.client import MERGE, Server, Servers, manifest
 from tests.kubernetes.reference.servers import reference_server
 from tests.kubernetes.reference.webhook_server import issue
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
 
 OPERATOR = Path(__file__).parent / "kopf_operator"
 WIDGETS = "/apis/test.example/v1/namespaces/widgets/widgets"

@@ -54,7 +54,6 @@ def manifest(name: str) -> str:
     return str(TUTORIAL / f"tutorial-{name}.yaml")
 
 
-@pytest.mark.long
 def test_changing_the_selector_or_the_image_fails_no_request(swarm: LocalSwarm) -> None:
     swarm.must("create", "-f", manifest("configmap"), "-f", manifest("secrets"))
     colours = ["-f", manifest("deployment-blue"), "-f", manifest("deployment-green")]

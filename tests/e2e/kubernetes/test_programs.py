@@ -139,7 +139,6 @@ def build_patroni_image(directory: Path) -> Path:
     return postgresql
 
 
-@pytest.mark.long
 def test_patroni_elects_a_leader_and_fails_over(kubectl: RealClient, tmp_path: Path) -> None:
     postgresql = build_patroni_image(tmp_path)
     apply(kubectl, (PROGRAMS / "patroni.yaml").read_text().replace("POSTGRESQL/", f"{postgresql}/"))
@@ -190,7 +189,6 @@ def run_client(kubectl: RealClient, home: Path, *argv: str, **environment: str) 
     return result.stdout
 
 
-@pytest.mark.long
 def test_tilt_ci_ends_and_shows_logs(kubectl: RealClient, tmp_path: Path) -> None:
     (tmp_path / "Tiltfile").write_text(
         f"allow_k8s_contexts(k8s_context())\nk8s_yaml({str(PROGRAMS / 'tilt.yaml')!r})\n"
@@ -200,7 +198,6 @@ def test_tilt_ci_ends_and_shows_logs(kubectl: RealClient, tmp_path: Path) -> Non
     assert all(text in output for text in ("server-2", "check-2", "SUCCESS")), output
 
 
-@pytest.mark.long
 def test_airflows_pod_operator_returns_an_xcom_value(kubectl: RealClient, tmp_path: Path) -> None:
     packages = tool("SWARMPY_TEST_AIRFLOW")
     python = (sys.executable, "-S")  # without the packages of this environment

@@ -304,7 +304,6 @@ def test_leaving_removes_the_tunnels(cluster):
     assert "fwmark" not in host.exec("ip", "rule")
 
 
-@pytest.mark.long
 def test_an_upgrade_from_0_1_closes_the_ports_of_running_containers(make_hosts, tmp_path):
     """It replaces the hosts of the other tests, so it comes last."""
     release_tree()

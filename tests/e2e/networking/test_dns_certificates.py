@@ -13,7 +13,6 @@ from tests.knot import KNOTD, SECRET, WRONG_SECRET, knot
 from tests.pebble import is_installed, issuing_root, pebble
 
 pytestmark = [
-    pytest.mark.long,
     pytest.mark.timeout(600),
     pytest.mark.skipif(not (KNOTD and is_installed()), reason="needs Debian's pebble and knot"),
 ]

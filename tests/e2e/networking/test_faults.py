@@ -247,7 +247,6 @@ ROWS = {
     "engine": Row(hung_engine, "Docker Engine", is_always_named=True),
     "disk": Row(full_disk, "DiskPressure", is_always_named=True),
 }
-DEFAULT_ROWS = {"7949-udp-in", "2378-tcp-out"}
 
 
 def requests_work(cluster):
@@ -297,10 +296,7 @@ def observe(cluster, row):
         time.sleep(1)
 
 
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=() if name in DEFAULT_ROWS else pytest.mark.long) for name in ROWS],
-)
+@pytest.mark.parametrize("name", ROWS)
 def test_requests_work_or_status_names_the_cause(cluster, name):
     until(lambda: requests_work(cluster), WITHIN_S, "requests work before the fault")
     assert problems(cluster) == []

@@ -11,7 +11,7 @@ from tests.e2e.hosts import FABRIC, NET, run
 from tests.e2e.local_swarm import docker
 from tests.e2e.program_image import build_image
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 
 FLOATING_IP, IMAGE, TIMEOUT_S = f"{NET}.200", "test/keepalived:1", 120
 SITE = """

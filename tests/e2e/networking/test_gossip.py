@@ -13,8 +13,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.request import urlopen
 
-import pytest
-
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
@@ -35,7 +33,6 @@ services:
 """Each replica serves its name, and becomes healthy once a file with that name exists."""
 
 
-@pytest.mark.long
 def test_a_worker_that_lost_its_manager_list_finds_the_managers_by_gossip(
     swarm: LoopbackSwarm,
 ) -> None:
@@ -89,7 +86,6 @@ def test_new_endpoints_propagate_while_all_managers_are_down(
     until(lambda: routes_to("shop_web.1", "shop_web.2"), SOON_S, "every worker routes to both")
 
 
-@pytest.mark.long
 def test_a_node_whose_gossip_process_hangs_is_reported_but_stays_ready(
     swarm: LoopbackSwarm,
 ) -> None:
@@ -114,7 +110,6 @@ def test_a_node_whose_gossip_process_hangs_is_reported_but_stays_ready(
     until(lambda: column() == ["alive"] * 3, SOON_S, "it is back")
 
 
-@pytest.mark.long
 def test_a_leaving_node_is_marked_left_immediately_and_forgotten_after_removal(
     swarm: LoopbackSwarm,
 ) -> None:

@@ -22,7 +22,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 PORT = 18080
 WORKERS = (2, 3, 4)

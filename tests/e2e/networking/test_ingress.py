@@ -347,7 +347,6 @@ def test_a_failing_canary_is_rolled_back_and_a_good_one_is_promoted(routed: Loop
 
 
 @pytest.mark.timeout(400)
-@pytest.mark.long
 def test_none_of_20000_requests_is_lost_while_tasks_change_die_and_move(
     routed: LoopbackSwarm,
 ) -> None:

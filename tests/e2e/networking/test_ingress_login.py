@@ -10,14 +10,11 @@ from contextlib import closing
 from urllib.parse import urlencode
 
 import bcrypt
-import pytest
 
 from swarmpy.client.sync import SyncClient
 from tests.e2e.cluster import until
 from tests.e2e.kubernetes.real_clients import tool
 from tests.e2e.loopback import loopback_swarm
-
-pytestmark = pytest.mark.long
 
 HTTP, HEALTH = 8000, "/.well-known/swarmpy/health"
 MIDDLEWARE = "traefik.http.middlewares.sso.forwardauth."

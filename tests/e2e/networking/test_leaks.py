@@ -14,7 +14,7 @@ from swarmpy.manifest.load import load_stack
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host, run
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900), pytest.mark.long]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 
 STACK = """
 services:

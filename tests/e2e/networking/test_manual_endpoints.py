@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import FABRIC, NET, run
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(330)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(330)]
 
 SERVER = f"{NET}.1"
 IN_FABRIC = ("nsenter", f"--net=/run/netns/{FABRIC}")

@@ -300,7 +300,6 @@ def test_net_doctor_reports_unreachable_dns_vips_and_published_ports(cluster: Cl
     assert "DNS, service and published port checks passed" in output
 
 
-@pytest.mark.long
 def test_requests_are_balanced_evenly_across_replicas(cluster: Cluster) -> None:
     for host in cluster.hosts:
         asked = Counter(name for name, _ in request_repeatedly(host, "t_ask", "green", 300))

@@ -121,7 +121,7 @@ def test_a_stack_with_three_networks_runs_everywhere(cluster: Cluster) -> None:
 
 @pytest.mark.parametrize(
     "service",
-    ["lan_web", *(pytest.param(one, marks=pytest.mark.long) for one in ("lan_db", "lan_inner"))],
+    ["lan_web", "lan_db", "lan_inner"],
 )
 def test_containers_on_different_hosts_reach_each_other(cluster: Cluster, service: str) -> None:
     containers = ServiceContainers(cluster, service)

@@ -14,7 +14,7 @@ from tests.e2e.hosts import FABRIC, run
 from tests.e2e.networking.test_host_networks import in_router, put_behind_nat, router_of
 from tests.e2e.systemd_box import ADDRESS, systemd_box
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(400)]
 
 WAIT_S = 60
 UDP_TIMEOUT_S = 30

@@ -11,7 +11,7 @@ from tests.e2e.remote import ssh_hosts
 from tests.e2e.upgrade.installer import SITE_PACKAGES, write_wheel
 from tests.release.checkout import release_tree
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
 INSTALL_RELEASE = """
 set -eu

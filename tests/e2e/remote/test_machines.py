@@ -354,7 +354,6 @@ for name in wheel.namelist():
     assert installed == site.laptop.host.exec(sys.executable, "-c", program)
 
 
-@pytest.mark.long
 def test_a_context_survives_the_loss_of_a_manager(site):
     laptop, lost = site.laptop, site.hosts[0]
     laptop.swarmpy("node", "promote", "h3")
@@ -381,7 +380,6 @@ def test_a_context_survives_the_loss_of_a_manager(site):
     wait_for(lambda: all(row["state"] == "ready" for row in site.nodes().values()))
 
 
-@pytest.mark.long
 def test_rm_and_add_finish_after_an_interruption_at_each_step(site):
     laptop, host = site.laptop, site.hosts[0]
 
@@ -410,7 +408,6 @@ def test_rm_and_add_finish_after_an_interruption_at_each_step(site):
     assert site.answers_on(site.hosts)
 
 
-@pytest.mark.long
 def test_upgrade_all_goes_host_by_host_and_stops_at_a_failure(site, tmp_path):
     laptop = site.laptop
     laptop.swarmpy("cluster", "update", "--autolock")
@@ -441,7 +438,6 @@ def test_upgrade_all_goes_host_by_host_and_stops_at_a_failure(site, tmp_path):
     assert site.answers_on(site.hosts)
 
 
-@pytest.mark.long
 def test_removing_every_host_ends_the_swarm_and_its_context(site):
     """It runs last. Hosts share a PID namespace, so only the last one can be uninstalled."""
     laptop, (first, last, lost) = site.laptop, site.hosts

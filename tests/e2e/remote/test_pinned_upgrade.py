@@ -9,7 +9,7 @@ from tests.e2e.paths import REPO_ROOT
 from tests.e2e.remote import ssh_hosts
 from tests.e2e.upgrade.test_pinned_install import NEWEST, offer_newer_dependency, wheel_without_pins
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 
 SHOW_VERSION = "from importlib.metadata import version; print(version('cronsim'))"
 

@@ -45,7 +45,6 @@ def is_valid(swarm: LoopbackSwarm, number):
     return read_identity(swarm.dir(number)).expires_at_s > time.time()
 
 
-@pytest.mark.long
 def test_three_managers_and_a_worker_recover_after_100_days(swarm: LoopbackSwarm) -> None:
     swarm.environment = days_ago(100)
     swarm.init(1)
@@ -104,7 +103,6 @@ def test_a_locked_manager_renews_and_a_worker_past_the_grace_period_rejoins(
     assert "used up" in on(swarm, 2, *command.split(), code=1).stderr
 
 
-@pytest.mark.long
 def test_a_forced_new_cluster_renews_and_refuses_the_removed_manager(swarm: LoopbackSwarm) -> None:
     swarm.environment = days_ago(100)
     swarm.init(1)

@@ -73,7 +73,6 @@ def test_the_search_finds_the_canary_in_every_encoding(tmp_path: Path, shown: by
     assert set(files_containing(CANARY, tmp_path)) == {"deep/file"}
 
 
-@pytest.mark.long
 def test_a_promoted_node_is_locked_and_a_demoted_node_deletes_its_keys(
     swarm: LoopbackSwarm,
 ) -> None:
@@ -144,7 +143,6 @@ def test_no_node_file_contains_service_secrets_in_plain_text(swarm: LoopbackSwar
     assert private == []
 
 
-@pytest.mark.long
 def test_turning_autolock_off_lets_a_manager_start_by_itself(swarm: LoopbackSwarm) -> None:
     swarm.init(1, "--autolock")
     assert "SWMKEY-1-" in swarm.swarmpy(1, "cluster", "update", "--autolock").stdout
@@ -156,7 +154,6 @@ def test_turning_autolock_off_lets_a_manager_start_by_itself(swarm: LoopbackSwar
     swarm.until_responsive(1)
 
 
-@pytest.mark.long
 def test_a_rotated_key_unlocks_all_managers_except_one_that_was_down(swarm: LoopbackSwarm) -> None:
     swarm.init(1, "--autolock")
     for number in (2, 3):
@@ -221,7 +218,6 @@ def test_a_backup_restores_the_same_swarm_into_an_empty_directory(swarm: Loopbac
     assert len(list((swarm.root / "keys").iterdir())) == 3, "its key is gone with it"
 
 
-@pytest.mark.long
 def test_a_locked_manager_is_backed_up_from_its_files(swarm: LoopbackSwarm) -> None:
     swarm.init(1, "--autolock")
     swarm.swarmpy(1, "config", "create", "motd", "-", stdin="hello")
@@ -245,9 +241,7 @@ def test_a_locked_manager_is_backed_up_from_its_files(swarm: LoopbackSwarm) -> N
         swarm.swarmpy(4, "leave", "--force", "--state-dir", str(swarm.dir(4)), code=None)
 
 
-@pytest.mark.parametrize(
-    "autolock", [pytest.param(False, marks=pytest.mark.long), True], ids=["open", "locked"]
-)
+@pytest.mark.parametrize("autolock", [False, True], ids=["open", "locked"])
 def test_force_new_cluster_recovers_from_losing_two_of_three_managers(
     swarm: LoopbackSwarm, autolock: bool
 ) -> None:

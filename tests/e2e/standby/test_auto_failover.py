@@ -222,7 +222,6 @@ def test_a_partitioned_host_acknowledges_nothing_after_the_standby_takes_over(si
     source.plug()
 
 
-@pytest.mark.long
 def test_the_site_returns_after_a_power_loss(site: Site):
     source, standby = site.pair()
     with site.writing(standby) as writes:
@@ -235,7 +234,6 @@ def test_the_site_returns_after_a_power_loss(site: Site):
     assert not containers(source)
 
 
-@pytest.mark.long
 def test_the_kernel_alone_fences_a_host_whose_daemon_and_watchdog_are_frozen(site: Site):
     source, standby = site.pair()
     with site.writing(source, standby) as writes:
@@ -256,7 +254,6 @@ def test_the_kernel_alone_fences_a_host_whose_daemon_and_watchdog_are_frozen(sit
     until(lambda: not containers(source) and not watchdogs(source), 30, "the old host is clean")
 
 
-@pytest.mark.long
 def test_neither_a_restart_nor_lost_quorum_stops_the_database(site: Site):
     source, standby = site.pair()
     cluster, before = site.cluster, containers(source)
@@ -281,7 +278,6 @@ def test_neither_a_restart_nor_lost_quorum_stops_the_database(site: Site):
     assert len({write.server for write in writes}) == 1
 
 
-@pytest.mark.long
 def test_a_pod_with_a_claim_is_fenced_and_fails_over_too(site: Site):
     site.cluster.swarmpy(site.via, "stack", "rm", "shop")
     site.cluster.swarmpy(site.via, "apply", "-n", "pods", "-f", "-", stdin=POD)

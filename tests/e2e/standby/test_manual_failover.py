@@ -13,7 +13,7 @@ from tests.e2e.cluster import until
 from tests.e2e.postgres_image import UID, write_root_filesystem
 from tests.e2e.workloads.test_volume_move import STACK, TIMEOUT_S, Site
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1200)]
 
 STANDBY = "{standby: {every: 2s, pool_size: 512m}}"
 

@@ -7,7 +7,7 @@ import pytest
 from swarmpy import SyncClient
 from tests.e2e.cluster import Cluster, until
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 
 TIMEOUT_S = 60
 STACK = """

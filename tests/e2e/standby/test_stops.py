@@ -10,7 +10,7 @@ from tests.e2e import hosts as test_hosts
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.standby.test_auto_failover import DELAY_S, Site
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
 STACK = """
 services:

@@ -23,7 +23,7 @@ from tests.e2e.systemd_box import ADDRESS, SystemdBox, systemd_box
 from tests.e2e.upgrade.installer import SITE_PACKAGES
 from tests.release.checkout import LATEST, environment_for, release_tree
 
-pytestmark = [pytest.mark.hosts, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 
 OUTLAST_S = DELAY_S + 15
 LABELLED = STACK.replace(

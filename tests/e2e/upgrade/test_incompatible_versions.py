@@ -8,7 +8,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.release.checkout import LATEST, RELEASES, ROOT, environment_for, release_tree
 
-pytestmark = [pytest.mark.timeout(240), pytest.mark.long]
+pytestmark = pytest.mark.timeout(240)
 
 
 @pytest.fixture(scope="module")

@@ -72,7 +72,6 @@ def leave_and_uninstall(host):
     return output
 
 
-@pytest.mark.long
 def test_a_broken_version_is_rolled_back_and_a_working_one_is_kept(swarm):
     host = InstalledHost(swarm)
     checkout = copy_checkout(host.root / "checkout")
@@ -135,7 +134,6 @@ def installed_beside_the_first_release(swarm):
     return host, tasks
 
 
-@pytest.mark.long
 def test_a_host_of_the_first_release_is_moved_to_the_new_layout_and_uninstalled(swarm):
     host, tasks = installed_beside_the_first_release(swarm)
     assert "this node runs 0.1.0" in host.swarmpy("upgrade", code=1)
@@ -149,7 +147,6 @@ def test_a_host_of_the_first_release_is_moved_to_the_new_layout_and_uninstalled(
     assert (host.prefix / "bin" / "swarmpy").exists()
 
 
-@pytest.mark.long
 def test_going_back_to_the_first_release_works_until_the_state_is_converted(swarm):
     host, tasks = installed_beside_the_first_release(swarm)
     [package] = host.prefix.glob("current/lib/*/site-packages/swarmpy")
@@ -169,7 +166,6 @@ def test_going_back_to_the_first_release_works_until_the_state_is_converted(swar
     assert swarm.task_pids(1) == tasks
 
 
-@pytest.mark.long
 def test_builds_are_installed_once_and_a_broken_one_leaves_nothing(swarm):
     host = InstalledHost(swarm)
     checkout = copy_checkout(host.root / "checkout")

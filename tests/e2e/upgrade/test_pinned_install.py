@@ -83,7 +83,9 @@ def as_git_url(host):
     "source",
     [
         as_checkout,
-        *(pytest.param(kind, marks=pytest.mark.long) for kind in (as_wheel, as_sdist, as_git_url)),
+        as_wheel,
+        as_sdist,
+        as_git_url,
     ],
 )
 def test_dependencies_and_build_tools_get_the_pinned_versions(host, source):
@@ -97,7 +99,6 @@ def test_dependencies_and_build_tools_get_the_pinned_versions(host, source):
     assert list(host.prefix.glob("current/lib/*/site-packages/pysyncobj/syncobj.py"))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("variable", ["PIP_CONSTRAINT", "PIP_CONFIG_FILE"])
 def test_the_users_own_constraints_apply_too(host, variable):
     own, config = host.root / "own.txt", host.root / "pip.conf"
@@ -112,7 +113,6 @@ def test_the_users_own_constraints_apply_too(host, variable):
     assert installed_version(host, "cronsim") == version("cronsim")
 
 
-@pytest.mark.long
 def test_what_an_older_installer_made_without_the_pins_is_not_reused(host):
     host.run("./install.sh", *host.install_flags(), wheel_without_pins(host.root))
     assert host.swarmpy("version").strip() == "0.2.0"

@@ -8,7 +8,7 @@ from tests.e2e.local_swarm import LocalSwarm, docker, require_engine
 from tests.e2e.loopback import state_directory
 from tests.release.checkout import environment_for, release_tree
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(400)]
 
 WAIT_S = 120
 MANIFEST = """

@@ -293,7 +293,6 @@ def test_a_rolling_upgrade_fails_no_request_and_restarts_no_container(cluster):
     check_the_upgrade_ends_with_no_container_restarted(cluster)
 
 
-@pytest.mark.long
 def test_a_manager_goes_back_to_the_release(cluster):
     upgrade_remaining(cluster)
     with nothing_is_disturbed(cluster):
@@ -302,7 +301,6 @@ def test_a_manager_goes_back_to_the_release(cluster):
     check_the_upgrade_ends_with_no_container_restarted(cluster)
 
 
-@pytest.mark.long
 def test_an_upgrade_to_the_next_version_fails_no_request(cluster, next_version):
     upgrade_remaining(cluster)
     announced = events(cluster).count("NodeRestarting")

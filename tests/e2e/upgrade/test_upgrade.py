@@ -467,7 +467,6 @@ def test_the_state_of_the_latest_release_is_intact(cluster, tmp_path):
     assert containers(cluster.hosts[0]) == before.containers
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_state_of_a_release_can_be_changed_and_restored(cluster, release, tmp_path):
     history = fill_and_upgrade(cluster, release, tmp_path)

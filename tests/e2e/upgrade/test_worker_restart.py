@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.command_line import swarmpy
 from tests.release.checkout import LATEST, environment_for, release_tree
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 SLOW_START = """
 import sys, time

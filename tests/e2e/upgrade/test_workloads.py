@@ -9,7 +9,7 @@ from tests.e2e.local_swarm import LocalSwarm, docker, require_engine
 from tests.e2e.loopback import state_directory
 from tests.release.checkout import environment_for, release_tree
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(600)]
 
 WAIT_S = 150
 WORKLOAD = """

@@ -7,7 +7,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 CPU_LOAD_SCRIPT = """
 import os, sys, time

@@ -101,13 +101,12 @@ def test_a_container_that_fails_its_health_check_is_replaced(swarm: LocalSwarm) 
     assert "TaskFailed" in reasons(swarm, "app")
 
 
-@pytest.mark.long
 def test_ten_tasks_run_on_one_node(swarm: LocalSwarm) -> None:
     create(swarm, "crowd", "--replicas", "10", "--constraint", "node.hostname==n2")
     assert [len(node.containers()) for node in swarm.nodes] == [0, 10]
 
 
-@pytest.mark.parametrize("updates", [2, pytest.param(20, marks=pytest.mark.long)])
+@pytest.mark.parametrize("updates", [2, 20])
 def test_the_containers_of_a_pod_stay_together_across_updates(
     swarm: LocalSwarm, updates: int
 ) -> None:

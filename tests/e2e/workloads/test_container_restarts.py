@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.cluster import until
 from tests.e2e.local_swarm import ENGINE, docker, local_swarm
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(900)]
 
 TIMEOUT_S = 120
 IMAGE = "swarmpy/volume:e2e"

@@ -113,7 +113,6 @@ def test_hello_is_served_by_three_replicas_on_every_node(swarm: LocalSwarm, stac
         assert all(page.startswith("hello from ") for page in pages)
 
 
-@pytest.mark.long
 def test_counter_keeps_its_data_when_its_task_is_replaced(swarm: LocalSwarm, stack: str) -> None:
     for slow in ("n2", "n3"):
         swarm.must("node", "update", slow, "--label", "disk=slow")
@@ -156,7 +155,6 @@ def test_everywhere_runs_with_limits_on_every_node_including_a_new_one(
     )
 
 
-@pytest.mark.long
 def test_pod_serves_what_its_other_container_writes(swarm: LocalSwarm, stack: str) -> None:
     deploy_example(swarm, stack, "pod.yaml")
     until(lambda: "news of" in swarm.nodes[1].get(8085), 60, "the page is served")
@@ -174,7 +172,6 @@ def test_job_runs_five_tasks_to_completion(swarm: LocalSwarm, stack: str) -> Non
     assert [output.count(f"sum is {number * 1000}\n") for number in range(5)] == [1] * 5
 
 
-@pytest.mark.long
 def test_cron_runs_on_schedule_and_on_demand(swarm: LocalSwarm, stack: str) -> None:
     deploy_example(swarm, stack, "cron.yaml")
     swarm.must("cronjob", "run", "cron_date")
@@ -203,7 +200,6 @@ def test_ingress_routes_by_path_and_weight(swarm: LocalSwarm, stack: str) -> Non
         assert 1 <= versions.count("2") <= 3, versions
 
 
-@pytest.mark.long
 def test_config_and_secret_are_files_and_a_secret_is_never_shown(
     swarm: LocalSwarm, stack: str
 ) -> None:
@@ -226,7 +222,6 @@ def test_config_and_secret_are_files_and_a_secret_is_never_shown(
     assert not [text for text in shown if password in text]
 
 
-@pytest.mark.long
 def test_rolling_update_applies_a_good_version_and_rolls_back_a_bad_one(
     swarm: LocalSwarm, stack: str, tmp_path: Path
 ) -> None:

@@ -142,7 +142,7 @@ def sent_bytes(result: CommandResult) -> float:
 
 @pytest.mark.parametrize(
     ("stack", "size_bytes"),
-    [("shop", 12 * MB), pytest.param("large", 300 * MB, marks=pytest.mark.long)],
+    [("shop", 12 * MB), ("large", 300 * MB)],
 )
 def test_a_rebuild_sends_only_its_changed_layer_and_can_be_rolled_back(
     site: Site, stack: str, size_bytes: int
@@ -203,7 +203,6 @@ def test_another_namespace_cannot_run_an_image_by_its_id_or_its_engine_tag(site:
     site.run("stack", "rm", "owner")
 
 
-@pytest.mark.long
 def test_a_pod_and_a_cron_job_run_a_pushed_image(site: Site) -> None:
     site.create(MB)
     (site.directory / "compose.yaml").write_text(
@@ -243,7 +242,6 @@ def test_a_pod_and_a_cron_job_run_a_pushed_image(site: Site) -> None:
     )
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("stack", ["moved", "drained"])
 def test_the_target_of_a_volume_move_gets_the_image_before_the_task_stops(
     site: Site, stack: str

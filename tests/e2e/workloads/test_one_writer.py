@@ -2,7 +2,7 @@
 
 By default there is one network outage and one daemon restart, each long enough for the managers to
 replace the task. SWARMPY_ONE_WRITER_FULL=1 adds outages of 5 to 40 s and restarts after 0 to 20 s.
-The default tier has the outage in test_plain_volume.py.
+test_plain_volume.py has a shorter test of the outage.
 """
 
 from __future__ import annotations
@@ -122,7 +122,6 @@ class Database:
         return self._host.inside(str(postgres_bin() / "psql"), "-XqAt", target)
 
 
-@pytest.mark.long
 def test_postgres_loses_no_committed_row(make_hosts, tmp_path):
     manager, worker = hosts = make_hosts(2)
     write_root_filesystem(tmp_path / "postgres.tar")

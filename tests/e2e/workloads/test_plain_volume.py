@@ -147,7 +147,7 @@ def site(request, make_hosts, tmp_path_factory):
     return site
 
 
-@pytest.mark.parametrize("site", [False, pytest.param(True, marks=pytest.mark.long)], indirect=True)
+@pytest.mark.parametrize("site", [False, True], indirect=True)
 def test_postgres_loses_no_committed_row(site):
     site.deploy(1)
     site.query("create table if not exists rows (id uuid primary key)")

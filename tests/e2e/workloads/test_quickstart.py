@@ -84,7 +84,7 @@ def test_hello_process_runs_as_processes_without_an_engine() -> None:
 
 @pytest.mark.parametrize(
     "number",
-    [signal.SIGINT, pytest.param(signal.SIGTERM, marks=pytest.mark.long)],
+    [signal.SIGINT, signal.SIGTERM],
     ids=["ctrl-c", "terminate"],
 )
 def test_a_signal_shuts_everything_down(number: signal.Signals) -> None:

@@ -12,7 +12,7 @@ from tests.e2e.cluster import EXAMPLES, until
 from tests.e2e.local_swarm import local_swarm
 from tests.e2e.s3_server import SECRET_KEY, s3_server
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(600)]
 
 TIMEOUT_S, PASSWORD = 120, "correct horse"
 STACK = """

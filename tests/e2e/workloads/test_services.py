@@ -85,7 +85,6 @@ def sample_serving_count(swarm: LocalSwarm, service: str) -> Iterator[list[int]]
 
 
 @pytest.mark.parametrize("order", ["start-first", "stop-first"])
-@pytest.mark.long
 def test_an_update_under_load_fails_none_of_20000_requests(swarm: LocalSwarm, order: str) -> None:
     serve(swarm, order)
     addresses = [f"{node.address}:{PORT}" for node in swarm.nodes]
@@ -97,7 +96,7 @@ def test_an_update_under_load_fails_none_of_20000_requests(swarm: LocalSwarm, or
 @pytest.mark.parametrize(
     "bad",
     [
-        pytest.param(("--image", "localhost/nowhere:1"), marks=pytest.mark.long),
+        ("--image", "localhost/nowhere:1"),
         ("--image", "swarmpy/hello:2", "-e", "PORT=not-a-port"),
     ],
     ids=["a missing image", "a version that crashes"],
@@ -159,7 +158,6 @@ def test_a_failed_deployment_shows_the_log_and_leaves_the_previous_version(
 # --- stateful services
 
 
-@pytest.mark.long
 def test_tasks_of_a_stateful_service_keep_their_names(swarm: LocalSwarm) -> None:
     create(swarm, "db", "--mode", "stateful", "--replicas", "3")
 
@@ -214,7 +212,6 @@ def test_draining_moves_tasks_one_at_a_time(swarm: LocalSwarm) -> None:
     until(lambda: len(swarm.tasks("app")) == 6, 60, "all run")
 
 
-@pytest.mark.long
 def test_the_only_task_of_a_service_is_never_missing_while_its_node_drains(
     swarm: LocalSwarm,
 ) -> None:
@@ -226,7 +223,6 @@ def test_the_only_task_of_a_service_is_never_missing_while_its_node_drains(
     assert min(counts) == 1
 
 
-@pytest.mark.long
 def test_a_maintenance_window_drains_a_node_and_ends(swarm: LocalSwarm) -> None:
     create(swarm, "app", "--replicas", "3")
     node = swarm.nodes[2]
@@ -366,9 +362,7 @@ def test_a_one_off_task_has_the_services_data_and_its_clients_streams(
     until(lambda: not one_off_containers(), 30, "the one-off containers are removed")
 
 
-@pytest.mark.parametrize(
-    "death", [signal.SIGKILL, pytest.param(signal.SIGSTOP, marks=pytest.mark.long)], ids=str
-)
+@pytest.mark.parametrize("death", [signal.SIGKILL, signal.SIGSTOP], ids=str)
 def test_a_one_off_task_gets_no_traffic_and_is_removed_when_its_client_dies(
     swarm: LocalSwarm, shop: dict[str, str], death: signal.Signals
 ) -> None:
@@ -387,7 +381,6 @@ def test_a_one_off_task_gets_no_traffic_and_is_removed_when_its_client_dies(
     until(lambda: len(swarm.rows("service", "ls")) == 2, 30, "its service is removed")
 
 
-@pytest.mark.long
 def test_an_account_runs_a_one_off_task_of_a_kubernetes_deployment(
     swarm: LocalSwarm, tmp_path: Path
 ) -> None:

@@ -24,7 +24,7 @@ from tests.e2e.cluster import until
 from tests.e2e.local_swarm import ENGINE, local_swarm
 from tests.registry import Registry, serving
 
-pytestmark = [pytest.mark.engine, pytest.mark.long, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.engine, pytest.mark.timeout(3600)]
 
 STACKS = [f"soak{number}" for number in range(5)]
 ROUNDS, ROUNDS_PER_SAMPLE = 100, 20

@@ -19,7 +19,7 @@ from tests.e2e.cluster import Cluster, until
 from tests.e2e.postgres_image import UID, write_root_filesystem
 from tests.e2e.workloads.test_one_writer import Database
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600), pytest.mark.long]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 
 TIMEOUT_S = 120
 STACK = f"""
@@ -227,7 +227,6 @@ spec:
 """
 
 
-@pytest.mark.long
 def test_the_claim_of_a_kubernetes_pod_is_backed_up_and_restored(site, tmp_path):
     def in_pod(line):
         argv = ("kubectl", "exec", "web-0", "--", "sh", "-c")

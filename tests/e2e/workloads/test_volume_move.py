@@ -163,7 +163,6 @@ def test_a_full_target_disk_is_reported_and_stops_nothing(site):
     assert site.databases[source].containers() == before
 
 
-@pytest.mark.long
 def test_the_claim_of_a_stateful_set_moves(site):
     (site.directory / "set.yml").write_text(STATEFUL_SET)
     site.swarmpy("apply", "-f", str(site.directory / "set.yml"))
@@ -183,7 +182,6 @@ def test_the_claim_of_a_stateful_set_moves(site):
     site.swarmpy("delete", "pvc", "data-log-0")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("victim", ["source", "target", "leader"])
 @pytest.mark.parametrize("phase", ["COPYING", "STOPPING", "SYNCING", "STARTING"])
 def test_postgres_survives_a_killed_daemon(site, phase, victim):

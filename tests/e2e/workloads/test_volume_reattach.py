@@ -14,7 +14,7 @@ from tests.e2e.cluster import until
 from tests.e2e.local_swarm import docker, local_swarm
 from tests.e2e.loopback import loopback_swarm
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.long]
+pytestmark = pytest.mark.timeout(300)
 
 WAIT_S = 60
 STACK = """
