@@ -105,11 +105,13 @@ class Host:
 
     # Setup
 
-    def create_network(self) -> None:
+    def create_network(self, mac: str | None = None) -> None:
         """Create the namespace and connect it to the bridge."""
         run("ip", "netns", "add", self.namespace)
         run("ip", "link", "add", self.veth_name, "netns", FABRIC, "type", "veth",
             "peer", "name", "eth0", "netns", self.namespace)  # fmt: skip
+        if mac:
+            run("ip", "-n", self.namespace, "link", "set", "eth0", "address", mac)
         run("ip", "-n", FABRIC, "link", "set", self.veth_name, "master", "br0", "up")
         run("ip", "-n", self.namespace, "link", "set", "lo", "up")
         run("ip", "-n", self.namespace, "link", "set", "eth0", "up")
@@ -123,10 +125,10 @@ class Host:
             " && mount -t tmpfs tmpfs /run/netns")  # fmt: skip
 
     def mount_own_directory(self, path: str) -> None:
-        """Cover an existing directory with an empty one that only this host sees."""
+        """Cover an existing directory with one that only this host sees. It starts empty."""
         assert self._mounts.exists(), f"{self.name} has no mount namespace"
         own = self.root / "own" / path.lstrip("/")
-        own.mkdir(parents=True)
+        own.mkdir(parents=True, exist_ok=True)
         self.exec("mount", "--bind", str(own), path)
 
     def start_engine(
@@ -208,6 +210,19 @@ class Host:
         self.plug()
         self.start_engine()
 
+    def reset_kernel_state(self) -> None:
+        """Discard the links, firewall rules and mounts of a powered-off host, as a boot does.
+
+        The host is connected afterwards. Call `mount_own_directory` and `start_engine` again.
+        """
+        mac = run("ip", "-n", self.namespace, "-brief", "link", "show", "eth0").split()[2]
+        run("ip", "-n", FABRIC, "link", "delete", self.veth_name)
+        run("umount", str(self._mounts))
+        run("ip", "netns", "del", self.namespace)
+        for name in ("run-docker", "exec"):
+            shutil.rmtree(self.root / name)
+        self.create_network(mac)
+
     def unplug(self) -> None:
         """Detach the host at the bridge. Packets are dropped while its own link stays up."""
         run("ip", "-n", FABRIC, "link", "set", self.veth_name, "nomaster")
@@ -235,8 +250,8 @@ class Host:
                 directory.rmdir()
 
 
-def up(count: int, images: Sequence[str] = ()) -> list[Host]:
-    """Create hosts h1..hN, start their engines and load `images` (tar files)."""
+def create(count: int) -> list[Host]:
+    """Create hosts h1..hN without starting their engines."""
     down()
     mounts = ROOT / "mnt"
     mounts.mkdir(parents=True)
@@ -244,12 +259,19 @@ def up(count: int, images: Sequence[str] = ()) -> list[Host]:
     run("mount", "--make-private", str(mounts))
     run("ip", "netns", "add", FABRIC)
     run("ip", "-n", FABRIC, "link", "set", "lo", "up")
-    run("ip", "-n", FABRIC, "link", "add", "br0", "type", "bridge")
+    # Without a fixed MAC address, the bridge uses that of a port and changes it when that goes.
+    run("ip", "-n", FABRIC, "link", "add", "br0", "address", "02:00:00:00:99:01", "type", "bridge")
     run("ip", "-n", FABRIC, "link", "set", "br0", "up")
     run("ip", "-n", FABRIC, "addr", "add", f"{NET}.1/24", "dev", "br0")
     hosts = [Host(number) for number in range(1, count + 1)]
     for host in hosts:
         host.create_network()
+    return hosts
+
+
+def up(count: int, images: Sequence[str] = ()) -> list[Host]:
+    """Create hosts h1..hN, start their engines and load `images` (tar files)."""
+    hosts = create(count)
 
     def start(host: Host) -> None:
         host.start_engine()

@@ -23,7 +23,7 @@ if [ ! -e /data/ready ]; then
     echo 'host all all all trust' >>/data/pg/pg_hba.conf
     echo >/data/ready
 fi
-exec {bin}/postgres -D /data/pg -c listen_addresses='*' -c unix_socket_directories=
+exec {bin}/postgres -D /data/pg -c listen_addresses='*' -c unix_socket_directories= "$@"
 """
 
 

@@ -15,6 +15,14 @@ import pytest
 from tests.e2e.local_swarm import docker
 
 
+def libraries_of(binaries: Iterable[str | Path]) -> list[str]:
+    """Return the paths of the shared libraries that these files need."""
+    # A Go program may need the dynamic loader although ldd lists nothing for it.
+    argv = ["ldd", "/bin/true", *map(str, binaries)]
+    linked = subprocess.run(argv, capture_output=True, text=True, check=False).stdout
+    return sorted(set(map(os.path.normpath, re.findall(r"(/\S+) \(", linked))))
+
+
 def build_image(
     name: str,
     program: str | None,
@@ -29,14 +37,11 @@ def build_image(
     """
     if program is None:
         pytest.skip(f"{name} is not installed: run scripts/test as root")
-    # A Go program may need the dynamic loader although ldd lists nothing for it.
-    argv = ["ldd", program, "/bin/true", *map(str, binaries)]
-    linked = subprocess.run(argv, capture_output=True, text=True, check=False).stdout
-    libraries = set(map(os.path.normpath, re.findall(r"(/\S+) \(", linked)))
+    libraries = libraries_of([program, *binaries])
     archive = directory / f"{name}.tar"
     with tarfile.open(archive, "w", dereference=True) as tar:
         tar.add(program, f"bin/{name}")
-        for library in sorted(libraries):
+        for library in libraries:
             tar.add(library)
         for applet in ("sh", "cat", "sleep"):
             tar.add(shutil.which("busybox"), f"bin/{applet}")
