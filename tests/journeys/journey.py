@@ -1,0 +1,132 @@
+"""Defines a journey, and runs it under SwarmPy and Compose at the same time on separate hosts."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import KW_ONLY, dataclass, field
+from enum import Flag, auto
+from pathlib import Path
+
+from tests.e2e import hosts
+from tests.journeys.client import SITE_NAME, Client
+from tests.journeys.judge import Availability, Outcome, Sample, Violation, check_sample, judge
+from tests.journeys.sites import INGRESS_PORT, PUBLISHED_PORT, ComposeSite, Site, SwarmSite
+
+RECOVERY_S = 90
+"""How long after the event the site may take to serve."""
+SETTLE_S = 30
+"""How long it may then serve with other versions than the expected ones."""
+DOWN_S = 10
+"""How long a site that should be down is observed."""
+
+Edit = tuple[str, str, str]
+"""A file of the project, a text in it, and its replacement."""
+
+ROUTE: Edit = ("compose.yaml", "  nginx:\n", f"  nginx:\n    x-swarmpy: {{ingress: {SITE_NAME}}}\n")
+"""With this edit, SwarmPy's client uses the ingress instead of the published port."""
+
+
+class Promise(Flag):
+    DATA = auto()
+    DEPLOYMENTS = auto()
+    PROTECTION = auto()
+    STATUS = auto()
+    PLANS = auto()
+    SERVING = auto()
+
+
+@dataclass(frozen=True)
+class Journey:
+    name: str
+    event: Callable[[Site], None]
+    promises: Promise
+    _: KW_ONLY
+    swarmpy: Outcome
+    compose: Outcome | None
+    """None if Compose has no such event."""
+    cause: str | None = None
+    """The reason or object that `status` names in the end. With None, it must be quiet."""
+    edits: Sequence[Edit] = ()
+    """Changes to the project before its first deployment."""
+    other_nodes: Sequence[str] = ()
+    """The roles of further nodes."""
+    known_violations: set[Violation] = field(default_factory=set)
+    """Makes the row an expected failure with exactly these violations."""
+    ci: bool = False
+
+
+@contextlib.contextmanager
+def create_sites(journey: Journey, directory: Path) -> Iterator[dict[Site, Outcome]]:
+    """Create the hosts. Yield SwarmPy's site and then Compose's, with their expected outcomes."""
+    count = 1 + len(journey.other_nodes)
+    with contextlib.ExitStack() as stack:
+        stack.callback(hosts.down)
+        created = hosts.create(count + (journey.compose is not None))
+        for host in created:
+            stack.callback(host.power_off)  # faster than an orderly stop
+        port = INGRESS_PORT if ROUTE in journey.edits else PUBLISHED_PORT
+        client = _client(created[0], port, journey.swarmpy)
+        swarm = SwarmSite(created[:count], directory / "swarmpy", client, journey.other_nodes)
+        sites: dict[Site, Outcome] = {swarm: journey.swarmpy}
+        if journey.compose is not None:
+            client = _client(created[count], PUBLISHED_PORT, journey.compose)
+            sites[ComposeSite(created[count:], directory / "compose", client)] = journey.compose
+        yield sites
+
+
+def run(journey: Journey, sites: dict[Site, Outcome], engine_data: Path) -> dict[Violation, str]:
+    """Return the violations. A site that does not serve before the event raises an error."""
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda site: _run_on(site, journey, sites[site], engine_data), sites))
+    swarm, *compose = ((site.record, outcome) for site, outcome in sites.items())
+    return judge(*swarm, *compose)
+
+
+def _client(host: hosts.Host, port: int, expected: Outcome) -> Client:
+    # Where requests may fail, a short timeout makes the client notice the recovery sooner.
+    timeout_s = 60 if expected.availability is Availability.UNINTERRUPTED else 5
+    return Client(host.address, port, timeout_s)
+
+
+def _run_on(site: Site, journey: Journey, expected: Outcome, engine_data: Path) -> None:
+    for edit in journey.edits:
+        site.edit(*edit)
+    site.install(engine_data)
+    with site.client.running():
+        initial = Outcome(Availability.RECOVERS)
+        first = _wait_for(site, initial, time.monotonic())
+        problems = dict(check_sample(first, initial))
+        assert not problems, f"{type(site).__name__} before the event: {problems}"
+
+        site.note("the event begins")
+        journey.event(site)
+        site.note("the event has ended")
+        ended_s = time.monotonic()
+        site.expect_status(journey.cause)
+        final = _wait_for(site, expected, ended_s)
+        if final.serves and journey.cause is None:
+            site.expect_status(None)  # the first call can precede a problem
+
+    requests = site.client.requests
+    end = requests.index(final.requests[-1])
+    began_s = min(request.began_s for request in first.requests)
+    site.record.requests = [one for one in requests[: end + 1] if one.began_s >= began_s]
+    site.record.final = final
+    for host in site.hosts:
+        site.power_off(host)
+
+
+def _wait_for(site: Site, expected: Outcome, since_s: float) -> Sample:
+    """Return the first sample that serves the expected versions, or the last one."""
+    deadline_s = since_s + (DOWN_S if expected.availability is Availability.DOWN else RECOVERY_S)
+    failed_s = time.monotonic()
+    while True:
+        sample = site.client.sample()
+        now_s = time.monotonic()
+        if not sample.serves:
+            failed_s = now_s
+        if not any(check_sample(sample, expected)) or now_s > min(deadline_s, failed_s + SETTLE_S):
+            return sample

@@ -1,0 +1,3 @@
+FROM localhost:5000/python:3
+WORKDIR /app
+COPY . .

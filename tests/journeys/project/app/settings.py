@@ -1,0 +1,4 @@
+import os
+
+RELEASE = 1
+DATABASE_URL = os.environ["DATABASE_URL"]
