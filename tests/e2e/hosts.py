@@ -12,6 +12,7 @@ Design constraints:
 from __future__ import annotations
 
 import contextlib
+import glob
 import os
 import shutil
 import signal
@@ -184,6 +185,11 @@ class Host:
                 raise TimeoutError(f"dockerd of {self.name} did not stop")
             time.sleep(0.1)
 
+    def _cgroup_paths(self, pattern: str) -> list[Path]:
+        """Search this host's cgroups, v1 or v2. Unlike Path.glob, tolerate their removal."""
+        patterns = (f"/sys/fs/cgroup/{level}{self.namespace}/{pattern}" for level in ("*/", ""))
+        return [Path(path) for one in patterns for path in glob.glob(one, recursive=True)]  # noqa: PTH207
+
     def pids(self) -> list[int]:
         """Return the pids of this host's engine, shims, containers and SwarmPy processes."""
         found: set[int] = set()
@@ -192,7 +198,7 @@ class Host:
                 found.add(int(file.read_text()))
         shims = run("pgrep", "-f", f"containerd-shim.* -address {self.root}/exec/", check=False)
         found.update(int(pid) for pid in shims.split())
-        for procs in Path("/sys/fs/cgroup").glob(f"*/{self.namespace}/**/cgroup.procs"):
+        for procs in self._cgroup_paths("**/cgroup.procs"):
             with contextlib.suppress(OSError):
                 found.update(int(pid) for pid in procs.read_text().split())
         inside = run("ip", "netns", "pids", self.namespace, check=False)
@@ -243,9 +249,7 @@ class Host:
                 time.sleep(0.1)
         run("umount", str(self._mounts), check=False)
         run("ip", "netns", "del", self.namespace, check=False)
-        for directory in sorted(
-            Path("/sys/fs/cgroup").glob(f"*/{self.namespace}/**/"), reverse=True
-        ):
+        for directory in sorted(self._cgroup_paths("**/"), reverse=True):
             with contextlib.suppress(OSError):
                 directory.rmdir()
 
