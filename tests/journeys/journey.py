@@ -18,7 +18,7 @@ from tests.journeys.sites import INGRESS_PORT, PUBLISHED_PORT, ComposeSite, Site
 RECOVERY_S = 90
 """How long after the event the site may take to serve."""
 SETTLE_S = 30
-"""How long it may then serve with other versions than the expected ones."""
+"""How long it may then serve the wrong release or configuration."""
 DOWN_S = 10
 """How long a site that should be down is observed."""
 
@@ -105,10 +105,11 @@ def _run_on(site: Site, journey: Journey, expected: Outcome, engine_data: Path) 
         journey.event(site)
         site.note("the event has ended")
         ended_s = time.monotonic()
-        site.expect_status(journey.cause)
+        if journey.cause is not None:
+            site.expect_status(journey.cause)
         final = _wait_for(site, expected, ended_s)
         if final.serves and journey.cause is None:
-            site.expect_status(None)  # the first call can precede a problem
+            site.expect_status(None)
 
     requests = site.client.requests
     end = requests.index(final.requests[-1])
@@ -126,7 +127,8 @@ def _wait_for(site: Site, expected: Outcome, since_s: float) -> Sample:
     while True:
         sample = site.client.sample()
         now_s = time.monotonic()
-        if not sample.serves:
+        found = dict(check_sample(sample, expected))
+        if found.keys() & {Violation.NOT_SERVING, Violation.WRONG_WORKER}:
             failed_s = now_s
-        if not any(check_sample(sample, expected)) or now_s > min(deadline_s, failed_s + SETTLE_S):
+        if not found or now_s > min(deadline_s, failed_s + SETTLE_S):
             return sample

@@ -272,6 +272,12 @@ class SwarmSite(Site):
         for host, role in zip(self.other_hosts, self._roles, strict=True):
             token = self._run("token", "create", "--role", role, "--quiet").stdout.strip()
             self._add_node(host, "join", f"{self.host.address}:2377", "--token", token)
+        if added := self._roles.count("manager"):
+            until(lambda: self._voters() == 1 + added, WAIT_S, "every manager has a vote")
+
+    def _voters(self) -> int:
+        swarm = json.loads(self._run("status", "--format", "json").stdout)["swarm"] or {}
+        return (swarm.get("totals") or {}).get("managers", 0)
 
     def _add_node(self, host: Host, *args: str) -> None:
         """On a slow machine, the command stops waiting before the node is ready."""

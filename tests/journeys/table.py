@@ -26,7 +26,7 @@ JOURNEYS = [
         events.unchanged_release,
         Promise.PLANS,
         swarmpy=UNINTERRUPTED,
-        compose=RECOVERS,
+        compose=RECOVERS,  # it recreates a container if the build yields another image id
     ),
     Journey(
         "bad-migration",
@@ -176,6 +176,8 @@ JOURNEYS = [
         swarmpy=RECOVERS,
         compose=None,
         other_nodes=["worker"],
+        # nginx stops, because its writable project directory stays on the drained node.
+        known_violations={Violation.NOT_SERVING},
     ),
     Journey(
         "drain-with-read-only-config",
