@@ -11,7 +11,7 @@ import pytest
 def buildx_config(directory: Path) -> str:
     """Return a value for DOCKER_CONFIG, or skip the test."""
     program = os.environ.get("SWARMPY_TEST_BUILDX") or pytest.skip(
-        "SWARMPY_TEST_BUILDX is not set: run scripts/test"
+        "SWARMPY_TEST_BUILDX is not set: run scripts/test --ci as root"
     )
     plugins = directory / "docker-config" / "cli-plugins"
     plugins.mkdir(parents=True)

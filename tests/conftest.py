@@ -101,7 +101,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         terminalreporter.section("slowest files")
         for file, seconds in _seconds_by_file(terminalreporter).most_common(count):
             terminalreporter.write_line(f"{seconds:5.0f} s  {file}")
-    if path := terminalreporter.config.getoption("skip_reasons"):
+    path = terminalreporter.config.getoption("skip_reasons")
+    if path and not hasattr(terminalreporter.config, "workerinput"):
         with path.open("a") as file:
             for report in terminalreporter.stats.get("skipped", []):
                 print(report.longrepr[2].removeprefix("Skipped: "), file=file)

@@ -23,7 +23,7 @@ def docker_registry(directory, *, login=False, token=None, tls=None):
     `token` and `tls` are those sections of its configuration.
     """
     if shutil.which("docker-registry") is None:
-        pytest.skip("docker-registry is not installed: run scripts/test as root")
+        pytest.skip("docker-registry is not installed: run scripts/test --ci as root")
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
     settings = {

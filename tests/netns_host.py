@@ -28,7 +28,7 @@ def ip(*argv: str) -> str:
 def host_namespace() -> Iterator[str]:
     """Create an isolated network namespace and yield its name."""
     if os.geteuid() != 0 or not shutil.which("ip"):
-        pytest.skip("namespaces need root and iproute2: run scripts/test as root")
+        pytest.skip("namespaces need root and iproute2: run scripts/test --ci as root")
     name = f"sp-{secrets.token_hex(4)}"
     ip("netns", "add", name)
     try:

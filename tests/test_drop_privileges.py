@@ -8,6 +8,8 @@ import pytest
 
 from tests.privileges import assert_unprivileged
 
+pytestmark = pytest.mark.system
+
 KEEP_CAPABILITIES = """
 if os.geteuid() == 0:
     for module in linux._LAZY_MODULES:

@@ -14,6 +14,8 @@ from swarmpy.runtime.storage.restic.engine import Restic
 from swarmpy.testing.volume_sim.fake_backups import FakeBackupEngine
 from tests.runtime.restic.versions import use_restic
 
+pytestmark = pytest.mark.system
+
 AT_MS = 1_700_000_000_123
 
 

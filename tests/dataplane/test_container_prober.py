@@ -34,6 +34,7 @@ def container(machine: str) -> Iterator[ProbeOrigin]:
         process.kill()
 
 
+@pytest.mark.system
 async def test_a_tcp_check_sees_the_containers_network(
     machine: str, container: ProbeOrigin, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -55,6 +56,7 @@ async def test_an_immediate_close_counts_as_refused() -> None:
         assert await PROBER.call(ProbeOrigin("127.0.0.1"), "127.0.0.1", port) == REFUSED
 
 
+@pytest.mark.system
 async def test_a_check_from_a_missing_container_fails(container: ProbeOrigin) -> None:
     for place in (ProbeOrigin(ADDRESS), ProbeOrigin("192.0.2.2", container.pid)):
         with pytest.raises(Unavailable, match="not an address of this host"):

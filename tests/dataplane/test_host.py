@@ -32,10 +32,12 @@ def install(host, *others):
     return ours, [line for line in lines if int(line.split(":")[0]) not in ours]
 
 
+@pytest.mark.system
 def test_the_rules_of_release_0_3_are_replaced(host):
     assert install(host, *RELEASE_0_3) == ([5000, 5001, 5002, 5009], [])
 
 
+@pytest.mark.system
 def test_the_rules_stay_before_those_of_wg_quick_and_move_back_without_it(host):
     install(host)
     ours, others = install(host, *WG_QUICK)
@@ -47,6 +49,7 @@ def test_the_rules_stay_before_those_of_wg_quick_and_move_back_without_it(host):
 
 
 @pytest.mark.parametrize("mark", ["51820", "0x80000"])
+@pytest.mark.system
 def test_a_reduced_path_does_not_take_the_own_packets_of_a_vpn(host, mark):
     install(host)
     assert "mtu 1400" in host.ip("route", "get", PEER)
@@ -54,6 +57,7 @@ def test_a_reduced_path_does_not_take_the_own_packets_of_a_vpn(host, mark):
 
 
 @pytest.mark.parametrize("iptables", ["iptables-nft", "iptables-legacy"])
+@pytest.mark.system
 def test_the_engines_iptables_rules_are_found(host, iptables):
     assert not host.inside(has_engine_rules)
     host.run(iptables, "-t", "nat", "-N", "DOCKER")
@@ -70,6 +74,7 @@ def test_the_engines_iptables_rules_are_found(host, iptables):
     assert not host.inside(has_engine_rules)
 
 
+@pytest.mark.system
 def test_the_engines_nftables_rules_are_found(host):
     host.run("nft", "table ip docker-bridges { chain nat-POSTROUTING { counter; }; }")
     assert host.inside(has_engine_rules)

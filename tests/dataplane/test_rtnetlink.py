@@ -43,6 +43,7 @@ def shown(host: NetnsHost, command: str) -> Any:
 
 
 @pytest.mark.parametrize("local", ["192.0.2.1", "2001:db8::1"])
+@pytest.mark.system
 def test_a_vxlan_port_has_the_requested_settings(host, netlink, local) -> None:
     bridge, vxlan = netlink.existing_link("br0").index, Vxlan(70_000, local, 4789)
     netlink.add_link("vx", "vxlan", vxlan_options(vxlan, ttl=64))
@@ -69,6 +70,7 @@ def test_a_vxlan_port_has_the_requested_settings(host, netlink, local) -> None:
     assert (read.master, read.is_up, read.vxlan, read.port_flags) == (bridge, True, vxlan, flags)
 
 
+@pytest.mark.system
 def test_links_are_listed_beyond_one_datagram(host, netlink) -> None:
     for number in range(40):
         netlink.add_link(f"a{number}", "veth", veth_options(f"b{number}", b""))
@@ -77,6 +79,7 @@ def test_links_are_listed_beyond_one_datagram(host, netlink) -> None:
     assert {link.index: link.name for link in netlink.links()} == expected
 
 
+@pytest.mark.system
 def test_missing_and_duplicate_links(netlink) -> None:
     assert netlink.link("none") is None
     netlink.delete_link("none")
@@ -89,6 +92,7 @@ def test_missing_and_duplicate_links(netlink) -> None:
     assert netlink.link("br0") is None
 
 
+@pytest.mark.system
 def test_addresses(host, netlink) -> None:
     index = netlink.existing_link("br0").index
     host.ip("addr", "add", "198.51.100.1", "peer", "198.51.100.2", "dev", "br0")
@@ -106,6 +110,7 @@ def test_addresses(host, netlink) -> None:
     assert (netlink.mtu_of("2001:db8::1"), netlink.mtu_of("198.51.100.2")) == (1500, None)
 
 
+@pytest.mark.system
 def test_only_unicast_routes_of_the_main_table_are_listed(host, netlink) -> None:
     index = netlink.existing_link("br0").index
     host.ip("route", "add", "default", "via", "192.0.2.2")
@@ -117,6 +122,7 @@ def test_only_unicast_routes_of_the_main_table_are_listed(host, netlink) -> None
     assert routes == {(index, cidr) for cidr in ("192.0.2.0/24", "10.3.0.0/16", "2001:db8::/64")}
 
 
+@pytest.mark.system
 def test_a_rule_selects_a_table_with_a_gateway_outside_the_subnet(host, netlink) -> None:
     table = 0x1000_0001
     rules = [
@@ -138,6 +144,7 @@ def test_a_rule_selects_a_table_with_a_gateway_outside_the_subnet(host, netlink)
     assert [rule["priority"] for rule in shown(host, "rule")] == [0, 32766, 32767]
 
 
+@pytest.mark.system
 def test_only_permanent_neighbours_are_listed(host, netlink) -> None:
     mac = "06:00:00:00:00:01"
     for address, state in (("192.0.2.7", "permanent"), ("192.0.2.8", "stale")):

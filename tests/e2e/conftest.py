@@ -42,7 +42,7 @@ def image_file(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The example images in `docker save` format."""
     engine = os.environ.get("SWARMPY_TEST_DOCKER_HOST")
     if not engine:
-        pytest.skip("no Docker Engine for tests: run scripts/test as root")
+        pytest.skip("no Docker Engine for tests: run scripts/test --ci as root")
     path = tmp_path_factory.mktemp("images") / "images.tar"
     subprocess.run(
         [str(SCRIPTS / "demo-image"), str(path)],
@@ -56,7 +56,7 @@ def image_file(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def make_hosts(image_file: Path) -> Iterator[Callable[[int], list[Host]]]:
     """A factory for test hosts that each have their own Docker Engine."""
     if os.geteuid() != 0 or not shutil.which("ip"):
-        pytest.skip("test hosts need root and iproute2: run scripts/test as root")
+        pytest.skip("test hosts need root and iproute2: run scripts/test --ci as root")
     try:
         yield lambda count: test_hosts.up(count, [str(image_file)])
     finally:

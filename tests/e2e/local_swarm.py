@@ -25,7 +25,7 @@ ENGINE = os.environ.get("SWARMPY_TEST_DOCKER_HOST", "")
 def require_engine() -> None:
     """Skip the calling test if there is no test engine."""
     if not ENGINE:
-        pytest.skip("no Docker Engine for tests: run scripts/test as root")
+        pytest.skip("no Docker Engine for tests: run scripts/test --ci as root")
 
 
 def swarmpy(*argv: str, environment: Mapping[str, str] | None = None) -> CommandResult:

@@ -31,7 +31,7 @@ def postgres_bin() -> Path:
     """Return the directory of the newest installed server's programs."""
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin/postgres"))
     if not found:
-        pytest.skip("PostgreSQL is not installed: run scripts/test as root")
+        pytest.skip("PostgreSQL is not installed: run scripts/test --ci as root")
     return found[-1].parent
 
 

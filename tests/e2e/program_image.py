@@ -36,7 +36,7 @@ def build_image(
     libraries are needed too.
     """
     if program is None:
-        pytest.skip(f"{name} is not installed: run scripts/test as root")
+        pytest.skip(f"{name} is not installed: run scripts/test --ci as root")
     libraries = libraries_of([program, *binaries])
     archive = directory / f"{name}.tar"
     with tarfile.open(archive, "w", dereference=True) as tar:

@@ -144,7 +144,7 @@ def s3_server(directory: Path, *, for_hosts: bool = False) -> Iterator[S3Server]
     """
     program = os.environ.get("SWARMPY_TEST_SEAWEEDFS")
     if not program or "SWARMPY_ENGINE_ROOT" not in os.environ:
-        pytest.skip("the S3 server needs SeaweedFS and a sandbox: run scripts/test as root")
+        pytest.skip("the S3 server needs SeaweedFS and a sandbox: run scripts/test --ci as root")
     server = S3Server(program, directory / "s3", for_hosts=for_hosts)
     try:
         server.start()

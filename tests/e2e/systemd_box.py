@@ -68,7 +68,7 @@ class SystemdBox:
 @contextlib.contextmanager
 def systemd_box(directory):
     if os.geteuid() != 0 or not Path("/lib/systemd/systemd").exists():
-        pytest.skip("needs root and systemd: run scripts/test as root")
+        pytest.skip("needs root and systemd: run scripts/test --ci as root")
     try:
         subprocess.run([SCRIPT, "start", str(directory)], check=True, timeout=150)
         yield SystemdBox(directory)

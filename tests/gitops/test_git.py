@@ -48,6 +48,7 @@ async def load(git, source):
 
 
 @pytest.mark.parametrize("server", [git_daemon, http_server, ssh_server])
+@pytest.mark.system
 async def test_a_commit_is_read_also_after_a_forced_push(git, repository, server, tmp_path):
     with server(repository) as (url, secrets):
         repository.commit("First", {"compose.yaml": WEB % "labels: {c: $GIT_COMMIT}"})
@@ -60,6 +61,7 @@ async def test_a_commit_is_read_also_after_a_forced_push(git, repository, server
     assert os.listdir(tmp_path / "state") == []  # noqa: PTH208
 
 
+@pytest.mark.system
 async def test_wrong_credentials_are_named_but_not_shown(git, repository, tmp_path):
     repository.commit("First", {})
     private, public = new_key(tmp_path / "other")

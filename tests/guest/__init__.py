@@ -1,6 +1,6 @@
 """Tests that need a kernel with WireGuard, IPVS and SCTP.
 
-`scripts/test` runs them through `scripts/qemu-guest`. An emulated CPU is slow, so there are few
+`scripts/test --ci` runs them in `scripts/qemu-guest`. An emulated CPU is slow, so there are few
 tests, with small imports and no engine.
 """
 

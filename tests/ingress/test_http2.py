@@ -137,7 +137,7 @@ def test_immediate_reset_does_not_affect_other_requests(client: Http2) -> None:
 def test_third_party_clients_work_with_any_framing(words: str, router: Harness) -> None:
     argv = [*words.split(), f"https://127.0.0.1:{router.tls_port}/"]
     if not shutil.which(argv[0]):
-        pytest.skip(f"needs {argv[0]}, which scripts/test installs")
+        pytest.skip(f"needs {argv[0]}, which scripts/test --ci installs")
     body = BIG[:300_000]
     assert subprocess.run(argv, input=body, capture_output=True, check=True).stdout == body
 

@@ -20,6 +20,8 @@ from tests.ingress.support.environments import workers
 from tests.ingress.support.tasks import free_port
 from tests.privileges import assert_unprivileged, forbid_late_imports
 
+pytestmark = pytest.mark.system
+
 SCHEMES = {
     "bcrypt": bcrypt.using(rounds=4),
     "sha256": sha256_crypt.using(rounds=1000),

@@ -17,6 +17,8 @@ from tests.ingress.support.proxies import listening
 from tests.ingress.support.stacks import table_of
 from tests.ingress.support.tasks import free_port
 
+pytestmark = pytest.mark.system
+
 ADDRESS = "http://AUTH/verify?realm=a"
 MIDDLEWARES = {
     "auth": {

@@ -186,6 +186,7 @@ def bake_flags(target: dict) -> list[str]:
 
 
 @pytest.mark.skipif(not PROGRAM, reason="SWARMPY_TEST_DOCKER_COMPOSE is not set")
+@pytest.mark.system
 def test_every_key_means_what_it_means_to_docker_compose(tmp_path: Path) -> None:
     (tmp_path / "key").write_bytes(b"\0\xff")
     builds = load(tmp_path, EVERY_KEY).builds

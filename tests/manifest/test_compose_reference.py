@@ -28,7 +28,10 @@ from tests.manifest.compose_reference import (
     run_reference,
 )
 
-pytestmark = pytest.mark.skipif(not PROGRAM, reason="SWARMPY_TEST_DOCKER_COMPOSE is not set")
+pytestmark = [
+    pytest.mark.skipif(not PROGRAM, reason="SWARMPY_TEST_DOCKER_COMPOSE is not set"),
+    pytest.mark.system,
+]
 
 SEEDS = range(int(os.environ.get("SWARMPY_TEST_COMPOSE_SEEDS", "1")))
 BATCH_SIZE = 120

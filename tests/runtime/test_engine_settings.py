@@ -156,7 +156,7 @@ def running_engine(root, proxy):
 @pytest.fixture(scope="module")
 def docker_host(docker_host):
     if "SWARMPY_ENGINE_ROOT" not in os.environ:  # a second engine would remove docker0
-        pytest.skip("this needs a sandbox: run scripts/test as root")
+        pytest.skip("this needs a sandbox: run scripts/test --ci as root")
     with contextlib.ExitStack() as stack:
         root = Path(tempfile.mkdtemp(dir="/tmp"))
         stack.callback(shutil.rmtree, root, ignore_errors=True)

@@ -25,6 +25,8 @@ from swarmpy.runtime.storage.host_paths import create_path, path_state
 from swarmpy.runtime.task_files import SHARED_MEMORY, write_files
 from tests.runtime.make_golden import GOLDEN
 
+pytestmark = pytest.mark.system
+
 ROOT = FileTreeEntry(directory=True, mode=0o755)
 
 

@@ -8,6 +8,8 @@ import pytest
 
 from swarmpy.runtime.storage.volume_tree import descriptor_path, open_sub_path, set_group
 
+pytestmark = pytest.mark.system
+
 GROUP = 4242 if os.geteuid() == 0 else os.getegid()
 
 

@@ -8,7 +8,10 @@ import pytest
 
 from tests.tiers.stage import ROOT
 
-pytestmark = pytest.mark.skipif(not shutil.which("dpkg-query"), reason="needs dpkg")
+pytestmark = [
+    pytest.mark.skipif(not shutil.which("dpkg-query"), reason="needs dpkg"),
+    pytest.mark.system,
+]
 
 APT_GET = """#!/bin/bash
 [ "$1" = install ] || exit 0

@@ -78,7 +78,11 @@ def not_selected(table: dict[str, list[Stage]], selected: list[Stage]) -> list[s
     if not shards:
         return []
     return [
-        *(f"{one.name} (--ci): {one.description}" for one in table["ci"] if one not in selected),
+        *(
+            f"{one.name}{'' if one in table['default'] else ' (--ci)'}: {one.description}"
+            for one in table["ci"]
+            if one not in selected
+        ),
         f"{len(shards)} shards of --long, which --long --list names",
     ]
 

@@ -13,6 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 SANDBOX = ("scripts/sandbox",)
+USER_SANDBOX = (*SANDBOX, "--no-mkdir")
 WITHOUT_ROOT = ("unshare", "--user", "--map-user=1000", "--map-group=1000")
 """Runs a command without capabilities, as a user who owns the caller's files."""
 WORKERS_MAX = 8
@@ -117,12 +118,12 @@ def sandbox() -> tuple[str, ...]:
 
 
 def _as_user() -> tuple[str, ...]:
-    prefix = SANDBOX if _can_sandbox() else ()
+    prefix = USER_SANDBOX if _can_sandbox() else ()
     return (*prefix, *WITHOUT_ROOT) if _root_can_run(WITHOUT_ROOT) else prefix
 
 
 def _can_sandbox() -> bool:
-    return _root_can_run(SANDBOX)
+    return _root_can_run(USER_SANDBOX)
 
 
 @functools.cache

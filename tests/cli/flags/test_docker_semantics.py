@@ -184,6 +184,7 @@ def test_env_file_values_are_literal(env_path):
 
 
 @pytest.mark.skipif("SWARMPY_TEST_KUBECTL" not in os.environ, reason="kubectl is not installed")
+@pytest.mark.system
 def test_from_env_file_agrees_with_kubectl(run, swarm, env_path):
     kubectl = [os.environ["SWARMPY_TEST_KUBECTL"], "create", "configmap", "app", "-o=json"]
     kubectl += ["--dry-run=client", f"--from-env-file={env_path}"]

@@ -95,6 +95,7 @@ def nft_advice(ruleset, commands=(), hook="input"):
         ),
     ],
 )
+@pytest.mark.system
 def test_nftables_rules_are_evaluated_and_the_printed_commands_suffice(rules, blocked):
     ruleset = f"""table inet host {{
       set nodes {{ type ipv4_addr; flags interval; elements = {{ 10.95.0.0/24 }} }}
@@ -112,6 +113,7 @@ def test_nftables_rules_are_evaluated_and_the_printed_commands_suffice(rules, bl
 
 
 @needs_nft
+@pytest.mark.system
 def test_a_forward_chain_must_pass_containers_and_published_ports():
     ruleset = (
         "table inet host { chain base { type filter hook forward priority 0; policy drop; }; }"
@@ -122,6 +124,7 @@ def test_a_forward_chain_must_pass_containers_and_published_ports():
 
 
 @needs_nft
+@pytest.mark.system
 def test_firewalld_commands_name_the_zone_of_the_interface():
     """The file is the ruleset of firewalld 1.3 with lan0 in the zone "work"."""
     argv = ["unshare", "--net", "sh", "-ec", "nft -f - && nft --json list ruleset"]

@@ -81,6 +81,7 @@ def test_a_kernel_without_nftables_balances_by_ipvs(
         select_data_plane(settings(tmp_path, data_plane=requested))
 
 
+@pytest.mark.system
 def test_a_daemon_without_cap_net_admin_selects_the_mesh_router(tmp_path: Path) -> None:
     require_namespaces()  # the test needs the capability in order to drop it
     script = (
@@ -106,6 +107,7 @@ def test_a_node_is_not_created_if_its_data_plane_is_unavailable(
         check_preconditions(settings(tmp_path / "new", **here), LocalDisk())
 
 
+@pytest.mark.system
 async def test_only_one_node_per_host_uses_the_kernel_tables(tmp_path: Path) -> None:
     require_namespaces()
     machine = NetnsHost("claim")

@@ -26,7 +26,10 @@ from tests.dataplane.dns.harness import (
     texts,
 )
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="entering a namespace needs root")
+pytestmark = [
+    pytest.mark.skipif(os.geteuid() != 0, reason="entering a namespace needs root"),
+    pytest.mark.system,
+]
 
 NEIGHBOR = "127.9.0.12"
 NODE, OWN, SECOND, CLOSED = (f"127.10.0.{number}" for number in (1, 2, 3, 9))

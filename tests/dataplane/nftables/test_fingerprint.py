@@ -2,9 +2,13 @@
 
 from contextlib import closing
 
+import pytest
+
 from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables.fingerprint import fingerprint
 from tests.dataplane.namespaces import NetnsHost, require_namespaces
+
+pytestmark = pytest.mark.system
 
 MANY = ", ".join(f"{port} : 1" for port in range(1, 5000))
 CHANGES = (

@@ -34,6 +34,7 @@ async def test_the_mesh_router_reports_ports_that_need_kernel_rules() -> None:
         assert await stage.ask(TCP) == "a"
 
 
+@pytest.mark.system
 async def test_other_ports_work_on_a_kernel_without_sctp(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

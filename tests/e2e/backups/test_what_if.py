@@ -205,7 +205,7 @@ class Site:
 @pytest.fixture
 def make_site(make_hosts, tmp_path, monkeypatch):
     if not (restic := os.environ.get("SWARMPY_TEST_RESTIC")):
-        pytest.skip("the current restic is not installed: run scripts/test as root")
+        pytest.skip("the current restic is not installed: run scripts/test --ci as root")
     monkeypatch.setenv("PATH", f"{Path(restic).parent}:{os.environ['PATH']}")
 
     def make(roles, volumes, spare_hosts=0):

@@ -38,7 +38,7 @@ def swarm() -> Iterator[LocalSwarm]:
 def small_disk() -> Iterator[Path]:
     """A file system of a few megabytes."""
     if os.geteuid() != 0:
-        pytest.skip("mounting a tmpfs needs root: run scripts/test as root")
+        pytest.skip("mounting a tmpfs needs root: run scripts/test --ci as root")
     root = Path(tempfile.mkdtemp(prefix="swarmpy-small-"))
     size = f"size={SMALL_DISK_BYTES}"
     subprocess.run(["mount", "-t", "tmpfs", "-o", size, "tmpfs", str(root)], check=True)

@@ -39,7 +39,7 @@ def import_images(hosts: Sequence[Host], directory: Path) -> None:
     """Give nginx to the hosts, and the application's base image to the client's engine only."""
     nginx = shutil.which("nginx")
     if nginx is None:
-        pytest.skip("nginx is not installed: run scripts/test as root")
+        pytest.skip("nginx is not installed: run scripts/test --ci as root")
     archive = directory / "image.tar"
     write_root_filesystem(archive, [nginx])
     for host in hosts:

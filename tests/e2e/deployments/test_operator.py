@@ -21,7 +21,8 @@ pytestmark = [
     pytest.mark.hosts,
     pytest.mark.timeout(1800),
     pytest.mark.skipif(
-        "SWARMPY_HOSTS_ROOT" not in os.environ, reason="needs a sandbox: run scripts/test as root"
+        "SWARMPY_HOSTS_ROOT" not in os.environ,
+        reason="needs a sandbox: run scripts/test --ci as root",
     ),
 ]
 

@@ -16,7 +16,9 @@ from tests.e2e.local_swarm import LocalSwarm
 
 def tool(variable: str) -> str:
     """Return the path of a program that scripts/test provides, or skip the test."""
-    return os.environ.get(variable) or pytest.skip(f"{variable} is not set: run scripts/test")
+    return os.environ.get(variable) or pytest.skip(
+        f"{variable} is not set: run scripts/install-test-tools long"
+    )
 
 
 @dataclass(frozen=True)

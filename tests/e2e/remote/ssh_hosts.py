@@ -165,7 +165,7 @@ class Laptop:
 def set_up(hosts: list[Host], laptop: Host, open_port: int) -> Laptop:
     """Only the last host allows forwarding, so that it can be a jump host."""
     if not all(map(shutil.which, ("ssh", "sshd", "sudo"))):
-        pytest.skip("OpenSSH or sudo is not installed: run scripts/test as root")
+        pytest.skip("OpenSSH or sudo is not installed: run scripts/test --ci as root")
     for host in (*hosts, laptop):
         make_files_private(host, hosts)
     inherited = {name: os.environ[name] for name in ("PATH", "LANG") if name in os.environ}

@@ -23,7 +23,7 @@ def days_ago(days):
     """Return the environment of a daemon whose clock is that many days behind."""
     libraries = sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))
     if not libraries:
-        pytest.skip("faketime is not installed: run scripts/test as root")
+        pytest.skip("faketime is not installed: run scripts/test --ci as root")
     return {
         "LD_PRELOAD": str(libraries[0]),
         "FAKETIME": f"-{days}d",

@@ -48,7 +48,7 @@ def journal(label):
 def test_anonymous_volumes_keep_their_data_as_under_compose(tmp_path):
     program = os.environ.get("SWARMPY_TEST_DOCKER_COMPOSE")
     if not program:
-        pytest.skip("no docker-compose for tests: run scripts/test")
+        pytest.skip("no docker-compose for tests: run scripts/test --ci as root")
     [container] = docker("create", "swarmpy/hello:1")
     docker("commit", "-c", "VOLUME /data", container, IMAGE)
     docker("rm", container)

@@ -121,6 +121,7 @@ def test_targets_include_down_nodes_and_have_unique_instances():
     assert found == [("a-1", "h1:1"), ("a-2", "h2:1"), ("b", "h4:1")]
 
 
+@pytest.mark.system
 def test_every_alert_rule_fires_in_its_promtool_test():
     if not shutil.which("promtool"):
         pytest.skip("promtool is not installed: run scripts/install-test-tools")

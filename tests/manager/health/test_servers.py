@@ -57,6 +57,7 @@ def closed_port():
         yield bound.getsockname()[1]
 
 
+@pytest.mark.system
 async def test_an_identity_provider(closed_port):
     ctx = await leader_context(CheckClock(), guarded=False)
 

@@ -119,6 +119,7 @@ def drop_incoming_packets(sock: socket.socket) -> None:
     sock.setsockopt(socket.SOL_SOCKET, so_attach_filter, program)
 
 
+@pytest.mark.system
 async def test_a_link_whose_packets_are_dropped_is_replaced(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -79,7 +79,7 @@ async def test_a_directory_that_loses_files_meanwhile_leaves_no_snapshot(engine,
 @pytest.mark.long
 async def test_an_unreadable_file_leaves_no_snapshot(engine, access, data):
     if os.geteuid() != 0:
-        pytest.skip("needs root: run scripts/test as root")
+        pytest.skip("needs root: run scripts/test --ci as root")
     write_only = "/proc/sys/vm/drop_caches"  # not even root can open it for reading
     await asyncio.to_thread(
         subprocess.run, ["mount", "--bind", write_only, data / "file"], check=True

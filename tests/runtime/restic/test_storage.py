@@ -85,7 +85,7 @@ async def test_a_snapshot_that_the_storage_keeps_is_an_error(engine, append_only
 @pytest.fixture
 def small_disk(tmp_path):
     if os.geteuid() != 0:
-        pytest.skip("needs root: run scripts/test as root")
+        pytest.skip("needs root: run scripts/test --ci as root")
     (path := tmp_path / "disk").mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16m", "tmpfs", path], check=True)
     yield path

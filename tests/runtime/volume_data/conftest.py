@@ -22,7 +22,7 @@ def target(tmp_path):
 @pytest.fixture
 def _root():
     if os.geteuid() != 0 or not shutil.which("setfacl"):
-        pytest.skip("needs root and setfacl: run scripts/test as root")
+        pytest.skip("needs root and setfacl: run scripts/test --ci as root")
 
 
 @pytest.fixture

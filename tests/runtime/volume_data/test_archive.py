@@ -54,6 +54,7 @@ def tar_of(*members):
     return buffer.getvalue()
 
 
+@pytest.mark.system
 async def test_a_restore_keeps_everything(everything, target):
     archive = await export(*everything.side)
     assert len(archive) < MEBIBYTE, "holes are not stored"
@@ -62,6 +63,7 @@ async def test_a_restore_keeps_everything(everything, target):
     assert (result.entries, result.warnings) == (len(describe(target.root)), ())
 
 
+@pytest.mark.system
 async def test_frame_boundaries_do_not_matter(everything, target):
     archive, verifier = await export(*everything.side), ArchiveVerifier()
     await target.data.import_archive(VOLUME, "move", BufferStream(archive, frame_bytes=333))
@@ -72,6 +74,7 @@ async def test_frame_boundaries_do_not_matter(everything, target):
     assert verifier.is_complete
 
 
+@pytest.mark.system
 async def test_gnu_tar_extracts_the_same_tree(everything, tmp_path):
     archive = await export(*everything.side)
     (tmp_path / "out").mkdir()
@@ -85,6 +88,7 @@ async def test_gnu_tar_extracts_the_same_tree(everything, tmp_path):
     [("--posix", *ALL_METADATA), ("--posix", "-z", *ALL_METADATA), ("--format=gnu",)],
     ids=["pax", "gzip", "gnu"],
 )
+@pytest.mark.system
 async def test_an_archive_from_gnu_tar_is_restored_as_gnu_tar_extracts_it(
     everything, target, tmp_path, flags
 ):
@@ -131,6 +135,7 @@ async def test_an_archive_from_macos_is_restored_without_apples_metadata(target)
     assert "com.apple.provenance" in skipped
 
 
+@pytest.mark.system
 async def test_acls_in_text_form_are_restored(everything, target):
     archive = tar("-c", "--acls", "--numeric-owner", "-C", everything.root, "shared")
     await restore(*target.side, archive)
@@ -139,6 +144,7 @@ async def test_acls_in_text_form_are_restored(everything, target):
 
 @pytest.mark.usefixtures("_root")
 @pytest.mark.parametrize("golden", sorted(GOLDEN.glob("*.tar.gz")), ids=lambda path: path.name)
+@pytest.mark.system
 async def test_archives_of_every_format_version_can_be_restored(target, golden):
     assert (await restore(*target.side, golden.read_bytes())).warnings == ()
     expected = golden.with_name(golden.name.replace(".tar.gz", ".json"))
@@ -165,6 +171,7 @@ async def test_a_newer_format_version_is_refused(source, target):
 
 
 @pytest.mark.usefixtures("_root")
+@pytest.mark.system
 async def test_sockets_and_device_nodes_are_left_out(source, target, monkeypatch):
     monkeypatch.chdir(source.root)
     with socket.socket(socket.AF_UNIX) as listener:
@@ -296,6 +303,7 @@ async def test_an_entry_replaces_a_symbolic_link_instead_of_following_it(target,
 
 
 @pytest.mark.usefixtures("_root")
+@pytest.mark.system
 async def test_an_archive_without_a_root_entry_keeps_the_owner_of_the_root(target):
     os.chown(target.create(), 999, 999)
     target.root.chmod(0o700)
@@ -305,6 +313,7 @@ async def test_an_archive_without_a_root_entry_keeps_the_owner_of_the_root(targe
     assert sorted(found) == [".", "a", "a/b", "a/b/c", "a/e", "d"]
 
 
+@pytest.mark.system
 async def test_a_full_disk_keeps_the_old_data(small_target):
     (small_target.create() / "old").write_text("old")
     archive = plain_tar({"large": b"x" * 3 * MEBIBYTE})

@@ -10,6 +10,7 @@ from swarmpy.runtime.storage.volume_data.syscalls import timestamps_track_mapped
 from tests.runtime.volume_data.trees import VOLUME, describe
 
 
+@pytest.mark.system
 async def test_the_copy_has_everything_that_was_written_before_the_pause(everything):
     root = everything.root
 
@@ -62,6 +63,7 @@ async def test_data_that_is_replaced_during_the_copy_is_not_returned(source):
         await source.data.mirror(VOLUME, "b", restored)
 
 
+@pytest.mark.system
 async def test_without_room_nothing_is_copied_or_paused(small_target):
     (small_target.create() / "file").write_bytes(bytes(1000))
     with pytest.raises(StorageFull, match="no room for a local copy"):

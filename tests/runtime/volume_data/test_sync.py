@@ -38,6 +38,7 @@ def overwrite(path, offset, data):
     os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
+@pytest.mark.system
 async def test_a_copy_keeps_everything(everything, target):
     os.mknod(everything.root / "whiteout", stat.S_IFCHR)
     assert await copied_bytes(everything, target) > 0
@@ -150,6 +151,7 @@ async def test_a_damaged_copy_fails_the_pass_and_the_next_one_repairs_it(source,
     assert await copied_bytes(source, target) == 2 * CHUNK_BYTES
 
 
+@pytest.mark.system
 async def test_a_full_disk_is_reported(source, small_target):
     (source.root / "file").write_bytes(DATA)
     with pytest.raises(StorageFull, match="cannot write 'file' in volume 'data'"):
