@@ -199,10 +199,18 @@ def test_a_pass_during_an_edit_is_not_remembered(run, stages, tmp_path):
 
 def test_a_stage_without_its_program_is_named_and_fails_in_ci(run, stages, capsys, monkeypatch):
     stages.append(shell("a", needs=("no-such-program",)))
-    assert run() == (0, "python")
+    assert run() == (1, "python")
+    stages.append(shell("b"))
+    assert run() == (0, "python", "b")
     assert "a: needs no-such-program" in capsys.readouterr().out
     monkeypatch.setenv("SWARMPY_NO_SKIPS", "1")
-    assert run() == (1, "python")
+    assert run() == (1, "python", "b")
+
+
+def test_the_environment_cannot_deselect_tests(run, stages, monkeypatch):
+    monkeypatch.setenv("PYTEST_ADDOPTS", "--collect-only")
+    stages.append(shell("a", '[ -z "$PYTEST_ADDOPTS" ]'))
+    assert run() == (0, "python", "a")
 
 
 @pytest.mark.slow

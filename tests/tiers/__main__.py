@@ -6,6 +6,7 @@ import argparse
 import fnmatch
 import os
 import random
+import re
 import subprocess
 import sys
 
@@ -29,10 +30,7 @@ def main(arguments: list[str]) -> int:
     options, others = parser.parse_known_args(arguments)
     if others == arguments != []:
         return _run_pytest(arguments)
-    if others:
-        parser.error(f"{others[0]}: pytest's arguments cannot be combined with a tier or a stage")
-    if options.resume and os.environ.get("CI"):
-        parser.error("--resume is refused because CI is set: a CI run must run every stage")
+    _validate(parser, options, others)
     first_seed = options.first_seed
     if first_seed is None and options.resume:
         first_seed = Record(ROOT).first_seed
@@ -85,6 +83,17 @@ def not_selected(table: dict[str, list[Stage]], selected: list[Stage]) -> list[s
         ),
         f"{len(shards)} shards of --long, which --long --list names",
     ]
+
+
+def _validate(
+    parser: argparse.ArgumentParser, options: argparse.Namespace, others: list[str]
+) -> None:
+    if others:
+        parser.error(f"{others[0]}: pytest's arguments cannot be combined with a tier or a stage")
+    if options.resume and os.environ.get("CI"):
+        parser.error("--resume is refused because CI is set: a CI run must run every stage")
+    if not re.fullmatch("[1-9][0-9]*", os.environ.get("SWARMPY_SIM_SEEDS", "1")):
+        parser.error("SWARMPY_SIM_SEEDS must be a positive whole number")
 
 
 def _run_pytest(arguments: list[str]) -> int:

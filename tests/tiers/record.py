@@ -58,9 +58,7 @@ def _tree_hash(root: Path) -> str:
         return ""
     if not names:  # the checkout is an ignored directory of another repository
         return ""
-    settings = sorted(
-        item for item in os.environ.items() if item[0].startswith(("SWARMPY_", "PYTEST_ADDOPTS"))
-    )
+    settings = sorted(item for item in os.environ.items() if item[0].startswith("SWARMPY_"))
     digest = hashlib.sha256(repr(settings).encode())
     for name in sorted({*names.split(b"\0"), b".venv/pyvenv.cfg"}):
         path = root / os.fsdecode(name)

@@ -21,7 +21,7 @@ class Outcome(Enum):
     PASSED = "passed"
     RESUMED = "passed earlier on this tree"
     FAILED = "FAILED"
-    UNAVAILABLE = "did not run"
+    NOT_RUN = "did not run"
     INTERRUPTED = "interrupted"
 
 
@@ -38,8 +38,8 @@ def run_stages(stages: list[Stage], record: Record, *, resume: bool) -> list[Res
     """Run every stage, also after a failure. Only Ctrl-C ends the run early."""
     results: list[Result] = []
     for stage in stages:
-        if results and results[-1].outcome is Outcome.INTERRUPTED:
-            result = Result(stage, Outcome.INTERRUPTED)
+        if any(one.outcome is Outcome.INTERRUPTED for one in results):
+            result = Result(stage, Outcome.NOT_RUN, omitted=["the run was interrupted"])
         elif resume and record.has_passed(stage):
             result = Result(stage, Outcome.RESUMED)
         else:
@@ -53,7 +53,7 @@ def run_stages(stages: list[Stage], record: Record, *, resume: bool) -> list[Res
 
 def run_stage(stage: Stage) -> Result:
     if missing := stage.missing():
-        outcome = Outcome.FAILED if os.environ.get("SWARMPY_NO_SKIPS") else Outcome.UNAVAILABLE
+        outcome = Outcome.FAILED if os.environ.get("SWARMPY_NO_SKIPS") else Outcome.NOT_RUN
         return Result(stage, outcome, omitted=[f"needs {' and '.join(missing)}"])
     print(f"\n== {stage.name}: {stage.description}", flush=True)
     started_s = time.monotonic()
@@ -72,6 +72,7 @@ def run_stage(stage: Stage) -> Result:
 
 def _run_step(stage: Stage, step: Pytest | tuple[str, ...], skips: Path) -> int:
     environment = {**os.environ, **stage.environment}
+    environment.pop("PYTEST_ADDOPTS", None)  # it could deselect a stage's tests
     command = step
     if isinstance(step, Pytest):
         command = (*step.command(), f"--skip-reasons={skips}", f"--basetemp={skips.parent}/tmp")
@@ -86,7 +87,7 @@ def _run_step(stage: Stage, step: Pytest | tuple[str, ...], skips: Path) -> int:
 
 
 def report(results: list[Result], not_selected: list[str]) -> int:
-    """Print the summary and return the exit code."""
+    """Print the summary and return the exit code. The first result is the installation."""
     print("\n== summary")
     width = max(len(one.stage.name) for one in results)
     for one in results:
@@ -97,6 +98,8 @@ def report(results: list[Result], not_selected: list[str]) -> int:
         verdict, code = f"FAILED in {', '.join(failed)}", 1
     elif Outcome.INTERRUPTED in outcomes:
         verdict, code = "interrupted", INTERRUPTED
+    elif {one.outcome for one in results[1:]} == {Outcome.NOT_RUN}:
+        verdict, code = "FAILED, because no stage could run", 1
     else:
         verdict, code = "no failure, but incomplete" if omitted else "passed", 0
     print(f"{_duration(sum(one.duration_s for one in results))}  in total: {verdict}")
