@@ -244,6 +244,7 @@ async def test_pause_stop_and_rm_also_end_a_commit_that_is_being_loaded(team):
     assert not [*team.view.stacks, *team.view.git_sources]
 
 
+@pytest.mark.long
 @simulated(managers=3)
 async def test_polling_survives_a_new_leader_and_only_a_lasting_failure_is_reported(team):
     team.push("Add web", WEB % 1)
@@ -292,6 +293,7 @@ async def test_project_files_travel_and_data_stays_on_its_node(team):
     assert await team.states() == ["succeeded"] * 3
 
 
+@pytest.mark.long
 @simulated()
 async def test_a_commit_waits_for_its_image(team):
     pushed = set()

@@ -23,6 +23,7 @@ from tests.dataplane.stages import CLIENT, NODE, TARGET, Client, KernelStage
 from tests.guest import SCTP_CHECKS
 
 
+@pytest.mark.long
 @pytest.mark.timeout(600)
 async def test_nftables_passes_the_conformance_checks_for_sctp(
     monkeypatch: pytest.MonkeyPatch,

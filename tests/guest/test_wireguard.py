@@ -24,6 +24,7 @@ REPLY_S = 12
 """By then, either end has answered the last data with a keepalive."""
 
 
+@pytest.mark.long
 def test_traffic_flows_and_cannot_be_read_or_injected() -> None:
     with two_hosts(WIREGUARD_BACKENDS, WIREGUARD_BACKENDS) as (one, other):
         assert one.install(other) == other.install(one) == Bridge("swb5000", 1390)

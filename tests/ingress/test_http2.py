@@ -121,6 +121,7 @@ def test_immediate_reset_does_not_affect_other_requests(client: Http2) -> None:
     assert client.response(client.request("/none")).headers[":status"] == "204"
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     "words",
     [

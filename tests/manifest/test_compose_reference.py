@@ -106,6 +106,7 @@ def compare(files: list[Path], name: str, expected: Mapping[str, Any]) -> object
     return differences(expected, loaded_values(spec, loaded.warnings))
 
 
+@pytest.mark.sample(3)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("generate", GENERATORS, ids=lambda generate: generate.__name__)

@@ -178,7 +178,7 @@ def test_seeds_draw_every_fault_and_size_and_survive_storage():
     assert all(from_json(to_json(one)) == one for one in scenarios)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_seed_always_gives_the_same_run():
     assert timeline(simulate(generate(1))) == timeline(simulate(generate(1)))
 

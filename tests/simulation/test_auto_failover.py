@@ -94,6 +94,7 @@ async def fails_over(scene: Scene, standby, within_s=DELAY_S + 15):
     assert "AutomaticFailover" in scene.reasons()
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("fault", ["crash", "kill", "isolate"])
 def test_a_lost_source_is_replaced_and_returns_as_the_standby(fault):
     """A killed daemon leaves its task running, as a frozen one does."""
@@ -242,6 +243,7 @@ async def test_without_auto_the_fence_is_lifted(scene: Scene):
     await keeps_writing(scene, 2 * DELAY_S)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("broken", ["fence", "port"])
 def test_a_source_that_cannot_confirm_its_fence_says_why_and_is_not_replaced(broken):
     def prepare(scene: Scene):

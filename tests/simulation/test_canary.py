@@ -269,13 +269,13 @@ def test_without_a_route_the_update_pauses_until_it_is_promoted():
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "phase", [CANARY_STATE_STARTING, CANARY_STATE_RUNNING], ids=["starting", "running"]
 )
 @pytest.mark.parametrize(
     ("image", "state"), [("new", ROLLOUT_STATE_COMPLETED), ("bad", ROLLOUT_STATE_ROLLED_BACK)]
 )
-@pytest.mark.sample(2)
 def test_a_new_leader_finishes_the_canary(phase, image, state):
     async def scenario(swarm):
         await deploy(swarm, shop(image, prepare_s="2"), wait_s=0)

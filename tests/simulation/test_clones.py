@@ -73,8 +73,8 @@ async def watch(swarm, node, seconds, hosts):
         assert {*connected(swarm, node), *holders(swarm, node)} <= hosts
 
 
-@pytest.mark.parametrize("seed", range(4))
 @pytest.mark.sample(1)
+@pytest.mark.parametrize("seed", range(4))
 def test_the_original_keeps_its_session_and_lease_through_restarts_and_elections(seed):
     async def scenario(scene):
         swarm, rng, before = scene.swarm, random.Random(seed), writers(scene)

@@ -18,6 +18,7 @@ async def restore_state(scene, removed=()):
     await scene.write(lambda tx: check_volume_copies(tx, tx.view, removed))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @BOTH_KINDS
 @pytest.mark.parametrize("chooses_newer", [True, False])

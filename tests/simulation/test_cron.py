@@ -16,6 +16,7 @@ pytestmark = pytest.mark.slow
 MINUTE_MS = 60_000
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("seed", "trouble_s"),
     [(0, 150.0), *(pytest.param(n, 300.0, marks=pytest.mark.long) for n in range(3))],

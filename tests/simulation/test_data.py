@@ -109,8 +109,8 @@ def for_each(*values):
     return decorate
 
 
+@pytest.mark.sample(1)
 @for_each(*KINDS)
-@pytest.mark.sample(2)
 async def test_the_data_outlasts_updates_a_stop_and_the_removal_of_the_stack(scene, source):
     await scene.apply(user(source))
     node = scene.fill()
@@ -473,8 +473,8 @@ async def test_the_heir_of_an_anonymous_volume_waits_for_its_writer(scene):
     assert scene.files("postgres") == ROW
 
 
+@pytest.mark.sample(1)
 @for_each(("postgres", 1), ("db", 1), ("db", 20))
-@pytest.mark.sample(2)
 async def test_a_failed_heir_returns_the_anonymous_volume(scene, case):
     name, crashes_after_s = case
     await scene.apply(user(ANONYMOUS))
@@ -555,6 +555,7 @@ async def test_a_service_that_gets_its_name_back_does_not_start_empty(scene):
 # --- other data than before, and departing writers
 
 
+@pytest.mark.sample(1)
 @for_each(
     *((old, "s_other") for old in ("s_data", PATH, ANONYMOUS)),
     ("s_data", PATH),
@@ -657,6 +658,7 @@ async def test_the_anonymous_volume_of_a_stopped_service_moves_once_to_a_suitabl
     assert len(scene.events("VolumeMoveStarted")) == 1
 
 
+@pytest.mark.sample(1)
 @for_each("pause", "taint")
 async def test_a_cron_run_waits_while_the_node_of_its_volume_accepts_no_new_tasks(scene, how):
     await scene.apply(user("s_data"))

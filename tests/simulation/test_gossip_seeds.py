@@ -18,6 +18,7 @@ def test_gossip_survives_this_seed(seed: int) -> None:
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])
 
 
+@pytest.mark.long
 def test_a_seed_has_the_same_trace_in_every_process() -> None:
     script = (
         "from swarmpy.testing.gossip_sim.seed import run_gossip_seed;"

@@ -23,6 +23,7 @@ from swarmpy.testing.virtual_loop import run
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("replicas", "size"), [(100, 20_000), (15, SPEC_MAX_BYTES - 1000)])
 def test_large_tasks_can_be_created_updated_at_once_and_removed(replicas: int, size: int) -> None:
     async def main(_rng: random.Random) -> None:
@@ -46,6 +47,7 @@ def test_large_tasks_can_be_created_updated_at_once_and_removed(replicas: int, s
     run(main, seed=1)
 
 
+@pytest.mark.long
 def test_one_task_preempts_all_large_tasks_on_a_node() -> None:
     async def main(_rng: random.Random) -> None:
         async with Swarm(1) as swarm:
@@ -63,7 +65,7 @@ def test_one_task_preempts_all_large_tasks_on_a_node() -> None:
     run(main, seed=1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_large_stack_survives_a_missed_deployment_a_rollback_and_a_power_cut() -> None:
     def stack(fill: bytes) -> DeployStackRequest:
         configs = [{"name": f"big_c{number}", "data": fill * (1 << 20)} for number in range(5)]

@@ -43,6 +43,7 @@ def running_count(swarm: Swarm) -> int:
     return sum(map(len, swarm.running_on().values()))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "order", [UPDATE_ORDER_STOP_FIRST, UPDATE_ORDER_START_FIRST], ids=["stop first", "start first"]

@@ -44,6 +44,7 @@ def normalized(task: Task, stack: str) -> list[str]:
     return parts
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("pair", MANIFEST_PAIRS, ids=lambda path: path.name)
 def test_compose_and_kubernetes_manifests_produce_equal_tasks(pair: Path) -> None:

@@ -81,8 +81,8 @@ def _add_missing(stack: StackSpec, spec: ServiceSpec) -> None:
                 declared.add(mount.source)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("case", VALID_CASES, ids=lambda path: path.stem)
-@pytest.mark.sample(4)
 def test_every_workload_of_a_manifest_starts(case: Path) -> None:
     loaded = load_objects([(case.name, case.read_text())])
 

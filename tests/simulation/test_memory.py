@@ -74,6 +74,7 @@ async def cycle(swarm, client, file, name):
     await swarm.run_for(15)
 
 
+@pytest.mark.long
 def test_no_count_rises_from_n_to_2n_cycles(tmp_path, monkeypatch):
     monkeypatch.setattr("swarmpy.store.apply.EVENTS_KEPT", 5)  # the warm-up fills the table
     file = tmp_path / "stack.yaml"

@@ -145,6 +145,7 @@ def test_a_task_that_cannot_start_is_one_error_and_is_removed(simulate, service,
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["cancel", "follower", "leader", "node", "stack"])
 def test_it_is_removed_when_its_call_ends(simulate, fault):

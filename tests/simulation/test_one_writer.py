@@ -56,13 +56,14 @@ async def service_recreated(swarm):
 FAULTS = [outage, daemon_restart, service_recreated]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
-@pytest.mark.sample(2)
 def test_the_replacement_waits_for_its_predecessor(fault):
     run_scenario(fault)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 def test_the_invariant_fails_if_agents_do_not_wait(fault, monkeypatch):

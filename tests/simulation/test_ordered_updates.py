@@ -120,6 +120,7 @@ def simulate(scenario, managers=1):
     run(main, 1)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("is_job", [False, True])
 def test_every_deployment_follows_the_dependencies_and_a_rollback_does_not(is_job):
     async def scenario(s):
@@ -149,6 +150,7 @@ def test_every_deployment_follows_the_dependencies_and_a_rollback_does_not(is_jo
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("is_job", [False, True])
 def test_a_failed_migration_stops_the_deployment_until_it_is_corrected(is_job):
     async def scenario(s):
@@ -207,6 +209,7 @@ def test_a_waiting_service_gets_new_tasks_of_the_version_that_serves():
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("action", [t.FAILURE_ACTION_PAUSE, t.FAILURE_ACTION_ROLLBACK])
 def test_nothing_follows_a_dependency_whose_update_failed(action):
     async def scenario(s):
@@ -253,6 +256,7 @@ def test_only_a_new_spec_runs_a_migration_again_and_the_revision_waits_for_it():
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("mount", "expected"),
     [
@@ -262,7 +266,6 @@ def test_only_a_new_spec_runs_a_migration_again_and_the_revision_waits_for_it():
         ({"type": t.MOUNT_TYPE_VOLUME, "source": "data"}, []),
     ],
 )
-@pytest.mark.sample(2)
 def test_the_previous_version_returns_if_a_failed_update_leaves_no_ready_task(mount, expected):
     def web(version, **behaviour):
         spec = spec_of("web", version, **behaviour)
@@ -289,6 +292,7 @@ def test_the_previous_version_returns_if_a_failed_update_leaves_no_ready_task(mo
 LONG = pytest.mark.long
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("failing", "kill_after_s"),
     [
@@ -302,7 +306,6 @@ LONG = pytest.mark.long
         ),
     ],
 )
-@pytest.mark.sample(2)
 def test_a_new_leader_continues_the_deployment(failing, kill_after_s):
     async def scenario(s):
         await s.deploy(shop(1), wait_s=15)

@@ -437,6 +437,7 @@ async def test_copies_that_cannot_be_told_apart_need_a_decision(scene):
     assert scene.nodes() == ["w2"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("first", [{}, {"scope": VOLUME_SCOPE_PINNED}], ids=["plain", "pinned"])
 def test_the_scope_changes_in_place(first):
     async def scenario(scene):
@@ -484,6 +485,7 @@ def delay(runtime, method, *, before_s=0.0, after_s=0.0):
     setattr(runtime, method, delayed)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("is_adopted", [False, True], ids=["created", "adopted"])
 @pytest.mark.parametrize(("slow", "delay_s"), [("survey", 2), ("prepare", 12)])
 @pytest.mark.parametrize("removal_s", [2.5, 6])

@@ -68,6 +68,7 @@ async def test_a_volume_whose_standby_is_down_keeps_running_and_status_says_so(s
     await returns(scene, source)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("delay_s", [8, 100])
 def test_a_slow_handover_is_cancelled_and_the_tasks_run_on(delay_s):
     async def scenario(scene: Scene):
@@ -94,6 +95,7 @@ async def test_a_restart_may_take_longer_than_the_lease(scene: Scene):
     await fails_over(scene, standby)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("first", ["source", "standby"])
 def test_without_a_leader_the_standby_prevents_a_later_failover(first):
     async def scenario(scene: Scene):
@@ -158,10 +160,10 @@ async def test_a_volume_with_a_manual_standby_stays(scene: Scene):
     await keeps_writing(scene, 10)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("cause", "flaw"), [("crash", "memory"), ("stop", "constraint"), ("command", "memory")]
 )
-@pytest.mark.sample(2)
 def test_the_standby_takes_over_although_an_update_fits_nowhere(cause, flaw):
     async def scenario(scene: Scene):
         source, standby, spec = scene.source, scene.standby, scene.spec()

@@ -51,9 +51,9 @@ def reported(run, index):
     return [one["reason"] for one in problems_of(status) if one["name"] == "shop_migrate"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("mounts", [DATA, ()])
 @pytest.mark.parametrize("is_older", [True, False])
-@pytest.mark.sample(2)
 def test_a_migration_that_a_restore_undoes_runs_with_the_next_deployment(mounts, is_older):
     first, second = (
         deploy(
@@ -72,6 +72,7 @@ def test_a_migration_that_a_restore_undoes_runs_with_the_next_deployment(mounts,
     assert [at_s > run.results[4].started_s for at_s in starts_s] == [True] * is_older
 
 
+@pytest.mark.long
 def test_so_does_one_that_a_failover_undoes():
     volume = Volume("data", standby="auto")
     first, second = (
@@ -90,6 +91,7 @@ def test_so_does_one_that_a_failover_undoes():
     assert sum(task.service == "migrate" for task in run.tasks) == 3
 
 
+@pytest.mark.long
 def test_a_service_that_a_rollback_replaces_does_not_prevent_a_failover():
     volume = Volume("data", standby="auto")
     first = deploy(volume, replace(DB, node="w1"), wait_s=20)

@@ -16,7 +16,7 @@ def test_raft_survives_this_seed(seed: int) -> None:
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_seed_has_the_same_trace_in_every_process() -> None:
     script = (
         "from swarmpy.testing.raft_sim.seed import run_raft_seed;"

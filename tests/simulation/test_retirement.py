@@ -49,6 +49,7 @@ def running(run):
     return sorted({task.service for task in run.tasks if task.ended_s > run.results[-1].ended_s})
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("base", "change"),
     [
@@ -59,7 +60,6 @@ def running(run):
         (WITH_DATA | {"stop_s": 8}, RENAMED),
     ],
 )
-@pytest.mark.sample(2)
 def test_a_good_deployment_fails_no_request(base, change):
     old = replace(WEB, **base)
     new = replace(old, **change)
@@ -70,6 +70,7 @@ def test_a_good_deployment_fails_no_request(base, change):
     assert running(run) == [new.name]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("base", "change"),
     [
@@ -82,7 +83,6 @@ def test_a_good_deployment_fails_no_request(base, change):
         (WITH_DATA | {"failure_action": "rollback"}, RENAMED),
     ],
 )
-@pytest.mark.sample(2)
 def test_the_old_entries_serve_after_a_failed_deployment(base, change):
     old = replace(WEB, **base)
     run = operate(deploy(old), deploy(replace(old, flaw="crash", **change), wait_s=16))
@@ -166,6 +166,7 @@ def in_the_way(scene, kind, name):
     return user(kind, name)
 
 
+@pytest.mark.sample(1)
 @for_each("s_data", PATH, "host port", "reservation")
 async def test_a_service_stops_for_its_successor_and_returns_if_that_never_starts(scene, kind):
     old, new = in_the_way(scene, kind, "db"), in_the_way(scene, kind, "new")
@@ -224,6 +225,7 @@ async def test_a_service_that_shared_the_data_before_is_no_successor(scene):
     assert (names(scene), scene.events("StoppedForSuccessor")) == (["s_worker"], [])
 
 
+@pytest.mark.sample(1)
 @for_each("--remove-now", "service rm", "stack rm")
 async def test_a_removal_that_waits_for_a_broken_service_can_be_forced(scene, command):
     await scene.apply(plain("db"))
@@ -284,6 +286,7 @@ async def test_a_swarm_with_an_older_manager_removes_at_once(scene):
     await scene.swarm.run_for(5)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("flaw", "served_by"), [("", {"green v1"}), ("crash", set())])
 def test_a_port_and_a_route_move_to_another_service_once_that_works(flaw, served_by):
     green = replace(WEB, name="green", flaw=flaw, start_s=6)
@@ -311,6 +314,7 @@ def test_a_service_that_is_scaled_to_0_gets_no_warning_if_its_route_is_only_remo
     assert "scaled to 0" not in run.results[1].command.stderr
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("is_running", [False, True])
 def test_no_request_fails_if_the_old_service_stops_before_the_new_one_is_set_up(is_running):
     green = replace(WEB, name="green", start_s=9)

@@ -144,6 +144,7 @@ def test_tasks_of_a_dead_leader_are_rescheduled_within_20_s() -> None:
     run_scenario(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_an_acknowledged_write_survives_a_power_cut_at_that_moment(seed: int) -> None:
     async def scenario(swarm: Swarm) -> None:
@@ -233,6 +234,7 @@ def test_a_leader_with_a_full_disk_refuses_a_write_and_is_replaced() -> None:
     run_scenario(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_a_leader_whose_disk_fails_is_replaced_and_recovers(seed: int) -> None:
     async def scenario(swarm: Swarm) -> None:

@@ -19,6 +19,7 @@ def test_a_swarm_survives_this_seed(seed: int) -> None:
     assert not outcome.fault, "\n".join([*outcome.story[-60:], outcome.fault])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [10, 11], ids=["with a host path", "with a volume move"])
 def test_a_seed_has_the_same_trace_in_every_process(seed: int) -> None:
     script = (
@@ -39,6 +40,7 @@ def test_a_seed_has_the_same_trace_in_every_process(seed: int) -> None:
     assert digests == {here}
 
 
+@pytest.mark.long
 def test_different_seeds_have_different_traces() -> None:
     one, other = (run_seed(seed, trouble_s=5, quiet_s=1).digest for seed in (1, 2))
     assert one != other

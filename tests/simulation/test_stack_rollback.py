@@ -78,10 +78,10 @@ async def roll_service_back(swarm, revision=0):
     return service.spec.task.containers[0].image
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "action", [FAILURE_ACTION_ROLLBACK, FAILURE_ACTION_PAUSE, FAILURE_ACTION_CONTINUE]
 )
-@pytest.mark.sample(2)
 def test_stack_and_service_rollbacks_skip_a_failed_revision(action):
     async def scenario(swarm):
         for image in ("web:1", "bad:2", "web:3"):
@@ -159,6 +159,7 @@ def test_a_new_leader_records_the_outcome():
     simulate(scenario, managers=3)
 
 
+@pytest.mark.long
 def test_the_last_good_revision_outlasts_the_history_limit():
     async def scenario(swarm):
         await deploy(swarm, shop("web:1"), wait_s=5)

@@ -100,6 +100,7 @@ async def finish_conversion(scene: Scene) -> None:
     await insist(scene, "MoveVolume", pb.MoveVolumeRequest(volume=scene.row.id, node=scene.source))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "victim"), cases(("source", "standby", "leader"), ("crash", "standby"))
 )
@@ -113,6 +114,7 @@ def test_rounds_survive_a_fault_at_every_step(fault, victim):
     simulate(scenario, managers=3 if victim == "leader" else 1, volumes=TWO)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "victim"), cases(("source", "standby", "leader"), ("crash", "source"))
 )
@@ -198,6 +200,7 @@ def test_a_slot_volume_is_converted_while_a_manager_is_down():
     simulate(scenario, managers=3, stateful=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "seed", [pytest.param(n, marks=pytest.mark.long if n else ()) for n in range(SEEDS)]
 )

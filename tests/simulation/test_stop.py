@@ -18,8 +18,8 @@ async def set_stopped(scene, *, stopped):
     await scene.call("SetStopped", api.SetStoppedRequest(services=["s_db"], stopped=stopped))
 
 
+@pytest.mark.sample(1)
 @for_each(*KINDS)
-@pytest.mark.sample(2)
 async def test_the_data_outlasts_a_stop(scene, source):
     await scene.apply(user(source))
     node = scene.fill()

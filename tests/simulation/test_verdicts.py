@@ -119,6 +119,7 @@ async def test_a_version_that_exits_after_4_s_fails(client, swarm, replicas, is_
     assert await history(client) == await verdicts(client) == ["succeeded", "failed"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("flaw", "action", "returns"),
     [
@@ -155,6 +156,7 @@ async def test_a_later_version_that_cannot_start_does_not_hide_one_that_did(clie
 # --- probation
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("replicas", [1, 3])
 @pytest.mark.parametrize(
     ("action", "image", "problem"),
@@ -165,7 +167,6 @@ async def test_a_later_version_that_cannot_start_does_not_hide_one_that_did(clie
     ],
 )
 @simulated
-@pytest.mark.sample(2)
 async def test_a_late_crash_loop_gets_the_failure_action(
     client, swarm, action, image, problem, replicas
 ):
@@ -179,6 +180,7 @@ async def test_a_late_crash_loop_gets_the_failure_action(
     assert "keeps crashing" in (await client.stack_revisions("shop"))[1].outcome_message
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("action", [FAILURE_ACTION_ROLLBACK, FAILURE_ACTION_PAUSE])
 @simulated
 async def test_a_late_crash_stops_an_unfinished_update(client, swarm, action):
@@ -274,10 +276,10 @@ async def assert_not_blamed(client, swarm, for_s=100):
     assert (await client.service("shop_web")).spec.task.containers[0].image == "web:2"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("fault", ["node", "crash", "scale"])
 @pytest.mark.parametrize("is_declared", [False, True])
 @simulated
-@pytest.mark.sample(2)
 async def test_a_failed_dependency_is_not_blamed_on_the_revision(client, swarm, fault, is_declared):
     def services(version):
         spec = on("m1", app(version, action=FAILURE_ACTION_ROLLBACK))
@@ -373,10 +375,10 @@ async def test_crashes_on_one_of_several_nodes_are_not_blamed(client, swarm):
 # --- deploying again
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("action", [FAILURE_ACTION_PAUSE, FAILURE_ACTION_ROLLBACK])
 @pytest.mark.parametrize("data", [False, True])
 @simulated
-@pytest.mark.sample(2)
 async def test_the_same_late_crash_fails_the_second_command(client, swarm, action, data):
     await deploy(client, app(1, action=action, data=data))
     await deploy(client, app(2, life_s=15, action=action, data=data))
@@ -387,9 +389,9 @@ async def test_the_same_late_crash_fails_the_second_command(client, swarm, actio
     assert await history(client) == ["succeeded", "failed", "failed"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("kind", ["first", "paused", "back-off", "not restarted", "job"])
 @simulated
-@pytest.mark.sample(2)
 async def test_deploying_again_retries_at_once(client, swarm, kind):
     spec = app(2, replicas=2, data=kind == "back-off")
     if kind in {"paused", "back-off"}:
@@ -416,6 +418,7 @@ def with_migration(version, run_s):
     return migrate, server
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("take_over", [False, True])
 @simulated
 async def test_a_second_deployment_waits_for_a_migration_and_supersedes_the_first(

@@ -197,11 +197,11 @@ def test_a_restore_that_fails_or_stalls_does_not_disturb_the_task():
     simulate(scenario)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.slow
 @pytest.mark.parametrize("victim", ["leader", "node", "client"])
 @pytest.mark.parametrize("operation", ["backup", "restore"])
 @pytest.mark.parametrize("step", ["held", "stopping", "stopped", "copied"])
-@pytest.mark.sample(4)
 def test_after_a_failure_the_task_runs_on_all_old_or_all_new_data(step, operation, victim):
     async def scenario(site):
         swarm, received = site.swarm, ArchiveVerifier()

@@ -97,6 +97,7 @@ async def completes(scene):
 # --- conversion
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("stateful", [False, True], ids=["pinned", "slot"])
 def test_the_standby_setting_converts_a_volume_and_its_removal_converts_it_back(stateful):
     async def scenario(scene):
@@ -151,6 +152,7 @@ async def test_the_replicas_of_a_stateful_service_are_converted_in_turn(scene):
     assert all(is_subvolume(row_of(scene, f"own-db-{slot}")) for slot in range(3))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("phase", ["COPYING", "SYNCING"])
 def test_a_failed_conversion_is_reported_and_repeated_only_on_request(phase):
     async def scenario(scene):
@@ -185,8 +187,8 @@ async def test_a_conversion_stops_no_task_that_could_not_start_again(scene):
     assert (scene.row.standby.error, len(scene.view.tasks)) == ("", 1)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("phase", ["COPYING", "STOPPING", "SYNCING", "COMMITTING", "STARTING"])
-@pytest.mark.sample(2)
 def test_the_setting_can_be_undone_in_any_phase_of_the_conversion(phase):
     async def scenario(scene):
         scene.swarm.slow(scene.source, "m1", 0.1)
@@ -205,8 +207,8 @@ def test_the_setting_can_be_undone_in_any_phase_of_the_conversion(phase):
 # --- planned failover
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("how", ["failover", "move", "any node"])
-@pytest.mark.sample(2)
 def test_a_planned_failover_loses_nothing_and_the_source_gets_a_standby_again(how):
     async def scenario(scene):
         standby = await protect(scene)
@@ -253,8 +255,8 @@ async def test_a_drain_takes_a_plain_volume_to_its_standby(scene):
     assert scene.nodes_running("db") == [standby]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("phase", ["COPYING", "STOPPING", "SYNCING", "COMMITTING"])
-@pytest.mark.sample(2)
 def test_a_cancelled_failover_leaves_the_standby_copy_usable(phase):
     async def scenario(scene):
         standby = await protect(scene)
@@ -274,9 +276,9 @@ def test_a_cancelled_failover_leaves_the_standby_copy_usable(phase):
 # --- failover without the source
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("stateful", [False, True], ids=["pinned", "slot"])
 @pytest.mark.parametrize("is_removed", [False, True], ids=["down", "removed"])
-@pytest.mark.sample(2)
 def test_a_forced_failover_starts_the_tasks_on_the_stored_snapshot(stateful, is_removed):
     async def scenario(scene):
         standby = await protect(scene)
@@ -326,6 +328,7 @@ async def test_a_source_that_has_lost_its_pool_can_fail_over(scene):
     assert scene.data(standby).files(scene.row.id)[FILE]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("to_standby", [False, True], ids=["copy", "failover"])
 def test_a_move_whose_source_is_lost_does_not_delay_the_failover(to_standby):
     async def scenario(scene):
@@ -417,6 +420,7 @@ async def test_other_commands_name_the_failover_and_keep_the_last_copy(scene):
     await scene.call("RemoveNode", api.RemoveNodeRequest(node=standby, force=True))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("has_moved", [False, True])
 def test_a_state_from_before_a_conversion_can_be_reattached_to_the_converted_data(has_moved):
     async def scenario(scene):

@@ -48,6 +48,7 @@ def running(swarm):
     return {name: len(tasks) for name, tasks in swarm.running_on().items() if tasks}
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("spec", "scope"),

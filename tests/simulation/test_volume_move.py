@@ -137,6 +137,7 @@ def simulated(scenario):
     return test
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("stateful", [False, True], ids=["pinned", "slot"])
 def test_a_volume_moves_with_its_task_and_back(stateful):
     async def scenario(scene):
@@ -164,10 +165,10 @@ def test_a_volume_moves_with_its_task_and_back(stateful):
 PHASES = ["COPYING", "STOPPING", "SYNCING", "COMMITTING", "STARTING", "COMPLETED"]
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("how", ["crash", pytest.param("stop", marks=pytest.mark.long)])
 @pytest.mark.parametrize("victim", ["source", "target", "leader"])
 @pytest.mark.parametrize("phase", PHASES)
-@pytest.mark.sample(4)
 def test_killing_a_node_in_any_phase_leaves_one_authoritative_copy(phase, victim, how):
     async def scenario(scene):
         swarm = scene.swarm
@@ -474,6 +475,7 @@ async def test_only_the_operator_returns_to_the_kept_source(scene):
     assert not undoing(scene.row, switched_ms - 1)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("phase", PHASES[:5])
 def test_removing_the_service_and_its_volume_during_a_move_leaves_nothing(phase):
     async def scenario(scene):
@@ -521,6 +523,7 @@ def has_records(scene, node):
     return any(files.get(FILE) for files in (data.files(scene.volume.volume_id), *staged))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("phase", "outcome"),
     [

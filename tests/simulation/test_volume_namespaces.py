@@ -146,6 +146,7 @@ def test_only_an_administrator_who_names_it_gets_a_snapshot_of_another_namespace
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("name", "is_visible"), [("shop_copy", True), ("copy", True), ("staging_data", False)]
 )
@@ -164,6 +165,7 @@ def test_a_restored_copy_stays_in_the_namespace_of_its_source(simulate, name, is
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("keeps_namespace", [False, True])
 def test_a_removed_volume_that_an_administrator_restores_returns_to_its_stack(
     simulate, keeps_namespace

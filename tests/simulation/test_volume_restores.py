@@ -173,6 +173,7 @@ def test_a_restore_into_a_new_volume_leaves_the_source_alone():
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.slow
 @pytest.mark.parametrize("standby", [None, {}, {"failover": FAILOVER_MODE_AUTO}], ids=str)
 def test_a_volume_of_a_lost_host_is_restored_before_its_task_starts(standby):

@@ -142,8 +142,8 @@ async def random_change(swarm, rng, modes, specs):
         await stub.RemoveTask(api.RemoveTaskRequest(task=rng.choice(live)))
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
 @pytest.mark.sample(1)
+@pytest.mark.parametrize("seed", range(SEEDS))
 def test_no_controller_has_work_left_when_the_swarm_is_at_rest(seed):
     async def scenario(swarm):
         rng, modes, specs, applied = random.Random(seed), {}, {}, 0

@@ -120,6 +120,7 @@ def by_name(answer):
     return {data["name"]: data for data in answer["data"]}
 
 
+@pytest.mark.long
 def test_the_commands_return_the_copies_that_the_answer_names(simulate):
     lost, other = "m1", "m2"
 
@@ -219,6 +220,7 @@ def test_data_that_no_running_task_writes_is_listed(simulate):
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("managers", "location", "commands", "recovery"),
     [
@@ -388,6 +390,7 @@ def test_a_backup_command_that_several_services_could_run_is_a_warning(simulate)
     simulate(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(("role", "lost", "fits"), [("worker", "w1", 0), ("manager", "m1", 1)])
 def test_a_role_constraint_counts_for_tasks_and_standbys(simulate, role, lost, fits):
     async def scenario(site):
@@ -410,9 +413,9 @@ def test_a_role_constraint_counts_for_tasks_and_standbys(simulate, role, lost, f
     simulate(scenario, managers=3, workers=1)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("policy", [STANDBY, AUTOMATIC, BACKUP])
 @pytest.mark.parametrize("wait_s", [5, 45])
-@pytest.mark.sample(1)
 def test_the_answer_holds_for_the_node_that_a_drain_has_moved_a_volume_to(simulate, policy, wait_s):
     async def scenario(site):
         await site.add_repository()
@@ -434,9 +437,9 @@ def test_the_answer_holds_for_the_node_that_a_drain_has_moved_a_volume_to(simula
     simulate(scenario, managers=3, workers=2)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("policy", [STANDBY, AUTOMATIC])
 @pytest.mark.parametrize("constraint", ["node.hostname == w1", "node.labels.none == yes"])
-@pytest.mark.sample(1)
 def test_a_source_dies_during_an_update_that_fits_on_no_other_node(simulate, policy, constraint):
     async def scenario(site):
         await site.label("w1")

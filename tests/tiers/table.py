@@ -222,7 +222,7 @@ def _fast_tests(python: str = Pytest.python) -> Pytest:
 def _kernel(name: str, markers: str) -> Stage:
     return Stage(
         name,
-        "IPVS, WireGuard and SCTP under Debian's kernel",
+        "IPVS and other kernel features, in a QEMU guest",
         (
             # An emulated processor would need a minute for this.
             (".venv/bin/python", "-m", "compileall", "-q", "swarmpy"),

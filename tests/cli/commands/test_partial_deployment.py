@@ -129,6 +129,7 @@ def with_mount(image, mount):
 VOLUMES = ("configs: {shared", "volumes: {data: {}}\nconfigs: {shared")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("source", ["data", "./data"])
 def test_it_does_not_add_a_writer_that_the_file_does_not_declare(ok, swarm, source):
     mount = f"{source}:/data"
@@ -187,6 +188,7 @@ def test_a_dependency_that_is_not_deployed_must_be_named_too(ok, swarm):
     assert running(swarm) == ["cache:1", "db:1", "web:1", "worker:1"]
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("flags", ["", "--service migrate"])
 def test_a_corrected_migration_releases_the_service_that_waited(ok, swarm, flags):
     labels = 'labels: {fake.exit_after_s: "1", fake.exit_code: "1"}'

@@ -115,6 +115,7 @@ def test_a_start_waits_for_the_containers_that_are_still_stopping(ok, swarm):
     assert new.created_at_ms >= old.status.since_ms
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("command", ["stack deploy", "stack restart"])
 def test_these_start_a_stopped_stack(ok, swarm, command):
     ok("stack stop")
@@ -129,6 +130,7 @@ def test_these_start_a_stopped_stack(ok, swarm, command):
     ok("stack plan")
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "command",
     [
@@ -138,7 +140,6 @@ def test_these_start_a_stopped_stack(ok, swarm, command):
         "stack rollback",
     ],
 )
-@pytest.mark.sample(2)
 def test_these_change_a_stopped_service_without_starting_it(ok, swarm, tmp_path, command):
     edit(tmp_path, "db:1", "db:2")
     ok("stack deploy")
@@ -185,6 +186,7 @@ def test_a_kubernetes_client_neither_starts_nor_awaits_a_stopped_service(ok, swa
 CRASH = "--container-label-add fake.exit_after_s=0 --container-label-add fake.exit_code=1"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("commands", "revision"),
     [
@@ -196,7 +198,6 @@ CRASH = "--container-label-add fake.exit_after_s=0 --container-label-add fake.ex
         ({"service rollback shop_db": 0}, 1),
     ],
 )
-@pytest.mark.sample(2)
 def test_a_rollback_first_undoes_manual_updates(ok, swarm, tmp_path, commands, revision):
     edit(tmp_path, "db:1", "db:2")
     ok("stack deploy")

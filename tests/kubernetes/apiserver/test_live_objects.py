@@ -136,10 +136,10 @@ def listing(cache: ObjectCache, kind: ResourceType, namespace: str | None) -> di
     return {obj["metadata"]["uid"]: obj for obj in kind.objects(ClusterView(cache, namespace))}
 
 
+@pytest.mark.sample(3)
 @pytest.mark.slow
 @pytest.mark.parametrize("namespace", [None, "shop"])
 @pytest.mark.parametrize("plural", KINDS)
-@pytest.mark.sample(6)
 def test_updated_objects_equal_a_new_listing(plural: str, namespace: str | None) -> None:
     kind, rng = find_kind(plural), random.Random(f"{plural}{namespace}")
     namespace = namespace if kind.has_namespace else None

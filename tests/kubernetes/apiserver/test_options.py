@@ -110,6 +110,7 @@ def test_a_rejected_option_gets_a_status_and_changes_nothing():
     with_api(scenario)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("url", "body"),
     [
@@ -184,9 +185,9 @@ def test_a_dry_run_needs_the_same_permission():
     with_api(scenario)
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("owned", [True, False], ids=["of a deployment", "bare"])
 @pytest.mark.parametrize(("grace_s", "ends_after_s"), [(None, 30), (0, 1), (10, 10), (60, 60)])
-@pytest.mark.sample(2)
 def test_a_pod_that_ignores_the_stop_signal_is_killed_after_the_requested_grace_period(
     owned, grace_s, ends_after_s
 ):
@@ -247,6 +248,7 @@ def test_exec_rejects_a_dry_run():
         reject_dry_run(QueryParams("command=ls&dryRun=All"))
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(4))
 def test_strings_round_trip_through_every_kind_of_write(seed):
     rng = random.Random(seed)

@@ -245,6 +245,7 @@ def test_a_version_that_is_ready_between_its_crashes_stops_spreading():
     with_api(scenario, populated=False)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     "failure", [CRASHES, {"fake.ready_after_s": "9999"}, {"fake.image": "missing"}]
 )
@@ -389,6 +390,7 @@ def test_only_the_volume_that_lacks_an_object_or_key_stays_stale(tmp_path):
     with_api(scenario, populated=False)
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("failure", [CRASHES, {"fake.ready_after_s": "9999"}])
 def test_a_stateful_pod_that_a_failing_update_has_not_reached_keeps_its_version(failure):
     async def scenario(api):

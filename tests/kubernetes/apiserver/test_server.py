@@ -100,6 +100,7 @@ async def test_kubectl_gets_a_table(call: HttpClient) -> None:
     assert found["rows"][0]["object"]["kind"] == "PartialObjectMetadata"
 
 
+@pytest.mark.sample(1)
 @pytest.mark.parametrize(
     ("path", "headers", "code", "message"),
     [
@@ -179,6 +180,7 @@ async def test_create_rejects_duplicates_and_invalid_bodies(call: HttpClient) ->
     assert (await call(f"{path}/new"))[0] == 404
 
 
+@pytest.mark.sample(3)
 @pytest.mark.parametrize(
     "body",
     [
@@ -195,7 +197,6 @@ async def test_create_rejects_duplicates_and_invalid_bodies(call: HttpClient) ->
     ids=str,
 )
 @pytest.mark.parametrize("part", ["", "/scale"])
-@pytest.mark.sample(4)
 async def test_a_malformed_body_is_rejected(call: HttpClient, body: object, part: str) -> None:
     path = f"/apis/apps/v1/namespaces/default/deployments/webserver-blue{part}"
     for method, kind in (("PATCH", "strategic-merge-patch+json"), ("PUT", "json")):

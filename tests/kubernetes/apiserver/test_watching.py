@@ -160,7 +160,7 @@ async def random_write(api, rng):
             await asyncio.sleep(rng.uniform(0, 5))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("seed", "shared"),
     [(1, True), *(pytest.param(n, bool(n % 2), marks=pytest.mark.long) for n in range(2, 12))],
@@ -482,7 +482,7 @@ def test_a_caller_reads_only_what_it_may_and_a_revocation_ends_its_watch(shared)
     simulate(scenario, shared=shared)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_shared_history_shows_an_account_the_objects_that_its_own_would():
     async def scenario(servers):
         admin = servers.api()
