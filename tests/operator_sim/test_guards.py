@@ -61,8 +61,6 @@ GUARDS = {
         lambda tx, stack, *specs: stacks.deployment_pruning(tx.view, stack.id, *specs),
     ),
 }  # fmt: skip
-IN_DEFAULT_TIER = {promise: name for name, (promise, *_) in reversed(GUARDS.items())}.values()
-"""The first of each promise."""
 
 
 def test_every_part_of_a_safeguard_exists():
@@ -72,10 +70,8 @@ def test_every_part_of_a_safeguard_exists():
             assert callable(getattr(owner, name))
 
 
-@pytest.mark.parametrize(
-    "guard",
-    [pytest.param(one, marks=() if one in IN_DEFAULT_TIER else pytest.mark.long) for one in GUARDS],
-)
+@pytest.mark.long
+@pytest.mark.parametrize("guard", GUARDS)
 def test_a_seed_fails_without_the_safeguard(guard, monkeypatch):
     promise, *patches = GUARDS[guard]
 

@@ -27,6 +27,7 @@ def test_detects_a_node_that_ignores_digests(monkeypatch: pytest.MonkeyPatch) ->
     assert_some_seed_fails("different tables")
 
 
+@pytest.mark.long
 def test_detects_a_node_that_never_retries_dead_members(monkeypatch: pytest.MonkeyPatch) -> None:
     def never(probes: Prober, *_: object) -> None:
         probes._retry_at = float("inf")

@@ -48,6 +48,7 @@ def test_detects_a_log_that_reports_unsynced_entries_as_durable(
     assert_some_seed_fails("which was durable")
 
 
+@pytest.mark.long
 def test_detects_a_leader_that_reads_without_a_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
     def ignore_quorum(_members: Members, answered: dict[str, int]) -> int:
         return max(answered.values(), default=0)

@@ -18,6 +18,7 @@ FEATURES = tuple(
     for file, tests in tomllib.loads((ROOT / "tests/tiers/features.toml").read_text()).items()
     for test in tests.values()
 )
+GUARDS = ("tests/guards", "tests/operator_sim/test_guards.py")
 NOT_UNIT = ("tests/e2e", "tests/guest", JOURNEYS)
 ONLY_UNIT = tuple(f"--ignore={path}" for path in NOT_UNIT)
 FEW_EXAMPLES = (*ONLY_UNIT, "--hypothesis-profile=quick")
@@ -116,7 +117,7 @@ def _ci_stages() -> Iterator[Stage]:
 
 
 def _unit_shards() -> Iterator[Stage]:
-    files = sorted(set(files_in("tests")) - set(files_in(*NOT_UNIT)))
+    files = sorted(set(files_in("tests")) - set(files_in(*NOT_UNIT, *GUARDS)))
     data = []
     for name, part in _split("unit", files, UNIT_SHARDS):
         data.append(f"build/test/{name}.coverage")
@@ -172,6 +173,11 @@ def _other_shards() -> Iterator[Stage]:
         (Pytest(engine_tests, "engine and not long"),),
         {"SWARMPY_TEST_ENGINE": "system"},
         needs=HOSTS,
+    )
+    yield Stage(
+        "guards",
+        "removing a safeguard makes a test or a seed fail",
+        (Pytest(GUARDS, options=("--maxschedchunk=1",), distribution="load"),),
     )
     yield _kernel("all-kernel", "")
     yield _journeys("all-journeys", "")
