@@ -108,7 +108,7 @@ def test_a_name_means_one_stage():
 
 def test_each_area_has_a_feature_test_that_exists():
     for test in (LOOPBACK_SWARM, *FEATURES):
-        file, name = test.partition("[")[0].split("::")
+        file, name = test.split("::")
         assert f"def {name}(" in (ROOT / file).read_text()
     areas = {path.parent.name for path in ROOT.glob("tests/e2e/*/test_*.py")}
     assert areas - {test.split("/")[2] for test in FEATURES} <= IN_JOURNEYS
