@@ -57,6 +57,6 @@ def rename_anchors(text: str) -> str:
     starts = {
         token.start_mark.index
         for token in yaml.scan(_ANCHOR.sub(rename, text), Loader=yaml.CSafeLoader)
-        if isinstance(token, yaml.AnchorToken | yaml.AliasToken)
+        if isinstance(token, yaml.AnchorToken | yaml.AliasToken) and token.start_mark is not None
     }
     return _ANCHOR.sub(lambda match: rename(match) if match.start() in starts else match[0], text)
