@@ -5,11 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-import shutil
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-import grpc
 import structlog
 
 from swarmpy.agent.agent import Agent
@@ -22,7 +20,8 @@ from swarmpy.daemon.dashboard.relay import TlsDashboardRelay
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.heap import trim_heap
-from swarmpy.daemon.keys.data_key_file import KeyFiles, RaftKeys, unlocker
+from swarmpy.daemon.keys.data_key_file import KeyFiles
+from swarmpy.daemon.keys.node_keys import open_identity, open_node, stored_identity
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.lifecycle import stop_report
@@ -41,25 +40,23 @@ from swarmpy.daemon.roles.data_plane import loopback_proxy, open_data_plane
 from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.host_network import HostNetwork
-from swarmpy.daemon.roles.listeners import node_listeners, reserve_for_role
-from swarmpy.daemon.roles.locked import LockedRole, NotLocked, refuse_control, serve_lock
+from swarmpy.daemon.roles.listeners import node_listeners
+from swarmpy.daemon.roles.runner import RoleRunner
 from swarmpy.daemon.roles.threads import DnsThread
-from swarmpy.daemon.roles.worker import WorkerRole
-from swarmpy.daemon.settings import Settings, record_capabilities
+from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.api_relay import TcpApiRelay
 from swarmpy.dataplane.connections import server_sockets
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.dataplane.nftables import NftablesRouter
-from swarmpy.errors import PermissionDenied, StorageCorrupt, WrongState
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.interfaces import DataPlane
-from swarmpy.pb.local_pb2 import LOCK_KIND_UNLOCK_KEY, NodeCondition
+from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
 from swarmpy.raft.storage.disk import LocalDisk
-from swarmpy.rpc.grpc_transport import GrpcTransport, is_listening, serve_local
-from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
+from swarmpy.rpc.grpc_transport import GrpcTransport, is_listening
+from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup, cancel_and_wait
 
@@ -70,7 +67,6 @@ ADMISSION_WAIT_S = 5.0
 ADDRESS_WAIT_S = 1.0
 ANNOUNCE_TIMEOUT_S = 3.0
 LISTENING_POLL_S = 0.05
-STOP_GRACE_S = 0.5
 
 
 class Node:
@@ -90,14 +86,12 @@ class Node:
         """The tasks that stop at a planned restart, before the next daemon starts."""
         self._disk = LocalDisk()
         self._clock = SystemClock()
-        identity = self._stored_identity()
+        identity = stored_identity(self._disk, settings.state_dir)
         self._role = identity.role
         self._transport = GrpcTransport(lambda: self._identity)
         self._known = KnownManagers(self._disk, settings.state_dir)
         self._renewal: Renewal
         """Set once the TLS key has been decrypted."""
-        self._docker_api: DockerApi
-        """Set before a role runs, as is `_listeners`."""
         self._listeners: NodeListeners
         self._status = NodeStatus(self._clock, [])
         self._exporter = Exporter(settings, self._status, self._clock)
@@ -147,9 +141,11 @@ class Node:
                     group.create_task(trim_heap(self._clock), name="heap"),
                 ]
                 self._settings.socket_path.parent.mkdir(parents=True, exist_ok=True)
-                node_key, seal = await self._open_node()
+                node_key, seal = await open_node(
+                    self._key_files, self._settings.socket_path, self._status
+                )
                 self._renewal = Renewal(
-                    self._open_identity(seal),
+                    open_identity(self._disk, self._settings.state_dir, seal),
                     self._settings,
                     self._disk,
                     seal,
@@ -158,6 +154,7 @@ class Node:
                     self._manager_addresses,
                     self._on_new_certificate,
                 )
+                self._role = self._identity.role
                 with self._status.including(self._renewal.conditions):
                     renewal = group.create_task(self._renewal.run(), name="renewal")
                     self._control_tasks.append(renewal)
@@ -240,7 +237,23 @@ class Node:
         self._status.watch_agent(agent.session_state, runtime)
         self._status.logs = agent.logs
         agent.fault_sources.append(lambda: self._renewal.faults)
-        self._docker_api = docker_api = DockerApi(settings, agent, self._is_manager)
+        docker_api = DockerApi(settings, agent, self._is_manager)
+        roles = RoleRunner(
+            settings,
+            self._renewal,
+            self._transport,
+            self._disk,
+            self._clock,
+            self._known,
+            self._key_files,
+            node_key,
+            seal,
+            gossip,
+            self._status,
+            docker_api,
+            self._exporter,
+            listeners,
+        )
         log.info("node_started", node=node_id, role=self._role_name())
         try:
             async with TaskGroup() as group:
@@ -253,7 +266,7 @@ class Node:
                     group.create_task(self._finish_takeover(agent), name="takeover"),
                     group.create_task(docker_api.run(), name="docker socket"),
                     group.create_task(self._export_metrics(agent), name="metrics"),
-                    group.create_task(self._run_roles(node_key, seal, gossip), name="role"),
+                    group.create_task(roles.run(self._role_changed), name="role"),
                 ]
                 self._agent, self._data_plane, self._ingress = agent, data_plane, ingress
         finally:
@@ -395,165 +408,6 @@ class Node:
         if previous.role != self._role:
             log.info("role_changed", role=self._role_name())
             self._role_changed.set()
-
-    # Keys
-
-    async def _open_node(self) -> tuple[bytes, FileCipher]:
-        """Return the node key and the cipher for the node's files. Wait for an unlock if needed.
-
-        Raises:
-            SwarmPyError: the key source is broken, or its key is wrong.
-        """
-        files = self._key_files
-        ring, source = files.node_ring(), files.source()
-
-        def open_with(key: bytes) -> tuple[bytes, FileCipher]:
-            try:
-                return key, FileCipher(ring.open(key), ring.label.node_id, files.rng)
-            except PermissionDenied as error:
-                raise PermissionDenied(
-                    f"wrong key for this node (key source: {source.name})",
-                    remedy="use the key or passphrase that the node was created with",
-                ) from error
-
-        def open_with_input(text: str) -> tuple[bytes, FileCipher]:
-            opened = open_with(source.from_input(text))
-            source.store(opened[0])
-            return opened
-
-        key = await asyncio.to_thread(source.find)
-        if key is not None:
-            return open_with(key)
-        return await LockedRole(
-            self._settings.socket_path, source.lock_kind, open_with_input, self._status
-        ).run()
-
-    def _open_identity(self, seal: FileCipher) -> NodeIdentity:
-        """Return the node's identity, and seal a key that an older version stored unencrypted.
-
-        The file is read again because `swarmpy rejoin` may have replaced it meanwhile.
-        """
-        stored = self._stored_identity()
-        identity = stored.open(seal)
-        self._role = identity.role
-        if not stored.is_sealed:
-            try:
-                identity.save(self._disk, self._settings.state_dir, seal)
-                log.info("tls_key_sealed")
-            except OSError as error:  # the next start or renewal tries again
-                log.warning("tls_key_not_sealed", error=str(error))
-        return identity
-
-    def _stored_identity(self) -> StoredIdentity:
-        state_dir = self._settings.state_dir
-        stored = StoredIdentity.load(self._disk, state_dir)
-        if stored is None:
-            raise WrongState(
-                f"{state_dir} contains no certificate", remedy="swarmpy init or swarmpy join"
-            )
-        return stored
-
-    async def _open_raft(self, node_key: bytes) -> RaftKeys:
-        """Return the keys of the Raft log. With autolock enabled, wait for the unlock key.
-
-        Raises:
-            StorageCorrupt: there is a log but no key file.
-        """
-        files = self._key_files
-        ring = files.raft_ring()
-        if ring is None:
-            if self._disk.list_dir(self._settings.raft_dir / "log"):
-                raise StorageCorrupt(
-                    "raft-keys.pb is missing: without it this manager's log cannot be read",
-                    remedy="restore it, or remove this node from the swarm and join it again",
-                )
-            return files.create_raft(node_key)
-        if not ring.label.is_autolocked:
-            return files.open_raft(node_key, ring, node_key)
-        return await LockedRole(
-            self._settings.socket_path,
-            LOCK_KIND_UNLOCK_KEY,
-            unlocker(files, node_key, ring),
-            self._status,
-        ).run()
-
-    # Roles
-
-    async def _run_roles(self, node_key: bytes, seal: FileCipher, gossip: GossipComponent) -> None:
-        """Run the role named in the certificate, and switch whenever that changes."""
-        while True:
-            self._role_changed.clear()
-            reserve_for_role(self._listeners, self._settings, is_manager=self._is_manager())
-            role = (
-                self._run_manager(node_key, seal, gossip)
-                if self._is_manager()
-                else self._worker_role().run()
-            )
-            async with TaskGroup() as group:
-                role_task = group.create_task(role)
-                await self._role_changed.wait()
-                role_task.cancel()
-
-    async def _run_manager(
-        self, node_key: bytes, seal: FileCipher, gossip: GossipComponent
-    ) -> None:
-        """Wait for the Raft keys, then run the manager until cancelled."""
-        from swarmpy.daemon.roles.manager import ManagerRole  # noqa: PLC0415  managers only
-
-        keys = await self._open_raft(node_key)
-        await self._wait_for_listen_address()
-        await self._listeners.wait_until_free()  # as a worker, it may have published these ports
-        manager = ManagerRole(
-            self._settings,
-            lambda: self._identity,
-            self._transport,
-            self._disk,
-            self._clock,
-            self._known,
-            keys,
-            seal,
-            gossip,
-            self._status,
-            self._docker_api,
-            self._exporter,
-            self._listeners,
-        )
-        self._renewal.sign_locally = manager.sign_locally
-        try:
-            await self._renewal.renew_locally()
-            await manager.run()
-        finally:
-            self._renewal.sign_locally = None
-
-    async def _wait_for_listen_address(self) -> None:
-        """Serve only the local socket while the manager's ports cannot be bound."""
-        address = self._settings.listen_address
-        if is_on_host(address):
-            return
-
-        def refusal() -> WrongState:
-            return WrongState(
-                f"this manager cannot listen on {address}, which is no longer on this host",
-                remedy="restore the address, or change it: swarmpy doctor shows the command",
-            )
-
-        def register(server: grpc.aio.Server) -> None:
-            refuse_control(server, refusal)
-            serve_lock(server, NotLocked(), self._status)
-
-        local = await serve_local(self._settings.socket_path, register)
-        try:
-            while not is_on_host(address):
-                await self._clock.sleep(ADDRESS_WAIT_S)
-        finally:
-            await local.stop(STOP_GRACE_S)
-
-    def _worker_role(self) -> WorkerRole:
-        # A Raft log left over from an earlier time as a manager must never be used to vote again.
-        shutil.rmtree(self._settings.raft_dir, ignore_errors=True)
-        self._key_files.delete_raft()
-        record_capabilities(self._settings.state_dir, self._disk, ())
-        return WorkerRole(self._settings.socket_path, self._known, self._status)
 
     def _is_manager(self) -> bool:
         return self._role == NODE_ROLE_MANAGER
