@@ -4,6 +4,10 @@ The first write that uses a capability needs it on every manager, and records it
 `Cluster.required_capabilities`. From then on such writes are not checked, and a node without it
 cannot become a manager. The record is never removed, because the Raft log and the revisions keep
 data that the tables no longer have.
+
+A node that is down is judged by what it last reported. If it returns with an older version, the
+leader refuses its session (dispatcher/version_check.py), and its manager stops when it reads the
+record (daemon/roles/manager.py).
 """
 
 from __future__ import annotations
@@ -17,11 +21,10 @@ from swarmpy.core.cluster.capabilities import (
     MINIMUM,
     Capability,
     capabilities_of,
-    missing_capability,
+    require_capability,
 )
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.field_search import can_have, has_any
-from swarmpy.core.model.node import is_ready
 from swarmpy.errors import WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
@@ -56,7 +59,12 @@ class VersionGate:
 
     def _record(self, tx: Transaction, capability: Capability) -> None:
         if lacking := managers_lacking(tx.view, self._leader_id, capability):
-            raise missing_capability(map(node_display_name, lacking), capability)
+            require_capability(lacking, capability)
+            raise WrongState(
+                f"cannot {capability.description} yet: these managers are restarting, possibly "
+                f"with another version: {', '.join(sorted(map(node_display_name, lacking)))}",
+                remedy="try again when swarmpy node ls shows them as ready or down",
+            )
         with tx.clusters.edit(tx.view.cluster.id) as cluster:
             for used in (capability, *capability.implies):
                 if used.name not in cluster.required_capabilities:
@@ -85,7 +93,7 @@ def require_can_manage(view: View, name: str, capabilities: Collection[str]) -> 
     """Raise WrongState unless a node with these capabilities can handle the swarm's state."""
     if missing := sorted(required_capabilities(view).difference(capabilities)):
         raise WrongState(
-            f"{name} cannot be a manager: it runs an older version or is not connected, and "
+            f"{name} cannot be a manager: it runs an older version or is restarting, and "
             f"lacks capabilities that this swarm uses: {', '.join(missing)}",
             remedy="upgrade and start it first (docs/operations/upgrades.md)",
         )
@@ -144,11 +152,11 @@ def _unrecorded(tx: Transaction, capabilities: list[Capability]) -> list[Capabil
 def _confirmed(node: Node) -> Collection[str]:
     """Return a node's capabilities, without those that it may have lost since it reported them.
 
-    A node that is down or restarting may come back with the oldest supported release.
+    A restart is how a node changes its version, and how a failed upgrade goes back. It ends within
+    the restart grace period, when the node is ready or down.
     """
     reported = capabilities_of(node.description)
-    is_current = is_ready(node) and not node.status.restart_announced_ms
-    return reported if is_current else MINIMUM.intersection(reported)
+    return MINIMUM.intersection(reported) if node.status.restart_announced_ms else reported
 
 
 def gets_raft_log(node: Node) -> bool:

@@ -14,6 +14,7 @@ from swarmpy.core.scheduler.filters.pipeline import NODE_FILTERS, applicable_fil
 from swarmpy.core.scheduler.node_info import NodeInfo
 from swarmpy.errors import WrongState
 from swarmpy.manager.api.cluster import Clusters
+from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.control_pb2 import CreateConfigRequest
 from swarmpy.pb.objects_pb2 import Config, CronJob, Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -80,13 +81,28 @@ async def test_a_handler_a_plan_and_a_controller_are_refused_while_a_manager_lac
     assert ctx.store.view.cluster.required_capabilities == []
 
 
-@pytest.mark.parametrize("status", [{"state": NODE_STATE_DOWN}, {"restart_announced_ms": 1}])
-async def test_a_manager_that_may_have_been_downgraded_is_believed_only_up_to_0_4(status):
-    absent = node("m2", NEW)
-    absent.status.MergeFrom(type(absent.status)(**status))
-    ctx = await leader_with(absent)
-    with pytest.raises(WrongState, match=REFUSAL + "m2"):
+def down(row):
+    row.status.state = NODE_STATE_DOWN
+    return row
+
+
+async def test_a_manager_that_is_down_is_judged_by_what_it_last_reported():
+    ctx = await leader_with(down(node("m2", NEW)), down(node("m3")))
+    assert not may_use(ctx.store.view, LATER)
+    with pytest.raises(WrongState, match=REFUSAL + "m3"):
         await put(ctx.store, configs=[labelled()])
+    await ctx.write(lambda tx: tx.nodes.delete("m3"))
+    await put(ctx.store, configs=[labelled()])
+    assert ctx.store.view.cluster.required_capabilities == [LATER.name]
+
+
+async def test_a_manager_that_is_restarting_is_believed_only_up_to_0_4():
+    absent = node("m2", NEW)
+    absent.status.restart_announced_ms = 1
+    ctx = await leader_with(absent)
+    with pytest.raises(WrongState, match=r"are restarting.*: m2") as refusal:
+        await put(ctx.store, configs=[labelled()])
+    assert "upgrade" not in refusal.value.remedy
     await put(ctx.store, volumes=[Volume(id="v", anonymous={"target": "/data"})])
     assert ctx.store.view.cluster.required_capabilities == ["data-locations"]
 
@@ -141,10 +157,8 @@ async def test_what_release_0_2_stored_counts_although_it_is_not_recorded():
 
 async def test_a_downgraded_manager_is_marked_incompatible(swarm):
     store = swarm.ctx.store
-    await put(store, nodes=[node("m9", NEW)])
-    async with store.update() as tx:
-        with tx.clusters.edit("c1") as cluster:
-            cluster.required_capabilities.append(LATER.name)
+    await put(store, nodes=[down(node("m9", NEW))])
+    await put(store, configs=[labelled()])
     message, agent = hello("m9", manager=True), FakeAgent(manager_peer("m9"))
     message.description.capabilities[:] = sorted(RELEASE_0_4)
     agent.send(hello=message)

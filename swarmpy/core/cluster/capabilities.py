@@ -427,7 +427,7 @@ def missing_capability(
     """Return the error for nodes that lack a capability."""
     return WrongState(
         f"cannot {operation or capability.description}: these nodes lack the capability "
-        f"{capability.name}, because they run an older version or are not connected: "
+        f"{capability.name}, because they run an older version or have never connected: "
         + ", ".join(sorted(node_names)),
         remedy="upgrade and start them (docs/operations/upgrades.md), "
         "or drain and remove those that you no longer need: swarmpy node rm",
