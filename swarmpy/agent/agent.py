@@ -28,6 +28,9 @@ from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.path_monitor import PathMonitor
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
+from swarmpy.agent.offline.files import AssignmentFiles
+from swarmpy.agent.offline.gate import AWAITING_LEADER, OfflineGate
+from swarmpy.agent.offline.keeper import AssignmentKeeper
 from swarmpy.agent.pressure_watch import FaultSource, MemoryReader, PressureWatch
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.restart import announce_restart
@@ -48,6 +51,7 @@ from swarmpy.agent.tasks.pull_reports import PullReports
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
+from swarmpy.core.container.offline_start import Hold
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.network.gossip_endpoints import node_announcement
 from swarmpy.errors import NotLeader, PermissionDenied, SwarmPyError
@@ -85,8 +89,7 @@ log = structlog.get_logger()
 
 RECONNECT_MIN_S = 0.1
 RECONNECT_MAX_S = 3.0
-POLICIES_FILE = "has-policies"
-"""An empty file. While it exists, a new daemon starts no task before it has the policies."""
+HOLD_POLL_S = 0.2
 
 
 @dataclass(kw_only=True, slots=True)
@@ -183,6 +186,7 @@ class Agent:
     task_added: asyncio.Event = field(init=False, default_factory=asyncio.Event)
     """See `Worker.task_added`."""
     _worker: Worker | None = field(init=False, default=None)
+    _offline: OfflineGate | None = field(init=False, default=None)
     _leases: Leases | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
@@ -206,6 +210,22 @@ class Agent:
         """Return the networks of the local tasks."""
         return [] if self._worker is None else self._worker.networks()
 
+    def held_tasks(self) -> dict[Hold, set[str]]:
+        """Return the services whose tasks do not start without a leader, by the cause."""
+        if self._worker is None or self._offline is None or self._offline.had_leader:
+            return {}
+        return self._offline.held(self._worker.wanted_tasks())
+
+    async def start_held_tasks(self) -> set[str]:
+        """Override the holds that an operator may, and return the names of their services."""
+        while self._offline is None or AWAITING_LEADER in self.held_tasks():
+            await self.clock.sleep(HOLD_POLL_S)
+        names = {name for hold, one in self.held_tasks().items() if hold.may_force for name in one}
+        if names:
+            log.warning("held_tasks_released", services=sorted(names))
+            self._offline.is_forced = True
+        return names
+
     def apply_address_change(self) -> None:
         """Have the tasks replaced that depend on the node's previous address. Call before `run`.
 
@@ -223,6 +243,8 @@ class Agent:
         overlays = OverlaySync(
             self.overlay, dependencies.networks, self.node_id, data_address, self.clock, self._hosts
         )
+        self._offline = offline = OfflineGate(dependencies, time.now_ms())
+        offline.may_be_clone = lambda: self.session_state.may_be_duplicate
         context = RunnerContext(
             runtime=self.runtime,
             checkpoints=TaskCheckpoints(self.disk, self.directory / "tasks", self.seal),
@@ -231,6 +253,7 @@ class Agent:
             overlays=overlays,
             clock=self.clock,
             time=time,
+            offline=offline,
             host=self.private_address or self.address,
             images=self._create_images(),
             read_connections=self.read_connections,
@@ -258,8 +281,6 @@ class Agent:
             listeners=self.listeners,
         )
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
-        routes.had_policies = POLICIES_FILE in self.disk.list_dir(self.directory)
-        routes.record_policies = self._record_policies
         routes.loopback = self._create_loopback_ports(dependencies, time)
         due = context.inventory_due
         VolumeMoveHandlers(
@@ -322,15 +343,6 @@ class Agent:
         finally:
             await self._close(routes)
 
-    def _record_policies(self, has_policies: bool) -> None:
-        try:
-            if has_policies:
-                self.disk.replace(self.directory / POLICIES_FILE, b"")
-            else:
-                self.disk.remove(self.directory / POLICIES_FILE)
-        except OSError as error:
-            log.warning("policies_not_recorded", error=str(error))
-
     async def _close(self, routes: RouteSync) -> None:
         if self.api_relay is not None:
             self.api_relay.close()
@@ -353,8 +365,11 @@ class Agent:
         """Run everything that changes the node or talks to managers. `detach` cancels it."""
         worker, routes, overlays = components.worker, components.routes, components.overlays
         assert routes.task_ports is not None
+        files = AssignmentFiles(self.disk, self.directory, self.seal)
+        keeper = AssignmentKeeper(self.node_id, files, context, worker, self.membership)
         async with TaskGroup() as group:
             group.create_task(worker.run(), name="worker")
+            group.create_task(keeper.run(), name="stored assignments")
             if context.leases is not None:
                 group.create_task(context.leases.run(), name="leases")
             group.create_task(overlays.run(), name="overlays")
@@ -370,7 +385,13 @@ class Agent:
             cleanup = backups.run(context.dependencies, self.serving)
             group.create_task(cleanup, name="volume backups")
             gossip_sync = GossipSync(
-                self.membership, worker, routes, overlays, dns, self._node_endpoints()
+                self.membership,
+                worker,
+                routes,
+                overlays,
+                keeper,
+                dns,
+                node_endpoints=self._node_endpoints(),
             )
             group.create_task(gossip_sync.run(), name="gossip sync")
             if dns is not None:

@@ -15,6 +15,8 @@ from swarmpy.pb.local_pb2 import (
     GetStatusRequest,
     GetStatusResponse,
     LockKind,
+    StartHeldTasksRequest,
+    StartHeldTasksResponse,
     UnlockRequest,
 )
 from swarmpy.pb.local_pb2_grpc import LocalStub
@@ -61,6 +63,13 @@ class LocalClient:
         """
         request = UnlockRequest(key=typed)
         asyncio.run(self._call(lambda stub: stub.Unlock(request, timeout=CALL_TIMEOUT_S)))
+
+    def start_held_tasks(self) -> StartHeldTasksResponse:
+        """Do what `swarmpy start --without-leader` does. A new daemon first waits for a leader."""
+        request = StartHeldTasksRequest()
+        return asyncio.run(
+            self._call(lambda stub: stub.StartHeldTasks(request, timeout=OPEN_TIMEOUT_S))
+        )
 
     def next_lock(self, opened: LockKind.ValueType) -> LockKind.ValueType:
         """Wait until the lock `opened` is released, and return the next lock, if any.

@@ -235,7 +235,7 @@ class Node:
         addresses.is_duplicate = lambda: agent.session_state.is_duplicate
         addresses.before_move = agent.before_restart  # its leases are for the old address
         self._status.watch_agent(agent.session_state, runtime)
-        self._status.logs = agent.logs
+        self._status.agent = agent
         agent.fault_sources.append(lambda: self._renewal.faults)
         docker_api = DockerApi(settings, agent, self._is_manager)
         roles = RoleRunner(

@@ -188,6 +188,8 @@ class Runtime(Protocol):
     async def prepare(self, task: Task, needs: Dependencies) -> None:
         """Pull any missing images and create the containers.
 
+        For a task whose containers have exited, restore the files and networks that a reboot loses.
+
         Raises:
             ImageMissing: an image cannot be pulled.
             TaskRefused: the engine rejects the spec; a retry will not help.

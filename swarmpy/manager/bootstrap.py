@@ -21,6 +21,7 @@ DEFAULT_SPEC = ClusterSpec(
     node_certificate_ttl_s=CERTIFICATE_TTL_S,
     address_pools=DEFAULT_POOLS,
     gossip_profile="default",
+    store_secrets=True,
 )
 
 

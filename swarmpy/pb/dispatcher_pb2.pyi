@@ -1440,25 +1440,147 @@ class AssignmentSet(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     ITEMS_FIELD_NUMBER: _builtins.int
     ROUTES_INDEX_FIELD_NUMBER: _builtins.int
+    OFFLINE_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     routes_index: _builtins.int
     """reported back once the node's routes reflect it"""
     @_builtins.property
     def items(self) -> _containers.RepeatedCompositeFieldContainer[Global___Assignment]: ...
+    @_builtins.property
+    def offline(self) -> Global___OfflinePolicy: ...
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
         items: _abc.Iterable[Global___Assignment] | None = ...,
         routes_index: _builtins.int = ...,
+        offline: Global___OfflinePolicy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["offline", b"offline"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["items", b"items", "routes_index", b"routes_index", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["items", b"items", "offline", b"offline", "routes_index", b"routes_index", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AssignmentSet: _TypeAlias = AssignmentSet  # noqa: Y015
+
+@_typing.final
+class OfflinePolicy(_message.Message):
+    """What a node must know in advance for a time without a leader."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STORES_SECRETS_FIELD_NUMBER: _builtins.int
+    ABSENT_NODES_FIELD_NUMBER: _builtins.int
+    stores_secrets: _builtins.bool
+    """also TLS keys, registry logins and project files"""
+    @_builtins.property
+    def absent_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AbsentNode]: ...
+    def __init__(
+        self,
+        *,
+        stores_secrets: _builtins.bool = ...,
+        absent_nodes: _abc.Iterable[Global___AbsentNode] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_nodes", b"absent_nodes", "stores_secrets", b"stores_secrets"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OfflinePolicy: _TypeAlias = OfflinePolicy  # noqa: Y015
+
+@_typing.final
+class AbsentNode(_message.Message):
+    """A node that is down. It may ask the other nodes about its tasks when it returns."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    TASK_IDS_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    version: _builtins.int
+    """of its row"""
+    @_builtins.property
+    def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those that should still run there"""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        version: _builtins.int = ...,
+        task_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "task_ids", b"task_ids", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AbsentNode: _TypeAlias = AbsentNode  # noqa: Y015
+
+@_typing.final
+class StoredAssignments(_message.Message):
+    """The content of a node's file `agent/assignments`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FORMAT_FIELD_NUMBER: _builtins.int
+    ITEMS_FIELD_NUMBER: _builtins.int
+    FILE_NAMES_FIELD_NUMBER: _builtins.int
+    TASK_IDS_FIELD_NUMBER: _builtins.int
+    REPLACED_TASK_IDS_FIELD_NUMBER: _builtins.int
+    POLICY_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    RUNNING_AT_MS_FIELD_NUMBER: _builtins.int
+    HAS_PEERS_FIELD_NUMBER: _builtins.int
+    format: _builtins.int
+    address: _builtins.str
+    """the node's advertised address"""
+    running_at_ms: _builtins.int
+    """when the daemon last ran, by its own clock"""
+    has_peers: _builtins.bool
+    """gossip had another live member"""
+    @_builtins.property
+    def items(self) -> _containers.RepeatedCompositeFieldContainer[Global___Assignment]:
+        """without tasks, configs and secrets"""
+
+    @_builtins.property
+    def file_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of the configs and secrets"""
+
+    @_builtins.property
+    def task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the tasks that should run, and that these items are for"""
+
+    @_builtins.property
+    def replaced_task_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """those of them that another node knows to be replaced"""
+
+    @_builtins.property
+    def policy(self) -> Global___OfflinePolicy: ...
+    def __init__(
+        self,
+        *,
+        format: _builtins.int = ...,
+        items: _abc.Iterable[Global___Assignment] | None = ...,
+        file_names: _abc.Iterable[_builtins.str] | None = ...,
+        task_ids: _abc.Iterable[_builtins.str] | None = ...,
+        replaced_task_ids: _abc.Iterable[_builtins.str] | None = ...,
+        policy: Global___OfflinePolicy | None = ...,
+        address: _builtins.str = ...,
+        running_at_ms: _builtins.int = ...,
+        has_peers: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "file_names", b"file_names", "format", b"format", "has_peers", b"has_peers", "items", b"items", "policy", b"policy", "replaced_task_ids", b"replaced_task_ids", "running_at_ms", b"running_at_ms", "task_ids", b"task_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StoredAssignments: _TypeAlias = StoredAssignments  # noqa: Y015
 
 @_typing.final
 class AssignmentRemoval(_message.Message):
@@ -1492,6 +1614,7 @@ class AssignmentDiff(_message.Message):
     CHANGED_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
     ROUTES_INDEX_FIELD_NUMBER: _builtins.int
+    OFFLINE_FIELD_NUMBER: _builtins.int
     applies_to: _builtins.int
     results_in: _builtins.int
     routes_index: _builtins.int
@@ -1500,6 +1623,10 @@ class AssignmentDiff(_message.Message):
     def changed(self) -> _containers.RepeatedCompositeFieldContainer[Global___Assignment]: ...
     @_builtins.property
     def removed(self) -> _containers.RepeatedCompositeFieldContainer[Global___AssignmentRemoval]: ...
+    @_builtins.property
+    def offline(self) -> Global___OfflinePolicy:
+        """unset: unchanged"""
+
     def __init__(
         self,
         *,
@@ -1508,10 +1635,11 @@ class AssignmentDiff(_message.Message):
         changed: _abc.Iterable[Global___Assignment] | None = ...,
         removed: _abc.Iterable[Global___AssignmentRemoval] | None = ...,
         routes_index: _builtins.int = ...,
+        offline: Global___OfflinePolicy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["offline", b"offline"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applies_to", b"applies_to", "changed", b"changed", "removed", b"removed", "results_in", b"results_in", "routes_index", b"routes_index"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applies_to", b"applies_to", "changed", b"changed", "offline", b"offline", "removed", b"removed", "results_in", b"results_in", "routes_index", b"routes_index"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

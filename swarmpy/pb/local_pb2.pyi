@@ -46,6 +46,49 @@ LOCK_KIND_NODE_KEY: LockKind.ValueType  # 3
 Global___LockKind: _TypeAlias = LockKind  # noqa: Y015
 
 @_typing.final
+class StartHeldTasksRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StartHeldTasksRequest: _TypeAlias = StartHeldTasksRequest  # noqa: Y015
+
+@_typing.final
+class StartHeldTasksResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_NAMES_FIELD_NUMBER: _builtins.int
+    HELD_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def service_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """whose tasks were released"""
+
+    @_builtins.property
+    def held(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeCondition]:
+        """what still does not start"""
+
+    def __init__(
+        self,
+        *,
+        service_names: _abc.Iterable[_builtins.str] | None = ...,
+        held: _abc.Iterable[Global___NodeCondition] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["held", b"held", "service_names", b"service_names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StartHeldTasksResponse: _TypeAlias = StartHeldTasksResponse  # noqa: Y015
+
+@_typing.final
 class GetLockRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

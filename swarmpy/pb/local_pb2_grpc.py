@@ -54,6 +54,11 @@ class LocalStub:
                 request_serializer=swarmpy_dot_pb_dot_local__pb2.LocalLogsRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_local__pb2.LocalLogsResponse.FromString,
                 _registered_method=True)
+        self.StartHeldTasks = channel.unary_unary(
+                '/swarmpy.v1.Local/StartHeldTasks',
+                request_serializer=swarmpy_dot_pb_dot_local__pb2.StartHeldTasksRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_local__pb2.StartHeldTasksResponse.FromString,
+                _registered_method=True)
 
 
 class LocalServicer:
@@ -84,6 +89,13 @@ class LocalServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def StartHeldTasks(self, request, context):
+        """Starts the tasks that this node holds back only because it has no leader to confirm them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LocalServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -106,6 +118,11 @@ def add_LocalServicer_to_server(servicer, server):
                     servicer.LocalLogs,
                     request_deserializer=swarmpy_dot_pb_dot_local__pb2.LocalLogsRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_local__pb2.LocalLogsResponse.SerializeToString,
+            ),
+            'StartHeldTasks': grpc.unary_unary_rpc_method_handler(
+                    servicer.StartHeldTasks,
+                    request_deserializer=swarmpy_dot_pb_dot_local__pb2.StartHeldTasksRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_local__pb2.StartHeldTasksResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -216,6 +233,33 @@ class Local:
             '/swarmpy.v1.Local/LocalLogs',
             swarmpy_dot_pb_dot_local__pb2.LocalLogsRequest.SerializeToString,
             swarmpy_dot_pb_dot_local__pb2.LocalLogsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StartHeldTasks(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Local/StartHeldTasks',
+            swarmpy_dot_pb_dot_local__pb2.StartHeldTasksRequest.SerializeToString,
+            swarmpy_dot_pb_dot_local__pb2.StartHeldTasksResponse.FromString,
             options,
             channel_credentials,
             insecure,

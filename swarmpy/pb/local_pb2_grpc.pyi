@@ -36,6 +36,8 @@ class LocalStub:
     GetStatus: _grpc.UnaryUnaryMultiCallable[_local_pb2.GetStatusRequest, _local_pb2.GetStatusResponse]
     LocalLogs: _grpc.UnaryStreamMultiCallable[_local_pb2.LocalLogsRequest, _local_pb2.LocalLogsResponse]
     """Streams the logs of this node's tasks. Refused while the node has a session with a leader."""
+    StartHeldTasks: _grpc.UnaryUnaryMultiCallable[_local_pb2.StartHeldTasksRequest, _local_pb2.StartHeldTasksResponse]
+    """Starts the tasks that this node holds back only because it has no leader to confirm them."""
 
 @_typing.type_check_only
 class LocalAsyncStub(LocalStub):
@@ -45,6 +47,8 @@ class LocalAsyncStub(LocalStub):
     GetStatus: _aio.UnaryUnaryMultiCallable[_local_pb2.GetStatusRequest, _local_pb2.GetStatusResponse]  # type: ignore[assignment]
     LocalLogs: _aio.UnaryStreamMultiCallable[_local_pb2.LocalLogsRequest, _local_pb2.LocalLogsResponse]  # type: ignore[assignment]
     """Streams the logs of this node's tasks. Refused while the node has a session with a leader."""
+    StartHeldTasks: _aio.UnaryUnaryMultiCallable[_local_pb2.StartHeldTasksRequest, _local_pb2.StartHeldTasksResponse]  # type: ignore[assignment]
+    """Starts the tasks that this node holds back only because it has no leader to confirm them."""
 
 class LocalServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -75,5 +79,13 @@ class LocalServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_local_pb2.LocalLogsResponse], _abc.AsyncIterator[_local_pb2.LocalLogsResponse]]:
         """Streams the logs of this node's tasks. Refused while the node has a session with a leader."""
+
+    @_abc_1.abstractmethod
+    def StartHeldTasks(
+        self,
+        request: _local_pb2.StartHeldTasksRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_local_pb2.StartHeldTasksResponse, _abc.Awaitable[_local_pb2.StartHeldTasksResponse]]:
+        """Starts the tasks that this node holds back only because it has no leader to confirm them."""
 
 def add_LocalServicer_to_server(servicer: LocalServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

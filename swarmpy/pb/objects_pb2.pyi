@@ -2631,6 +2631,7 @@ class Task(_message.Message):
     ONE_OFF_FIELD_NUMBER: _builtins.int
     STACK_NAME_FIELD_NUMBER: _builtins.int
     OFFLINE_RESTART_BAN_FIELD_NUMBER: _builtins.int
+    MAY_FORCE_START_FIELD_NUMBER: _builtins.int
     LOOPBACK_PORTS_FIELD_NUMBER: _builtins.int
     METADATA_FIELD_NUMBER: _builtins.int
     ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
@@ -2689,6 +2690,8 @@ class Task(_message.Message):
     """copied from its service at creation; empty if that has no stack"""
     offline_restart_ban: _builtins.str
     """why its agent must not restart it without a leader; empty: it may. Set only in assignments"""
+    may_force_start: _builtins.bool
+    """an operator may override that ban. Set only in assignments"""
     workload: _builtins.str
     """the name of its cron job, or of the service that a one-off task runs for; else empty"""
     learns_ports: _builtins.bool
@@ -2834,6 +2837,7 @@ class Task(_message.Message):
         one_off: Global___OneOff | None = ...,
         stack_name: _builtins.str = ...,
         offline_restart_ban: _builtins.str | None = ...,
+        may_force_start: _builtins.bool = ...,
         loopback_ports: _abc.Iterable[Global___LoopbackClaim] | None = ...,
         metadata: Global___PodMetadata | None = ...,
         anonymous_volumes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
@@ -2846,7 +2850,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

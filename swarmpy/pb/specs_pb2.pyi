@@ -2182,6 +2182,7 @@ class ClusterSpec(_message.Message):
     DOCKER_FIELD_NUMBER: _builtins.int
     RESERVED_PORTS_FIELD_NUMBER: _builtins.int
     TRUSTED_PROXIES_FIELD_NUMBER: _builtins.int
+    STORE_SECRETS_FIELD_NUMBER: _builtins.int
     heartbeat_s: _builtins.float
     """default 2"""
     task_history: _builtins.int
@@ -2202,6 +2203,8 @@ class ClusterSpec(_message.Message):
     """
     per_node_volumes: _builtins.bool
     """treat every volume of scope node as `per_node`"""
+    store_secrets: _builtins.bool
+    """Workers keep their tasks' secrets on disk, to start without a leader. Autolock overrides it."""
     @_builtins.property
     def address_pools(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """CIDRs to allocate subnets from; default 10.48.0.0/12"""
@@ -2255,19 +2258,24 @@ class ClusterSpec(_message.Message):
         docker: Global___DockerSpec | None = ...,
         reserved_ports: _abc.Iterable[_builtins.str] | None = ...,
         trusted_proxies: _abc.Iterable[_builtins.str] | None = ...,
+        store_secrets: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "acme", b"acme", "dashboard", b"dashboard", "docker", b"docker", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "_store_secrets", b"_store_secrets", "acme", b"acme", "dashboard", b"dashboard", "docker", b"docker", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance", "store_secrets", b"store_secrets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "dashboard", b"dashboard", "default_pod_security", b"default_pod_security", "docker", b"docker", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance", "reserved_ports", b"reserved_ports", "shared_hosts", b"shared_hosts", "strategy", b"strategy", "task_history", b"task_history", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s", "_per_node_volumes", b"_per_node_volumes", "_store_secrets", b"_store_secrets", "acme", b"acme", "address_pools", b"address_pools", "autolock", b"autolock", "dashboard", b"dashboard", "default_pod_security", b"default_pod_security", "docker", b"docker", "gossip_profile", b"gossip_profile", "heartbeat_s", b"heartbeat_s", "image_cleanup", b"image_cleanup", "node_certificate_grace_s", b"node_certificate_grace_s", "node_certificate_ttl_s", b"node_certificate_ttl_s", "per_node_volumes", b"per_node_volumes", "rebalance", b"rebalance", "reserved_ports", b"reserved_ports", "shared_hosts", b"shared_hosts", "store_secrets", b"store_secrets", "strategy", b"strategy", "task_history", b"task_history", "trusted_proxies", b"trusted_proxies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__node_certificate_grace_s: _TypeAlias = _typing.Literal["node_certificate_grace_s"]  # noqa: Y015
     _WhichOneofArgType__node_certificate_grace_s: _TypeAlias = _typing.Literal["_node_certificate_grace_s", b"_node_certificate_grace_s"]  # noqa: Y015
     _WhichOneofReturnType__per_node_volumes: _TypeAlias = _typing.Literal["per_node_volumes"]  # noqa: Y015
     _WhichOneofArgType__per_node_volumes: _TypeAlias = _typing.Literal["_per_node_volumes", b"_per_node_volumes"]  # noqa: Y015
+    _WhichOneofReturnType__store_secrets: _TypeAlias = _typing.Literal["store_secrets"]  # noqa: Y015
+    _WhichOneofArgType__store_secrets: _TypeAlias = _typing.Literal["_store_secrets", b"_store_secrets"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__node_certificate_grace_s) -> _WhichOneofReturnType__node_certificate_grace_s | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__per_node_volumes) -> _WhichOneofReturnType__per_node_volumes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__store_secrets) -> _WhichOneofReturnType__store_secrets | None: ...
 
 Global___ClusterSpec: _TypeAlias = ClusterSpec  # noqa: Y015
 

@@ -1,5 +1,7 @@
 """The daemon serves its tasks' logs only without a leader, and only to its administrator."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from swarmpy.agent.session import SessionState
@@ -35,7 +37,7 @@ async def test_local_logs_are_refused_with_a_leader_or_for_another_user(tmp_path
     path, clock, session = tmp_path_factory.mktemp("s") / "s", SystemClock(), SessionState()
     status = NodeStatus(clock, [])
     status.watch_agent(session, FakeRuntime("n1", clock))
-    status.logs = logs
+    status.agent = SimpleNamespace(logs=logs)
     server = await serve_local(path, lambda one: serve_lock(one, NotLocked(), status))
     try:
         assert await read() == ["web"]

@@ -139,8 +139,6 @@ JOURNEYS = [
         compose=RECOVERS,
         cause="NoLeader",
         other_nodes=["manager"],
-        # A node starts no task until it has a leader.
-        known_violations={Violation.NOT_SERVING},
     ),
     Journey(
         "killed-daemon",

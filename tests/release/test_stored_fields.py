@@ -22,7 +22,10 @@ from swarmpy.store.tables import SCHEMAS
 from tests.release.checkout import LATEST, RELEASES, environment_for, release_tree
 
 RELEASED = {"0.1.0": RELEASE_0_1, "0.2.0": RELEASE_0_2, "0.3.0": RELEASE_0_3, "0.4.0": RELEASE_0_4}
-SAFE_TO_IGNORE: dict[str, str] = {}
+SAFE_TO_IGNORE: dict[str, str] = {
+    "ClusterSpec.store_secrets": "under such a leader, no node stores secrets",
+    "Task.may_force_start": "it is set only in assignments",
+}
 """New fields and enum values that a manager of the latest release may ignore -> why.
 
 Such a manager keeps an unknown field when it edits a row, and drops it when it rebuilds the

@@ -230,17 +230,3 @@ def test_a_task_on_a_bound_volume_is_restarted_and_keeps_running():
         assert list(running(swarm)) == [task_id]
 
     simulate(scenario)
-
-
-def test_after_a_reboot_tasks_wait_for_a_leader():
-    async def scenario(swarm):
-        _, host = await deploy(swarm, web(on_a_worker()))
-        await lose_the_manager(swarm)
-        await swarm.crash(host.name)
-        swarm.restart(host.name)
-        await swarm.run_for(60)
-        assert not running(swarm)
-        await recover(swarm)
-        assert len(running(swarm)) == 1
-
-    simulate(scenario)

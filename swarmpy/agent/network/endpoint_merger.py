@@ -33,6 +33,7 @@ class EndpointMerger:
         self.hosts: Mapping[str, str] = {}
         """Node addresses by node id."""
         self._down: Collection[str] = frozenset()
+        self._presumed_down: set[str] = set()
         self._endpoints: Mapping[Key, GossipEndpoint] = {}
         self._assigned: Mapping[str, ServiceEndpoints] = {}
         self._tasks: dict[str, _TaskState] = {}
@@ -55,6 +56,12 @@ class EndpointMerger:
             self._apply_endpoint(key, endpoints.get(key))
         self._forget({task_id for _, task_id in changed})
         self._endpoints, self.hosts, self._down = endpoints, hosts, down
+
+    def presume_down(self, node_ids: set[str]) -> None:
+        """Count these nodes as down unless gossip knows them. A new process knows no dead node."""
+        if node_ids != self._presumed_down:
+            self._presumed_down = node_ids
+            self._dirty.update(self._assigned)
 
     def merge(self, assigned: Mapping[str, ServiceEndpoints]) -> Mapping[str, ServiceEndpoints]:
         """Return the managers' current load balancers, by id, corrected by gossip."""
@@ -100,7 +107,7 @@ class EndpointMerger:
         gossiped = GossipedEndpoints(
             endpoints={key: entry.endpoints.values() for key, entry in tasks if entry.endpoints},
             hosts=self.hosts,
-            down_nodes=self._down,
+            down_nodes=self._presumed_down.difference(self.hosts).union(self._down),
             ever_seen={key for key, entry in tasks if entry.was_gossiped},
             listed={key for key, entry in tasks if entry.was_assigned},
         )

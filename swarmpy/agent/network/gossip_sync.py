@@ -9,6 +9,7 @@ import structlog
 from swarmpy.agent.network.dns import DnsSync
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.routes import RouteSync
+from swarmpy.agent.offline.keeper import AssignmentKeeper
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.core.cluster.keyring import preshared_keys
 from swarmpy.core.network.gossip_endpoints import MESH, endpoint_of
@@ -30,18 +31,21 @@ DOWN_STATES = frozenset({GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT})
 class GossipSync:
     """Connects gossip to the node's routes and overlay networks. Works without managers."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913
         self,
         membership: GossipMembership,
         worker: Worker,
         routes: RouteSync,
         overlays: OverlaySync,
+        keeper: AssignmentKeeper,
         dns: DnsSync | None = None,
+        *,
         node_endpoints: Collection[GossipEndpoint] = (),
     ) -> None:
         """`node_endpoints` describe the node itself, and are announced whatever tasks it runs."""
         self._membership = membership
         self._worker = worker
+        self._keeper = keeper
         self._applier = SnapshotApplier(routes, overlays)
         self._overlays = overlays
         self._dns = dns
@@ -71,6 +75,7 @@ class GossipSync:
         endpoints = [endpoint for task in tasks if (endpoint := endpoint_of(task)) is not None]
         if self._task_ports is not None:
             endpoints += self._task_ports.endpoints(tasks)
+        endpoints += self._keeper.announcements()
         self._membership.put_all(
             [*self._node_endpoints, *endpoints, *self._overlays.announcements(tasks)]
         )
@@ -83,6 +88,7 @@ class GossipSync:
             if self._task_ports is not None:
                 self._task_ports.apply_gossip(snapshot, preshared)
             self._applier.apply(snapshot)
+            self._keeper.apply_gossip(snapshot)
             self._worker.set_live_nodes(snapshot.members.keys() - _down_nodes(snapshot))
 
 

@@ -78,16 +78,12 @@ class RouteSync:
         self.guards: dict[str, Guard] = {}
         """Network policies. Also changed by the worker."""
         self._installed_guards: Mapping[str, Guard] = {}
-        self.had_policies = False
-        """The node had a policy when it last had a manager. Set by the agent."""
-        self.record_policies: Callable[[bool], None] = lambda _has_policies: None
-        """Stores `had_policies` for the next daemon. Also set by the agent."""
         self.merger = EndpointMerger()
         """Updated from gossip; `refresh` is called afterwards."""
         self.nodes: frozenset[str] = frozenset()
         """As in `RoutingTable`. Also updated from gossip."""
         self.is_synced = False
-        """A full assignment set has arrived. Until then, the previous daemon's rules stay."""
+        """There is a full assignment set. Until then, the previous daemon's rules stay."""
         self.assigned_index = 0
         """The store index of the latest assignments. Set by the worker."""
         self._index = 0
@@ -120,6 +116,18 @@ class RouteSync:
     def refresh(self) -> None:
         """Schedule an update of the routing table."""
         self._changed.set()
+
+    def serve(self, *, is_stored: bool) -> None:
+        """Install a full assignment set. A stored one may list nodes that have failed since."""
+        listed = {
+            one.node_id
+            for service in (self.balancers.values() if is_stored else ())
+            for group in (service.members, *(frontend.backends for frontend in service.frontends))
+            for one in group
+        }
+        self.merger.presume_down(listed - {self._node_id, ""})
+        self.is_synced = True
+        self.refresh()
 
     def set_tasks(self, tasks: Sequence[Task]) -> None:
         """Set the tasks of this node."""
@@ -193,8 +201,6 @@ class RouteSync:
     def policy_wait_reason(self, task: Task) -> str:
         """Return why the rules of a task's network policies may not exist yet, or ""."""
         addresses = {assigned.address.partition("/")[0] for assigned in task.addresses}
-        if addresses and self.had_policies and not self.is_synced:
-            return "waiting for a manager to send the network policies"
         for key, guard in self.guards.items():
             selected = addresses.intersection(guard.addresses)
             if selected and (error := self._data_plane.policy_error):
@@ -217,9 +223,6 @@ class RouteSync:
             self._changed.clear()
             if not self.is_synced:
                 continue
-            if self.had_policies != bool(self.guards):
-                self.had_policies = bool(self.guards)
-                self.record_policies(self.had_policies)
             balancers, index = self.merger.merge(self.balancers), self.assigned_index
             balancers = self._holds.apply(balancers, now_s())
             if (api := await self._kubernetes_service()) is not None:

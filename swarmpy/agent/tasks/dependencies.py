@@ -1,4 +1,4 @@
-"""Caches the configs, secrets, networks and volumes of this node's tasks, in memory only."""
+"""Caches the configs, secrets, networks and volumes of this node's tasks."""
 
 from __future__ import annotations
 

@@ -141,7 +141,7 @@ class PodExecutor:
         """
         task, name = self._task(), step.container
         current = self._observer.observed.pod.containers.get(name)
-        is_kubernetes = follows_kubernetes_rules(task.spec)
+        is_kubernetes = follows_kubernetes_rules(task.spec) and name != SANDBOX
         try:
             if isinstance(step, Start):
                 await self._runtime.start(task.id, name)

@@ -15,7 +15,6 @@ from collections.abc import Iterator, Mapping
 
 from swarmpy.agent.tasks import pod_status
 from swarmpy.core.container.offline_restart import (
-    may_restart_offline,
     record_exit,
     record_restart,
     restart_due_ms,
@@ -60,7 +59,7 @@ from swarmpy.core.model.pod import (
     start_order,
 )
 from swarmpy.core.model.requests import has_gpus
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import OfflineRestarts, Task
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_UNSPECIFIED, ContainerSpec
 from swarmpy.pb.types_pb2 import (
     CONTAINER_STATE_RUNNING,
@@ -77,6 +76,7 @@ from swarmpy.pb.types_pb2 import (
     ContainerStatus,
 )
 
+SANDBOX_EXITED = "the pod sandbox has exited"
 SIDECAR_GRACE_S = 2.0
 """The least time that a sidecar gets to exit, if the other containers used up the grace period."""
 
@@ -122,8 +122,9 @@ def _toward_running(task: Task, observed: ObservedState, now_ms: int) -> Step:
         ending = TASK_STATE_FAILED if was_started else TASK_STATE_REJECTED
         return pod_status.report(task, observed, ending, now_ms, error=observed.refused)
     if was_started:
-        lost = _lost_container_error(task, observed)
-        if lost:
+        if step := _sandbox_restart_step(task, observed, now_ms):
+            return step
+        if lost := _lost_container_error(task, observed):
             return pod_status.report(task, observed, TASK_STATE_FAILED, now_ms, error=lost)
         return _reconcile_containers(task, observed, now_ms)
     return _before_start(task, observed, now_ms) or _reconcile_containers(task, observed, now_ms)
@@ -158,7 +159,38 @@ def _lost_container_error(task: Task, observed: ObservedState) -> str:
     sandbox = containers.get(SANDBOX)
     # A sandbox that has not started is not lost: it was inspected just before its start.
     has_ended = sandbox is not None and sandbox.exit is not None
-    return "the pod sandbox has exited" if has_ended else ""
+    return SANDBOX_EXITED if has_ended else ""
+
+
+def _sandbox_restart_step(task: Task, observed: ObservedState, now_ms: int) -> Step | None:
+    """Return the step towards restarting a whole pod that has stopped while there is no leader.
+
+    Its init containers run again, as they do in Kubernetes.
+    """
+    containers, record = observed.pod.containers, observed.status.offline_restarts
+    if (sandbox := containers.get(SANDBOX)) is None:
+        return None
+    since_ms, run_id = observed.offline_since_ms, f"{SANDBOX}/{sandbox.run_id}"
+    new: OfflineRestarts | None
+    if SANDBOX in observed.pod.busy:
+        return AwaitExit()
+    if record.exited_run_id.startswith(f"{SANDBOX}/") and record.exited_run_id != run_id:
+        new = record_restart(task, record, now_ms)
+        statuses = pod_status.reported_statuses(task, observed)
+    elif sandbox.exit is None or since_ms is None or any(_running(observed)):
+        return None
+    elif record.exited_run_id == run_id:
+        due_ms = restart_due_ms(task, record, since_ms)
+        return Wait(due_ms) if now_ms < due_ms else Restart(SANDBOX)
+    else:
+        new = record_exit(task, observed.status, run_id, SANDBOX_EXITED, failed=True, now_ms=now_ms)
+        statuses = [
+            count_restart(entry, now_ms + observed.clock_offset_ms) if entry.run_id else entry
+            for entry in pod_status.current_statuses(task, observed, now_ms)
+        ]
+    if new is None:
+        return None
+    return Report(pod_status.status_of(task, observed, statuses, now_ms, offline=new))
 
 
 def _reconcile_containers(task: Task, observed: ObservedState, now_ms: int) -> Step:
@@ -214,7 +246,7 @@ def _offline_restart_step(
     """
     since_ms, record = observed.offline_since_ms, observed.status.offline_restarts
     has_own_policy = task.spec.container_restart or task.spec.HasField("pod")
-    if since_ms is None or has_own_policy or not may_restart_offline(task):
+    if since_ms is None or has_own_policy:
         return None
     run_id, failed = f"{ending.name}/{ending.run_id}", has_failed(task.spec, ending)
     if record.exited_run_id != run_id:

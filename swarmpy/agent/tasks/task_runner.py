@@ -11,6 +11,7 @@ import structlog
 
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.network.overlays import OverlaySync
+from swarmpy.agent.offline.gate import OfflineGate
 from swarmpy.agent.reporter import Reporter
 from swarmpy.agent.storage.leases.lazy import Leases
 from swarmpy.agent.storage.start_gate import StartGate
@@ -62,17 +63,10 @@ RECOVERABLE_STATES = frozenset({TASK_STATE_PREPARING, TASK_STATE_READY, TASK_STA
 """States that are not checkpointed, because inspecting the container recovers them."""
 DISK_RETRY_S = 2.0
 """The delay before a failed disk write is retried."""
+HOLD_CHECK_MS = 1000
 EARLY_CHECK_MIN_S = 0.25
 EARLY_CHECK_MAX_S = 2.0
 EARLY_CHECK_GROWTH = 1.1
-
-
-@dataclass(slots=True)
-class LeaderContact:
-    """Whether the node is without a leader. The worker keeps it current."""
-
-    lost_at_ms: int | None = None
-    """When the last session ended. None during a session, and before the daemon's first one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +80,7 @@ class RunnerContext:
     overlays: OverlaySync
     clock: Clock
     time: SwarmTime
+    offline: OfflineGate
     host: str = "127.0.0.1"
     """The address at which this node's port bindings are reachable."""
     changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -93,7 +88,6 @@ class RunnerContext:
     inventory_due: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when the node's volumes should be listed and reported now."""
     gate: StartGate = field(default_factory=StartGate)
-    contact: LeaderContact = field(default_factory=LeaderContact)
     images: PushedImages | None = None
     """None if the runtime has no images."""
     read_connections: ConnectionReader | None = None
@@ -117,6 +111,8 @@ class TaskRunner:
         self._unassigned = False
         self._starting = False
         self._has_files = True
+        self._is_prepared = False
+        """This daemon has written the task's files and created its networks."""
         self._wakeup = asyncio.Event()
         self._requests = RequestCheck(context.read_connections)
         self._is_pod = is_pod(task.spec)
@@ -244,8 +240,12 @@ class TaskRunner:
         await self._observer.refresh(self._task, has_dependencies=has_dependencies)
         if self._task.volumes and self._context.leases is not None:
             await self._context.leases.observed(self._task, self._containers())
+        offline = self._context.offline
+        if offline.is_cold(self._task.id) and any(one.running for one in self._containers()):
+            offline.running_ids.add(self._task.id)
+            self._context.changed.set()
         self._observer.update(
-            offline_since_ms=self._context.contact.lost_at_ms,
+            offline_since_ms=offline.offline_since_ms(self._task),
             policy_wait_reason=self._context.policy_wait_reason(self._task),
         )
         if needs_drain(self._task, observed := self._observer.observed):
@@ -254,7 +254,15 @@ class TaskRunner:
         step = next_step(self._task, self._observer.observed, self._context.time.now_ms())
         if isinstance(step, Stop) and should_stop(self._task):
             self._requests.end()
+        if isinstance(step, GUARDED_STEPS) and offline.is_cold(self._task.id):
+            return self._cold_start(step)
         return step
+
+    def _cold_start(self, step: Step) -> Step:
+        """Return the step towards a start that no leader has confirmed, such as after a reboot."""
+        if self._context.offline.hold(self._task) or self._observer.observed.policy_wait_reason:
+            return Wait(self._context.time.now_ms() + HOLD_CHECK_MS)
+        return step if self._is_prepared else Prepare()
 
     async def _check_volumes(self, step: Step) -> Step:
         context, observer = self._context, self._observer
@@ -330,6 +338,7 @@ class TaskRunner:
             await prepare(
                 context.runtime, context.dependencies, context.overlays, context.gate, task
             )
+            self._is_prepared = True
 
         await self._observer.change("prepare", preparing(), may_refuse=True)
 

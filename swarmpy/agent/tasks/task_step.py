@@ -19,7 +19,6 @@ from __future__ import annotations
 from swarmpy.agent.tasks.pod_step import next_pod_step
 from swarmpy.core.container.messages import describe_exit, describe_stop
 from swarmpy.core.container.offline_restart import (
-    may_restart_offline,
     record_exit,
     record_restart,
     restart_due_ms,
@@ -197,8 +196,7 @@ def _once_exited(
     reason = reason or describe_exit(ended)
     status, record = observed.status, observed.status.offline_restarts
     since_ms = observed.offline_since_ms
-    may_restart = container.run_id and may_restart_offline(task) and not should_stop(task)
-    if since_ms is not None and may_restart:
+    if since_ms is not None and container.run_id and not should_stop(task):
         if record.exited_run_id:
             due_ms = restart_due_ms(task, record, since_ms)
             if now_ms < due_ms:

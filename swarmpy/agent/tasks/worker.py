@@ -46,7 +46,7 @@ class Worker:
         self._routes = routes
         self._volumes = volumes
         self._runners: dict[str, TaskRunner] = {}
-        self._tables: dict[str, dict[str, Any]] = {
+        self.tables: dict[str, dict[str, Any]] = {
             **context.dependencies.tables(),
             "service_endpoints": routes.balancers,
             "guards": routes.guards,
@@ -55,6 +55,9 @@ class Worker:
             "ingress_settings": routes.http.settings,
         }
         """The assigned objects other than tasks, by table name."""
+        self.on_assignments: Callable[[], None] = lambda: None
+        """Called after each change from the leader, before any task acts on it."""
+        self.on_denied: Callable[[], None] = lambda: None
         self._orphans: set[str] = set()
         """Ids of the unassigned tasks whose containers are being removed."""
         self._version = 0
@@ -88,6 +91,12 @@ class Worker:
     def tasks_matching(self, matches: Callable[[TaskSpec], bool]) -> list[Task]:
         return [runner.task for runner in self._runners.values() if matches(runner.assigned.spec)]
 
+    def wanted_ids(self) -> list[str]:
+        return [key for key, runner in self._runners.items() if runner.is_wanted]
+
+    def wanted_tasks(self) -> list[Task]:
+        return [self._runners[key].task for key in self.wanted_ids()]
+
     def networks(self) -> list[Network]:
         return list(self._context.dependencies.networks.values())
 
@@ -105,16 +114,26 @@ class Worker:
         runner = self._runners.get(task_id)
         return None if runner is None else runner.pid
 
+    def apply_stored(self, items: Iterable[Assignment]) -> None:
+        """Serve the assignments of an earlier daemon. They remove and rewrite nothing."""
+        self._put(items)
+        self._routes.serve(is_stored=True)
+        self._context.overlays.refresh()
+        for runner in self._runners.values():
+            runner.wake()
+
     # --- input from the managers
 
     def apply_set(self, assigned: AssignmentSet) -> None:
         """Replace all assignments with a full set."""
         self._version = assigned.version
-        for objects in self._tables.values():
+        for objects in self.tables.values():
             objects.clear()
-        self._routes.is_synced = True
-        self._context.gate.is_synced = True
-        self._context.contact.lost_at_ms, self._has_leader = None, True
+        self._routes.serve(is_stored=False)
+        offline = self._context.offline
+        self._context.gate.is_synced = offline.had_leader = self._has_leader = True
+        offline.lost_at_ms = None
+        offline.record.policy.CopyFrom(assigned.offline)
         self._routes.assigned_index = max(self._routes.assigned_index, assigned.routes_index)
         tasks = self._apply_items(assigned.items)
         for task in tasks:
@@ -127,6 +146,7 @@ class Worker:
                 runner.unassign()
         self._context.overlays.mark_synced()
         self._sweep_due.set()
+        self.on_assignments()
 
     def apply_diff(self, diff: AssignmentDiff) -> None:
         """Apply an incremental change to the assignments.
@@ -141,24 +161,27 @@ class Worker:
             )
         self._version = diff.results_in
         self._routes.assigned_index = max(self._routes.assigned_index, diff.routes_index)
-        networks = dict(self._tables["networks"])
+        networks = dict(self.tables["networks"])
         self._apply_items(diff.changed)
         for removal in diff.removed:
             self._apply_removal(removal)
-        if networks != self._tables["networks"]:
+        if networks != self.tables["networks"]:
             self._context.overlays.refresh()
+        if diff.HasField("offline"):
+            self._context.offline.record.policy.CopyFrom(diff.offline)
+        self.on_assignments()
 
     def end_session(self, *, is_denied: bool = False) -> None:
         """Record that a session, or an attempt to open one, has ended.
 
-        Offline restarts begin only after a session that sent assignments: before that, the node
-        has neither routes nor network policies for a container. They end if the managers deny
-        that the node is a member, because its tasks have then been replaced.
+        Nothing starts any more if the managers deny that the node is a member, because its tasks
+        have then been replaced.
         """
         if is_denied:
-            self._context.contact.lost_at_ms = None
+            self._context.offline.lost_at_ms = None
+            self.on_denied()
         elif self._has_leader:
-            self._context.contact.lost_at_ms = self._context.time.now_ms()
+            self._context.offline.lost_at_ms = self._context.time.now_ms()
         self._has_leader = False
 
     def mark_unrouted(self, task_ids: Iterable[str]) -> None:
@@ -177,8 +200,8 @@ class Worker:
         """Record which nodes gossip considers alive."""
         self._context.gate.live_nodes = node_ids
 
-    def _apply_items(self, items: Iterable[Assignment]) -> list[Task]:
-        """Store the assignments. Tasks come last, because they depend on the other objects."""
+    def _put(self, items: Iterable[Assignment]) -> list[Task]:
+        """Put the objects other than tasks into their tables, and return the tasks."""
         tasks = []
         for item in items:
             kind = item.WhichOneof("item")
@@ -186,8 +209,13 @@ class Worker:
                 tasks.append(item.task)
             elif kind is not None:
                 value = getattr(item, kind)
-                table = kind if kind in self._tables else f"{kind}s"
-                self._tables[table][value.id] = value
+                table = kind if kind in self.tables else f"{kind}s"
+                self.tables[table][value.id] = value
+        return tasks
+
+    def _apply_items(self, items: Iterable[Assignment]) -> list[Task]:
+        """Store the assignments. Tasks come last, because they depend on the other objects."""
+        tasks = self._put(items)
         self._routes.refresh()
         self._volumes.refresh()
         self.files_due.set()
@@ -205,8 +233,8 @@ class Worker:
         if removal.table == "tasks":
             if removal.id in self._runners:
                 self._runners[removal.id].unassign()
-        elif removal.table in self._tables:
-            self._tables[removal.table].pop(removal.id, None)
+        elif removal.table in self.tables:
+            self.tables[removal.table].pop(removal.id, None)
             self._routes.refresh()
         else:
             log.warning("unknown_removal_table", table=removal.table)

@@ -107,6 +107,15 @@ class UpdateFlags(AcmeDnsFlags, ClusterFlags):
             show_default=False,
         ),
     ] = None
+    store_secrets: Annotated[
+        bool | None,
+        typer.Option(
+            "--store-secrets/--no-store-secrets",
+            help="Let workers keep their secrets, TLS keys, registry logins and project files on "
+            "disk, encrypted, so that they can start without a leader. Default: on in new swarms.",
+            show_default=False,
+        ),
+    ] = None
     image_cleanup: Annotated[
         bool | None,
         typer.Option(
@@ -156,6 +165,10 @@ def update(flags: UpdateFlags) -> None:
     settings.default_pod_security = flags.default_pod_security
     if flags.per_node_volumes is not None:
         settings.per_node_volumes = flags.per_node_volumes
+    if flags.store_secrets is not None:
+        settings.store_secrets = flags.store_secrets
+    if flags.store_secrets and flags.autolock:
+        raise typer.BadParameter("--store-secrets cannot be combined with --autolock")
     if flags.cleanup_changes():
         settings.image_cleanup.SetInParent()
     changes = [field.name for field, _ in settings.ListFields()]

@@ -23,7 +23,7 @@ from swarmpy.client.targets import DEFAULT_CONTEXT, UNIX, default_socket
 from swarmpy.daemon import bootstrap
 from swarmpy.daemon.keys.key_choice import KeyOptions
 from swarmpy.daemon.settings import Settings
-from swarmpy.errors import SwarmPyError
+from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.pb.local_pb2 import LOCK_KIND_PASSPHRASE
 
 
@@ -103,6 +103,14 @@ class StartFlags:
         StringList,
         repeatable("HOST[:API_PORT]", "New address of a manager that this node cannot find."),
     ] = empty_list()
+    without_leader: Annotated[
+        bool,
+        typer.Option(
+            "--without-leader",
+            help="Start the tasks that this node holds back while it has no leader. Use it only if "
+            "the swarm cannot have started them on another node.",
+        ),
+    ] = False
 
 
 @app.command()
@@ -122,10 +130,32 @@ def start(flags: StartFlags) -> None:
 
     if flags.foreground and flags.timeout is not None:
         raise typer.BadParameter("--timeout cannot be combined with --foreground")
+    if flags.without_leader and (flags.foreground or flags.timeout is not None):
+        raise typer.BadParameter(
+            "--without-leader cannot be combined with --foreground or --timeout"
+        )
     settings = _reconfigure(bootstrap.stored_settings(settings_of(flags.state_dir)), flags)
     if flags.foreground and not bootstrap.running_pid(settings.state_dir):
         bootstrap.run_foreground(settings)
-    start_and_wait(settings, flags.timeout)
+    if flags.without_leader:
+        _start_held_tasks(settings)
+    else:
+        start_and_wait(settings, flags.timeout)
+
+
+def _start_held_tasks(settings: Settings) -> None:
+    from swarmpy.daemon.restore import recovery  # noqa: PLC0415  # keeps --help fast
+
+    if not recovery.is_running(settings):
+        bootstrap.start(settings)
+    response = LocalClient(settings.socket_path).start_held_tasks()
+    if response.service_names:
+        render.echo(f"starting the tasks of {', '.join(response.service_names)}")
+    elif not response.held:
+        render.echo("this node holds no task back")
+    if response.held:
+        causes = "; ".join(item.message for item in response.held)
+        raise WrongState(causes, remedy=response.held[0].remedy)
 
 
 def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:

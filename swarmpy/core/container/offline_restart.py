@@ -16,13 +16,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.container.docker_socket import is_engine_socket
-from swarmpy.core.model.binds import bind_mounts, sources_only_on
+from swarmpy.core.model.binds import sources_only_on
 from swarmpy.core.model.service import is_bare, is_job
 from swarmpy.core.model.volumes import has_external_storage, is_bound, mounted_volumes
 from swarmpy.core.orchestrator.restart import count_failure, delay_ms, policy_refusal
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.scheduler.constraint import HOSTNAME, parse
+from swarmpy.core.storage.model import data_of
 from swarmpy.pb.objects_pb2 import OfflineRestarts, Service, Task, TaskStatus, Volume
 from swarmpy.pb.types_pb2 import RESTART_CONDITION_ANY
 
@@ -37,7 +37,7 @@ def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume])
 
     `volumes` are those that the task mounts. The leader sends the result with the task.
     """
-    if is_job(service) or is_bare(service):
+    if runs_to_completion(service):
         return "it runs to completion"
     mounted = list(volumes)
     if any(map(_may_be_shared, mounted)) or _has_unknown_volume(task):
@@ -48,6 +48,10 @@ def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume])
     if is_unique:
         return "it must not run twice, and may be replaced on another node"
     return "other nodes may share its host path, and it may be replaced on one of them"
+
+
+def runs_to_completion(service: Service) -> bool:
+    return is_job(service) or is_bare(service)
 
 
 def _may_be_shared(volume: Volume) -> bool:
@@ -62,7 +66,7 @@ def _has_unknown_volume(task: Task) -> bool:
 
 def _writes_to_host_path(task: Task) -> bool:
     """A host path can be a network file system that every node has mounted."""
-    return not all(one.read_only or is_engine_socket(one.source) for one in bind_mounts(task.spec))
+    return any(data.path and data.is_written for data in data_of(task.spec))
 
 
 def _may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:

@@ -80,7 +80,7 @@ class ObservedState:
     clock_offset_ms: int = 0
     """How far the node's own clock is ahead of the managers'."""
     offline_since_ms: int | None = None
-    """When the agent lost its session; None unless it may restart containers for that reason."""
+    """Since when the agent has no session; None unless it may restart this task for that reason."""
     pod: PodObservation = field(default_factory=PodObservation)
     """The state of a pod's containers. For a pod, `container` is None."""
 

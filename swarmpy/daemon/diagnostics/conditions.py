@@ -19,6 +19,7 @@ class Reason(StrEnum):
     NOT_IN_QUORUM = "NotInQuorum"
     MANAGER_UNREACHABLE = "ManagerUnreachable"
     SESSION_REFUSED = "SessionRefused"
+    TASKS_HELD_BACK = "TasksHeldBack"
 
 
 def condition(

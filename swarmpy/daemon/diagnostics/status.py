@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
 import structlog
 
+from swarmpy.agent.agent import Agent
 from swarmpy.agent.session import SessionState
 from swarmpy.core.cluster.dashboard import port_of
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.diagnostics.held_tasks import held_conditions
 from swarmpy.errors import SwarmPyError, lost_managers_hint
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.dashboard_pb2 import DashboardSettings
 from swarmpy.pb.local_pb2 import (
     GetStatusResponse,
-    LocalLogsRequest,
-    LocalLogsResponse,
     NodeCondition,
 )
 
@@ -28,7 +28,6 @@ WARN_AFTER_S = 60.0
 WARN_EVERY_S = 300.0
 
 Source = Callable[[], Iterable[NodeCondition]]
-LogReader = Callable[[LocalLogsRequest], AsyncGenerator[LocalLogsResponse, None]]
 
 
 class NodeStatus:
@@ -40,8 +39,8 @@ class NodeStatus:
         self._sources = list(sources)
         self._session: SessionState | None = None
         self._runtime: Runtime | None = None
-        self.logs: LogReader | None = None
-        """Reads the logs of the node's tasks while the agent runs."""
+        self.agent: Agent | None = None
+        """Set while the agent runs."""
         self._dashboard: Callable[[], DashboardSettings] | None = None
         self._warn_at_s: dict[str, float] = {}
         """By reason, for the conditions that were present at the last check."""
@@ -75,7 +74,7 @@ class NodeStatus:
 
     def forget_agent(self) -> None:
         """Stop querying the runtime, which is about to be closed."""
-        self._session = self._runtime = self.logs = None
+        self._session = self._runtime = self.agent = None
 
     async def get(self) -> GetStatusResponse:
         """Return the node's readiness. Takes a few seconds if the engine hangs."""
@@ -100,7 +99,8 @@ class NodeStatus:
             return found or [condition(Reason.STARTING, "the daemon is starting")]
         # A local cause explains a missing session better than a hint at the network does.
         session = session_conditions(self._session)
-        return found + [item for item in session if item.needs_operator or not found]
+        found += [item for item in session if item.needs_operator or not found]
+        return [*found, *held_conditions(self.agent.held_tasks() if self.agent else {})]
 
     async def _engine(self) -> list[NodeCondition]:
         try:

@@ -16,6 +16,7 @@ import grpc
 import structlog
 
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.diagnostics.held_tasks import held_conditions
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.errors import Locked, PermissionDenied, SwarmPyError, WrongState
 from swarmpy.pb import control_pb2
@@ -30,6 +31,8 @@ from swarmpy.pb.local_pb2 import (
     LocalLogsResponse,
     LockKind,
     NodeCondition,
+    StartHeldTasksRequest,
+    StartHeldTasksResponse,
     UnlockRequest,
     UnlockResponse,
 )
@@ -99,14 +102,23 @@ class _Service(LocalServicer):
     async def LocalLogs(  # noqa: N802  gRPC names it
         self, request: LocalLogsRequest, context: grpc.aio.ServicerContext[Any, Any]
     ) -> AsyncIterator[LocalLogsResponse]:
-        """Without a leader there are no permissions to check, so only the socket's owner may."""
-        if not peer_of(context).local or IMPERSONATE in dict(context.invocation_metadata() or ()):
-            raise PermissionDenied("without a leader, only a node's administrator can read logs")
-        if self._status.has_leader or self._status.logs is None or self._lock.kind:
+        _require_administrator(context, "read logs")
+        if self._status.has_leader or self._status.agent is None or self._lock.kind:
             raise WrongState("this node serves logs only while it is unlocked and has no leader")
-        async with aclosing(self._status.logs(request)) as responses:
+        async with aclosing(self._status.agent.logs(request)) as responses:
             async for response in responses:
                 yield response
+
+    async def StartHeldTasks(  # noqa: N802  gRPC names it
+        self, request: StartHeldTasksRequest, context: grpc.aio.ServicerContext[Any, Any]
+    ) -> StartHeldTasksResponse:
+        del request
+        _require_administrator(context, "start tasks")
+        if (agent := self._status.agent) is None:
+            raise WrongState("this node's agent is not running", remedy="see swarmpy status")
+        await agent.runtime.check()
+        names = sorted(await agent.start_held_tasks())
+        return StartHeldTasksResponse(service_names=names, held=held_conditions(agent.held_tasks()))
 
     async def Unlock(  # noqa: N802  gRPC names it
         self, request: UnlockRequest, context: grpc.aio.ServicerContext[Any, Any]
@@ -115,6 +127,12 @@ class _Service(LocalServicer):
             raise PermissionDenied("a node can be unlocked only from its own host")
         await self._lock.unlock(request.key)
         return UnlockResponse()
+
+
+def _require_administrator(context: grpc.aio.ServicerContext[Any, Any], action: str) -> None:
+    """Without a leader there are no permissions to check, so only the socket's owner may."""
+    if not peer_of(context).local or IMPERSONATE in dict(context.invocation_metadata() or ()):
+        raise PermissionDenied(f"without a leader, only a node's administrator can {action}")
 
 
 def serve_lock(server: grpc.aio.Server, lock: Lock, status: NodeStatus) -> None:

@@ -69,6 +69,11 @@ class Clusters:
                     change_acme_dns(tx, cluster, request)
                 if request.settings.HasField("dashboard"):
                     change_dashboard(self._ctx, tx.view, cluster, request.settings.dashboard)
+                if request.settings.store_secrets and cluster.spec.autolock:
+                    raise WrongState(
+                        "nodes cannot store secrets while autolock is on",
+                        remedy="first run: swarmpy cluster update --no-autolock",
+                    )
                 merge_settings(cluster.spec, request.settings)
 
         await self._ctx.write(decide)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from swarmpy.core.auth.ca_rotation import update_for_nodes
 from swarmpy.errors import Unavailable
@@ -25,14 +25,18 @@ from swarmpy.manager.dispatcher.assignments import (
 )
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.gossip_access import gossip_access_of, seed_addresses
+from swarmpy.manager.dispatcher.offline import offline_policy
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
 from swarmpy.manager.server import Send
 from swarmpy.pb.dispatcher_pb2 import (
+    AbsentNode,
+    AssignmentDiff,
     CaUpdate,
     GossipAccess,
     LeftTasks,
     ManagerMessage,
     Managers,
+    OfflinePolicy,
     StatusAck,
     VolumeInventory,
 )
@@ -67,6 +71,9 @@ class Session:
         self._sent_managers = Managers()
         self._sent_gossip = GossipAccess()
         self._sent_ca = CaUpdate()
+        self._sent_offline = OfflinePolicy()
+        self._absent: Sequence[AbsentNode] = ()
+        self._offline_due = True
         self._sent: Assignments | None = None
         self._version = 0
         self._acknowledged = 0
@@ -102,6 +109,10 @@ class Session:
         """Schedule an update of these services' endpoints. `awaited` is as in `refresh`."""
         self._changed_endpoints.update(ids)
         self._awaited |= awaited
+        self._wake.set()
+
+    def set_absent_nodes(self, absent: Sequence[AbsentNode]) -> None:
+        self._absent, self._offline_due = absent, True
         self._wake.set()
 
     def holds(self, keys: Collection[tuple[str, str]]) -> bool:
@@ -170,6 +181,10 @@ class Session:
             yield from self._role(view.nodes.find(self.node_id))
             yield from self._gossip(view)
             yield from self._ca(view)
+            self._offline_due = True
+        if self._offline_due:
+            self._offline_due = False
+            yield from self._offline(view)
         if self._drained or self._traffic:
             left = LeftTasks(ids=self._drained, traffic=self._traffic.values())
             self._drained, self._traffic = [], {}
@@ -194,6 +209,8 @@ class Session:
         self._version += 1
         if diff is None or len(diff.changed) + len(diff.removed) > max(len(current), DIFF_ENTRIES):
             full_set(current, self._version, message).routes_index = index
+            self._sent_offline = offline_policy(view, self.node_id, self._absent)
+            message.assignments.offline.CopyFrom(self._sent_offline)
         else:
             diff.routes_index = index
         yield message
@@ -217,6 +234,14 @@ class Session:
             diff.applies_to, diff.results_in = self._version, self._version + 1
             self._version += 1
             yield message
+
+    def _offline(self, view: View) -> Iterator[ManagerMessage]:
+        if (policy := offline_policy(view, self.node_id, self._absent)) != self._sent_offline:
+            self._sent_offline, self._version = policy, self._version + 1
+            diff = AssignmentDiff(
+                applies_to=self._version - 1, results_in=self._version, offline=policy
+            )
+            yield ManagerMessage(diff=diff)
 
     def _managers(self, addresses: list[str], view: View) -> Iterator[ManagerMessage]:
         statuses = (node.manager for node in view.nodes.by("manager", "yes"))

@@ -12,6 +12,7 @@ from swarmpy.manager.dispatcher.assignments import config_assignment_keys
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.manager.dispatcher.duplicates import Duplicates
 from swarmpy.manager.dispatcher.endpoint_drain import EndpointDrainTracker, newly_stopping
+from swarmpy.manager.dispatcher.offline import absent_nodes
 from swarmpy.manager.dispatcher.session import Session
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
 from swarmpy.manager.queries.deleted_files import deletes_or_restores_file
@@ -53,6 +54,7 @@ class SessionRegistry:
         self.duplicates = Duplicates(ctx)
         self._tokens = TaskTokens(ctx.clock, ctx.rng)
         self._drains = EndpointDrainTracker()
+        self._absent = absent_nodes(ctx.store.view, ctx.store.view.nodes.by_id())
         # The first assignment set must include the routes. Without them, a node would close every
         # published port until the next diff.
         self.balancers.update(ctx.store.view, [Commit(ctx.store.index, resync=True)])
@@ -64,6 +66,7 @@ class SessionRegistry:
     def opened(self, peer: Peer) -> Iterator[Session]:
         """Register a session for the duration of the block, aborting the node's previous one."""
         session = Session(peer.node_id, peer.role, self._tokens)
+        session.set_absent_nodes(self._absent)
         older = self._sessions.get(peer.node_id)
         if older is not None:
             older.scope.cancel(WrongState(f"node {peer.node_id} opened another session"))
@@ -135,8 +138,7 @@ class SessionRegistry:
     def notify(self, commits: Iterable[Commit]) -> int:
         """Wake the sessions that these commits may affect, and return their number."""
         commits = list(commits)
-        if any(commit.resync or "nodes" in commit.by_table for commit in commits):
-            self._close_removed()
+        self._update_nodes(commits)
         tasks, configs = changes_of(commits, "tasks"), changes_of(commits, "configs")
         families = {family_of(new or old) for _, _, old, new in configs}
         view = self._ctx.store.view
@@ -172,6 +174,20 @@ class SessionRegistry:
             self._drains.begin(self.balancers.index, stopping, routers, now_s)
             self._notify_drained()
         return len(woken | routers)
+
+    def _update_nodes(self, commits: Sequence[Commit]) -> None:
+        """Close the sessions of removed nodes, and tell the others about those that are down."""
+        view = self._ctx.store.view
+        changed = {change.id for change in changes_of(commits, "nodes")}
+        if any(commit.resync for commit in commits):
+            changed.update(view.nodes.by_id())
+        if changed:
+            self._close_removed()
+        absent = absent_nodes(view, changed.union(node.id for node in self._absent))
+        if absent != self._absent:
+            self._absent = absent
+            for session in self._sessions.values():
+                session.set_absent_nodes(absent)
 
     def acknowledge_routes(self, node_id: str, index: int, traffic: Sequence[TaskTraffic]) -> None:
         """Record the store index of a node's routes, and its traffic to tasks that left them."""

@@ -39,6 +39,7 @@ from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.health.causes import mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
 from swarmpy.manager.health.gateway import gateway_problems
+from swarmpy.manager.health.offline import unstored_secrets_note
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
@@ -266,6 +267,8 @@ class _Summary:
                     reason="StandbyNeedsQuorum", kind="volume", id=row.id, name=name,
                     namespace=namespace, cause=f"volume {name}: {obstacle[0]}", remedy=obstacle[1],
                 )  # fmt: skip
+        if self._may_list_nodes:
+            yield from unstored_secrets_note(view, self._may_read_workload)
         if self._may_list_nodes and (cause := unobserved_paths(nodes)):
             remedy = "check them with swarmpy net doctor"
             yield HealthProblem(

@@ -271,7 +271,7 @@ class Containers:
         return found
 
     async def prepare(self, task: Task, dependencies: Dependencies) -> None:
-        """Create a task's containers and their resources. Started containers are not changed."""
+        """Create a task's containers and their resources. Running containers are not changed."""
         self._preparing.add(task.id)
         try:
             await self._prepare(task, dependencies)
@@ -286,7 +286,7 @@ class Containers:
         if is_attachment(task.spec):
             self._networks.hold(task.id, dependencies.networks)
         inspected = await self.inspect(task.id)
-        if inspected is not None and was_started(inspected):
+        if inspected is not None and inspected["State"]["Running"]:
             return
         files = []
         for spec in task.spec.containers[:1]:
@@ -486,8 +486,8 @@ class Containers:
         await self._wait_until_removed(container_id)
 
     async def _start_sandbox(self, task_id: str) -> Json:
-        """Start the sandbox. An exited sandbox is not restarted, because it has lost its
-        address.
+        """Start the sandbox. An exited one is not restarted here, because the pod's running
+        containers would stay in its previous namespaces.
         """
         sandbox = await self.start(task_id, SANDBOX)
         if not sandbox["State"]["Running"]:

@@ -1,0 +1,1 @@
+"""What a node serves and starts before it has reached a leader."""

@@ -1,0 +1,35 @@
+"""Computes what each node must know in advance for a time without a leader."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from swarmpy.core.container.offline_start import stores_secrets
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.task import is_live, should_run
+from swarmpy.manager.queries.selectors import cluster_settings
+from swarmpy.pb.dispatcher_pb2 import AbsentNode, OfflinePolicy
+from swarmpy.store.view import View
+
+
+def absent_nodes(view: View, node_ids: Iterable[str]) -> list[AbsentNode]:
+    """Return those of the nodes that are down, each with the tasks that still wait for it."""
+    return [
+        AbsentNode(
+            id=node.id,
+            version=node.version,
+            task_ids=sorted(
+                task.id
+                for task in view.tasks.by("node_id", node.id)
+                if should_run(task) and is_live(task)
+            ),
+        )
+        for node in filter(None, map(view.nodes.find, sorted(node_ids)))
+        if is_down(node)
+    ]
+
+
+def offline_policy(view: View, node_id: str, absent: Sequence[AbsentNode]) -> OfflinePolicy:
+    node = view.nodes.find(node_id)
+    may_store = node is not None and stores_secrets(cluster_settings(view), node)
+    return OfflinePolicy(stores_secrets=may_store, absent_nodes=absent)
