@@ -178,7 +178,8 @@ class Driver:
     async def _inject(self, step: Step, node: str) -> None:
         swarm, fault = self._swarm, Fault(step.action, node, self._swarm.now())
         is_overlapping = any(
-            other.node == node or "chaos" in {other.kind, step.action}
+            (other.node == node and {other.kind, step.action} != {"unplug", "power-cut"})
+            or "chaos" in {other.kind, step.action}
             for other in self._active_faults()
         )
         if is_overlapping:
@@ -200,6 +201,11 @@ class Driver:
     def _node_of(self, step: Step) -> str:
         if step.node == "@lost":
             return next((one.node for one in self._run.faults[::-1] if one.kind == "lose"), "none")
+        if step.node in {"@cut", "@other-manager"}:
+            off = [one.node for one in self._active_faults() if one.kind in {"power-cut", "lose"}]
+            cut = [one.node for one in self._active_faults() if one.kind == "power-cut"]
+            others = [name for name in self._scenario.nodes if name not in off]
+            return next(iter(cut if step.node == "@cut" else others), self._scenario.nodes[0])
         if step.node == "@drained":
             drains = (one.node for one in reversed(self._run.results) if one.step.action == "drain")
             return next(drains, self._scenario.nodes[-1])

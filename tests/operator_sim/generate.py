@@ -113,6 +113,7 @@ class _Operator:
     def __init__(self, rng: random.Random, scenario: Scenario) -> None:
         self._rng = rng
         self._nodes = scenario.nodes
+        self._managers = scenario.managers
         self._mounts = _some_of(rng, MOUNTS, rng.choice((1, 1, 2, 4)))
         self._client = ""
         self._serial = 1
@@ -134,6 +135,9 @@ class _Operator:
         yield Step("wait", wait_s=self._rng.choice((20, 20, 90)))
         if self._chance(0.4):  # last, so that it does not change the steps before it
             yield from _draw(self._rng, {self._stop_and_start: 3, self._deploy_one: 2})()
+        has_standby = any(volume.standby for volume in self._file.volumes)
+        if len(self._nodes) > 1 and self._chance(0.7 if has_standby else 0.25):
+            yield from self._reboot_without_leader()
 
     def _kinds(self) -> dict:
         has_backups = any(volume.keep for volume in self._file.volumes)
@@ -443,6 +447,23 @@ class _Operator:
             yield from self._roll_back() if self._chance(0.3) else self._release()
         else:
             yield Step(kind, node=node, number=seconds, wait_s=25)
+
+    def _reboot_without_leader(self):
+        """A node boots behind a partition or without quorum, after the swarm may have moved on."""
+        volume, node = self._main_volume()
+        off_s = self._rng.choice((20, 110, 110) if volume.standby else (20, 20, 45))
+        yield Step("wait", wait_s=25)
+        yield Step("power-cut", node=node, number=off_s, in_background=True, wait_s=0)
+        is_partition = self._chance(0.5)
+        if is_partition:
+            yield Step("unplug", node="@cut", number=off_s + 40, in_background=True, wait_s=0)
+        if off_s > 20:
+            yield Step("wait", wait_s=off_s - 30)
+            if volume.standby == "manual":
+                yield Step("failover", name=volume.name, in_background=True, wait_s=10)
+        for _ in range(0 if is_partition else (self._managers + 1) // 2):
+            yield Step("power-cut", node="@other-manager", number=70, in_background=True, wait_s=0)
+        yield Step("wait", wait_s=95)
 
     def _lose_dependency(self):
         """A good release crashes during its first minutes, because another service is away."""

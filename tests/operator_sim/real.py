@@ -156,6 +156,7 @@ class RealSwarm:
         self._hosts = dict(zip(scenario.nodes, cluster.hosts, strict=True))
         self._managers = cluster.hosts[: scenario.managers]
         self._rng = random.Random(scenario.seed)
+        self._unplugged: set[str] = set()
         self._engines = {
             node: _Engine(host, node, self._clock, self._add_task)
             for node, host in self._hosts.items()
@@ -295,11 +296,14 @@ class RealSwarm:
         elif fault == "flush":
             await asyncio.to_thread(host.exec, "nft", "flush", "ruleset")
         else:
+            self._unplugged.add(node)
             await asyncio.to_thread(host.unplug)
 
     async def repair_node(self, fault: str, node: str) -> None:
         host = self._hosts[node]
-        if fault in {"power-cut", "unplug"}:
+        if fault == "unplug":
+            self._unplugged.remove(node)
+        if fault in {"power-cut", "unplug"} and node not in self._unplugged:
             await asyncio.to_thread(host.plug)
         if fault == "flush":
             await asyncio.to_thread(host.stop_engine)

@@ -131,7 +131,8 @@ class Step:
     name: str = ""
     """The service or volume in the stack's file (for a deployment: --service), or a role."""
     node: str = ""
-    """A node's name, "@lost", "@drained", or "@db" for where the service with that key ran last."""
+    """A node's name, "@lost", "@drained", or "@db" for where the service with that key ran last.
+    "@cut" is the first node without power, and "@other-manager" the first one that has it."""
     number: int = 0
     """Replicas, a revision, or the seconds that a fault lasts."""
     client: str = ""

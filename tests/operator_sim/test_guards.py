@@ -2,6 +2,8 @@
 
 import pytest
 
+from swarmpy.agent.offline.files import AssignmentFiles
+from swarmpy.core.container import offline_start
 from swarmpy.core.orchestrator import replacement
 from swarmpy.core.status import service as service_status
 from swarmpy.core.storage import affinity, anonymous, host_paths, notes
@@ -45,6 +47,8 @@ GUARDS = {
     "a slot gets its anonymous volume": (1, anonymous, "may_mount", lambda *_: False),
     "a changed source is announced": (1, preview, "data_warnings", lambda _: ()),
     HOLD: (1, attempt.Attempt, "_require_accepted", lambda _: None),
+    "a standby holds a start after a boot": (1, offline_start, "volume_hold", lambda *_: None),
+    "a node stores its assignments": (6, AssignmentFiles, "load", lambda _: None),
     "traffic is held": (2, balancers, "hold_s", lambda *_: 0.0),
     "the previous version returns": (2, replacement, "previous_version", lambda *_: None),
     "a crash loop fails its revision": (2, probation, "has_crashed", lambda _: False),

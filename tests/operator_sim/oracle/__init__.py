@@ -1,4 +1,4 @@
-"""Checks a run against the five promises of docs/guarantees.md.
+"""Checks a run against the six promises of docs/guarantees.md.
 
 It knows the files, what the commands printed and returned, the records that tasks wrote, and the
 results of requests. It imports nothing from SwarmPy, which an import contract enforces.
@@ -14,6 +14,7 @@ from tests.operator_sim.oracle import (
     migrations,
     plans,
     protection,
+    serving,
     status,
     stops,
     what_if,
@@ -29,6 +30,8 @@ def check(run: Run) -> list[Violation]:
     if run.crash:
         return [Violation(0, "crash", 0.0, run.crash)]
     history = History(run)
-    promises = (data, deployments, protection, migrations, what_if, status, plans, stops, commits)
+    promises = (
+        data, deployments, protection, migrations, what_if, status, plans, stops, commits, serving,
+    )  # fmt: skip
     found = (violation for promise in promises for violation in promise.violations(history))
     return sorted((one for one in found if not one.is_excused(run)), key=lambda one: one.at_s)

@@ -30,7 +30,7 @@ class Excuse:
 @dataclass(frozen=True)
 class Violation:
     promise: int
-    """1 to 5, or 0 for a crash of the simulation."""
+    """1 to 6, or 0 for a crash of the simulation."""
     kind: str
     at_s: float
     """When the harm began."""
