@@ -24,6 +24,7 @@ from swarmpy.pb.dispatcher_pb2 import (
     LogLine,
     ManagerMessage,
     NewestFile,
+    OfflinePolicy,
     ProbeReport,
     PublishLogsResponse,
     ServiceEndpoints,
@@ -100,6 +101,7 @@ class FakeManager(DispatcherServicer):
         self._clock = clock
         self._assigned: dict[tuple[str, str], Item] = {}
         self._version = 0
+        self._policy = OfflinePolicy()
         self._outbox: asyncio.Queue[ManagerMessage] | None = None
 
     # --- messages to the agent
@@ -109,6 +111,10 @@ class FakeManager(DispatcherServicer):
         self._assigned.update({(table_of(item), item.id): item for item in items})
         changed = [assignment(item) for item in items]
         self._send_diff(AssignmentDiff(changed=changed, routes_index=routes_index))
+
+    def set_policy(self, policy: OfflinePolicy) -> None:
+        self._policy = policy
+        self._send_diff(AssignmentDiff(offline=policy))
 
     def unassign(self, table: str, object_id: str) -> None:
         del self._assigned[table, object_id]
@@ -149,7 +155,9 @@ class FakeManager(DispatcherServicer):
         welcome = Welcome(heartbeat_s=0.5, node_id="n1", now_ms=now_ms, protocols=self.protocols)
         await context.write(ManagerMessage(welcome=welcome))
         full_set = AssignmentSet(
-            version=self._version, items=[assignment(item) for item in self._assigned.values()]
+            offline=self._policy,
+            version=self._version,
+            items=[assignment(item) for item in self._assigned.values()],
         )
         await context.write(ManagerMessage(assignments=full_set))
         try:

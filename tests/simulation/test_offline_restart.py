@@ -3,8 +3,16 @@
 import pytest
 
 from swarmpy.core.container.offline_restart import OFFLINE_AFTER_MS
+from swarmpy.core.container.offline_start import is_replaced
 from swarmpy.core.model.task import is_serving, restart_count
-from swarmpy.pb.control_pb2 import CreateServiceRequest
+from swarmpy.errors import WrongState
+from swarmpy.manager.health.offline import unstored_secrets_note
+from swarmpy.pb.control_pb2 import (
+    CreateSecretRequest,
+    CreateServiceRequest,
+    RemoveServiceRequest,
+    UpdateClusterRequest,
+)
 from swarmpy.pb.specs_pb2 import ReplicatedJobMode
 from swarmpy.pb.types_pb2 import (
     RESTART_CONDITION_NONE,
@@ -14,9 +22,11 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     PortConfig,
 )
+from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.builders import service_spec, stateful_spec, task_spec
 from swarmpy.testing.one_at_a_time import DATA, declare_data
 from swarmpy.testing.settled import unsettled
+from swarmpy.testing.simulated_daemon import STATE_DIR
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
 from swarmpy.testing.workload_specs import TOLERATION
@@ -228,5 +238,78 @@ def test_a_task_on_a_bound_volume_is_restarted_and_keeps_running():
         task_id, host = await deploy(swarm, spec)
         await crash_behind_a_partition(swarm, task_id, host, instances=1)
         assert list(running(swarm)) == [task_id]
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("is_pod", [False, True])
+@pytest.mark.parametrize("reboots", [False, True])
+def test_a_crash_before_the_node_has_noticed_the_loss_is_restarted(is_pod, reboots):
+    async def scenario(swarm):
+        spec = on_a_worker()
+        if is_pod:
+            spec.containers[0].pre_stop.exec.command.append("true")
+        task_id, host = await deploy(swarm, web(spec))
+        await swarm.crash("m1")
+        host.runtime.kill(task_id)
+        await swarm.run_for(2)
+        assert local(host, task_id).status.state == TASK_STATE_FAILED
+        if reboots:
+            await swarm.crash(host.name)
+            swarm.restart(host.name)
+        await swarm.run_for(OFFLINE_S)
+        assert is_serving(local(host, task_id))
+        await recover(swarm)
+        assert list(running(swarm)) == [task_id]
+        assert unsettled(swarm) == []
+
+    simulate(scenario)
+
+
+def test_the_other_nodes_learn_which_tasks_still_wait_for_a_node_that_is_down():
+    async def scenario(swarm):
+        await declare_data(swarm.stores()["m1"])
+        spec = web(on_a_worker())
+        spec.task.containers[0].mounts.add(type="MOUNT_TYPE_VOLUME", source=DATA, target="/data")
+        task_id, host = await deploy(swarm, spec)
+        version = local(host, task_id).version
+        policy = swarm.hosts["m1"].daemon.running_agent._offline.record.policy
+        await swarm.crash(host.name)
+        await swarm.run_for(20)
+        assert [is_replaced(task_id, version, one) for one in policy.absent_nodes] == [False]
+        await swarm.client().RemoveService(RemoveServiceRequest(reference="web"), timeout=15)
+        await swarm.run_for(2)
+        assert [is_replaced(task_id, version, one) for one in policy.absent_nodes] == [True]
+        swarm.restart(host.name)
+        await swarm.run_for(10)
+        assert not policy.absent_nodes
+
+    simulate(scenario)
+
+
+def test_the_setting_and_autolock_decide_which_nodes_store_secrets():
+    async def scenario(swarm):
+        client, spec = swarm.client(), on_a_worker()
+        secret = CreateSecretRequest(spec={"name": "key", "data": b"x"})
+        await client.CreateSecret(secret, timeout=15)
+        spec.containers[0].secrets.add(name="key", target="/key")
+        _, worker = await deploy(swarm, web(spec))
+
+        async def after(**request):
+            await client.UpdateCluster(UpdateClusterRequest(**request), timeout=15)
+            await swarm.run_for(2)
+            view = swarm.stores()["m1"].view
+            manager = swarm.hosts["m1"].daemon.running_agent._offline.record.policy
+            files = worker.disk.list_dir(STATE_DIR / "agent" / "assignment-files")
+            notes = [note.cause for note in unstored_secrets_note(view, bool)]
+            assert any("web would not start" in cause for cause in notes) == (not files)
+            return manager.stores_secrets, bool(files)
+
+        assert await after() == (True, True)
+        assert await after(settings={"store_secrets": False}) == (True, False)
+        assert await after(settings={"store_secrets": True}) == (True, True)
+        assert await after(autolock=True) == (False, False)
+        with pytest.raises(WrongState, match="autolock"), convert_grpc_errors():
+            await after(settings={"store_secrets": True})
 
     simulate(scenario)

@@ -21,6 +21,7 @@ class OfflineGate:
     def __init__(self, dependencies: DependencyCache, now_ms: int) -> None:
         self.lost_at_ms: int | None = now_ms
         """Since when there is no session. None during one, and if the node is not a member."""
+        self.has_leader = False
         self.had_leader = False
         """This daemon has received a full assignment set."""
         self.record = StoredAssignments()

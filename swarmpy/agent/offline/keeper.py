@@ -22,6 +22,7 @@ from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.core.container.offline_restart import OFFLINE_AFTER_MS
 from swarmpy.core.container.offline_start import MAX_ABSENCE_DAYS, Hold, volume_hold
+from swarmpy.core.model.task import should_run
 from swarmpy.interfaces import GossipMembership, GossipSnapshot
 from swarmpy.pb.dispatcher_pb2 import Guard
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GossipEndpoint
@@ -68,8 +69,8 @@ class AssignmentKeeper:
 
     def announcements(self) -> list[GossipEndpoint]:
         gate = self._gate
-        wanted = () if gate.had_leader else self._worker.wanted_tasks()
-        stopped = (task for task in wanted if gate.is_cold(task.id))
+        tasks = () if gate.had_leader else self._worker.tasks()
+        stopped = (one for one in tasks if gate.is_cold(one.id) and should_run(one))
         return [*peers.questions(stopped), *self._answers]
 
     def apply_gossip(self, snapshot: GossipSnapshot) -> None:

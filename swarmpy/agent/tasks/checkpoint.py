@@ -1,6 +1,6 @@
 """Stores each assigned task and its status on disk, in one file per task.
 
-A task is written before any work is done for it, and a status before it is reported, so a restarted
+A task is written before any work is done for it, and a state before it is reported, so a restarted
 agent can resume without a manager. The files are encrypted because a task's environment may be
 sensitive. Secrets are referenced only by id.
 """

@@ -24,6 +24,7 @@ from swarmpy.agent.tasks.observer import TaskObserver, watch_container
 from swarmpy.agent.tasks.pod_executor import PodExecutor
 from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.agent.tasks.task_step import next_step
+from swarmpy.core.container.offline_restart import OFFLINE_AFTER_MS, may_restart_offline, reopened
 from swarmpy.core.container.state import Container
 from swarmpy.core.container.step import (
     AwaitExit,
@@ -112,7 +113,9 @@ class TaskRunner:
         self._starting = False
         self._has_files = True
         self._is_prepared = False
-        """This daemon has written the task's files and created its networks."""
+        """The task's files and networks are known to exist. A reboot loses them."""
+        self._is_disk_failing = False
+        self._was_reopened = False
         self._wakeup = asyncio.Event()
         self._requests = RequestCheck(context.read_connections)
         self._is_pod = is_pod(task.spec)
@@ -169,7 +172,7 @@ class TaskRunner:
             return  # removal is under way; the next full set can assign the task again
         if _desired_fields(task) != _desired_fields(self._task):
             self._dirty = True
-        self._task = task
+        self._task, self._was_reopened = task, False
         if task.status.state > self.status.state:
             self._observer.update(status=task.status)
         self.wake()
@@ -241,11 +244,13 @@ class TaskRunner:
         if self._task.volumes and self._context.leases is not None:
             await self._context.leases.observed(self._task, self._containers())
         offline = self._context.offline
-        if offline.is_cold(self._task.id) and any(one.running for one in self._containers()):
-            offline.running_ids.add(self._task.id)
-            self._context.changed.set()
+        if any(container.running for container in self._containers()):
+            self._is_prepared = True
+            if offline.is_cold(self._task.id):
+                offline.running_ids.add(self._task.id)
+                self._context.changed.set()
         self._observer.update(
-            offline_since_ms=offline.offline_since_ms(self._task),
+            offline_since_ms=self._offline_since_ms(),
             policy_wait_reason=self._context.policy_wait_reason(self._task),
         )
         if needs_drain(self._task, observed := self._observer.observed):
@@ -254,9 +259,31 @@ class TaskRunner:
         step = next_step(self._task, self._observer.observed, self._context.time.now_ms())
         if isinstance(step, Stop) and should_stop(self._task):
             self._requests.end()
+        if step == Idle() and (has_dependencies or not offline.had_leader):
+            return self._reopen() or step
         if isinstance(step, GUARDED_STEPS) and offline.is_cold(self._task.id):
             return self._cold_start(step)
-        return step
+        is_unprepared = isinstance(step, Restart) and has_dependencies and not self._is_prepared
+        return Prepare() if is_unprepared else step
+
+    def _offline_since_ms(self) -> int | None:
+        """On a full disk, no replacement could be recorded, so the task restarts in place too."""
+        offline = self._context.offline
+        if self._is_disk_failing and offline.has_leader and may_restart_offline(self._task):
+            return self._context.time.now_ms() - OFFLINE_AFTER_MS
+        return offline.offline_since_ms(self._task)
+
+    def _reopen(self) -> Step | None:
+        """Return the step that continues a task whose end no leader has acted on."""
+        since_ms = self._context.offline.offline_since_ms(self._task)
+        if since_ms is None or self._was_reopened:
+            return None
+        if (status := reopened(self._task, self.status)) is None:
+            return None
+        if self._context.time.now_ms() < since_ms + OFFLINE_AFTER_MS:
+            return Wait(since_ms + OFFLINE_AFTER_MS)
+        self._was_reopened, self._has_files, self._is_prepared = True, True, False
+        return Report(status)
 
     def _cold_start(self, step: Step) -> Step:
         """Return the step towards a start that no leader has confirmed, such as after a reboot."""
@@ -388,13 +415,15 @@ class TaskRunner:
     # --- reporting
 
     async def _report(self, status: TaskStatus) -> None:
-        """Checkpoint a status, then send it."""
+        """Checkpoint a status, then send it. Only a new state waits for a failing disk."""
         if status.has_anonymous_volumes and status.state != self.status.state:
             self._context.inventory_due.set()
         is_recoverable = status.state in RECOVERABLE_STATES and not status.containers
         if not is_recoverable and not self._try_checkpoint(status):
-            await self._wait_for_wakeup(DISK_RETRY_S)
-            return
+            if status.state != self.status.state:
+                await self._wait_for_wakeup(DISK_RETRY_S)
+                return
+            self._dirty = True
         if status.state != self.status.state:
             log.info(
                 "task_state",
@@ -418,8 +447,10 @@ class TaskRunner:
             self._context.checkpoints.write(record)
         except OSError as error:
             log.warning("task_not_written", task=self._task.id, error=str(error))
-            return False
-        return True
+            self._is_disk_failing = True
+        else:
+            self._is_disk_failing = False
+        return not self._is_disk_failing
 
     async def _remove_checkpoint(self) -> None:
         self._context.reporter.forget(self._task.id)

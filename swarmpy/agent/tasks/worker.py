@@ -22,7 +22,7 @@ from swarmpy.pb.dispatcher_pb2 import Assignment, AssignmentDiff, AssignmentRemo
 from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.pb.objects_pb2 import Network, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import TaskSpec
-from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_READY
+from swarmpy.pb.types_pb2 import TASK_STATE_ACCEPTED, TASK_STATE_READY, TASK_STATE_RUNNING
 from swarmpy.task_group import TaskGroup
 
 log = structlog.get_logger()
@@ -61,7 +61,6 @@ class Worker:
         self._orphans: set[str] = set()
         """Ids of the unassigned tasks whose containers are being removed."""
         self._version = 0
-        self._has_leader = False
         self._group: TaskGroup | None = None
         self._sweep_due = asyncio.Event()
         self.files_due = asyncio.Event()
@@ -92,10 +91,12 @@ class Worker:
         return [runner.task for runner in self._runners.values() if matches(runner.assigned.spec)]
 
     def wanted_ids(self) -> list[str]:
-        return [key for key, runner in self._runners.items() if runner.is_wanted]
+        """Return the tasks that the managers want to run, also if they have just ended."""
+        runners = self._runners.items()
+        return [key for key, one in runners if one.assigned.desired_state <= TASK_STATE_RUNNING]
 
     def wanted_tasks(self) -> list[Task]:
-        return [self._runners[key].task for key in self.wanted_ids()]
+        return [runner.task for runner in self._runners.values() if runner.is_wanted]
 
     def networks(self) -> list[Network]:
         return list(self._context.dependencies.networks.values())
@@ -131,7 +132,7 @@ class Worker:
             objects.clear()
         self._routes.serve(is_stored=False)
         offline = self._context.offline
-        self._context.gate.is_synced = offline.had_leader = self._has_leader = True
+        self._context.gate.is_synced = offline.had_leader = offline.has_leader = True
         offline.lost_at_ms = None
         offline.record.policy.CopyFrom(assigned.offline)
         self._routes.assigned_index = max(self._routes.assigned_index, assigned.routes_index)
@@ -180,9 +181,12 @@ class Worker:
         if is_denied:
             self._context.offline.lost_at_ms = None
             self.on_denied()
-        elif self._has_leader:
+        elif self._context.offline.has_leader:
             self._context.offline.lost_at_ms = self._context.time.now_ms()
-        self._has_leader = False
+            for runner in map(self._runners.__getitem__, self.wanted_ids()):
+                if not runner.is_wanted:
+                    runner.wake()  # it has ended, and now gets no replacement
+        self._context.offline.has_leader = False
 
     def mark_unrouted(self, task_ids: Iterable[str]) -> None:
         """Record that no node routes new traffic to these tasks."""

@@ -24,7 +24,13 @@ from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.scheduler.constraint import HOSTNAME, parse
 from swarmpy.core.storage.model import data_of
 from swarmpy.pb.objects_pb2 import OfflineRestarts, Service, Task, TaskStatus, Volume
-from swarmpy.pb.types_pb2 import RESTART_CONDITION_ANY
+from swarmpy.pb.types_pb2 import (
+    RESTART_CONDITION_ANY,
+    TASK_STATE_COMPLETE,
+    TASK_STATE_FAILED,
+    TASK_STATE_RUNNING,
+    TASK_STATE_STARTING,
+)
 
 OFFLINE_AFTER_MS = 15_000
 """How long a session must have been lost. An election and the reconnect take up to about 5 s."""
@@ -100,6 +106,26 @@ def record_exit(
     record.failures = count_failure(before.failures or task.previous.failures, now_ms - started_ms)
     record.exited_run_id, record.exited_at_ms, record.reason = run_id, now_ms, reason
     return record
+
+
+def reopened(task: Task, status: TaskStatus) -> TaskStatus | None:
+    """Return the status in which a task that has ended, and was not replaced, awaits its restart.
+
+    Such a task has exited before the agent noticed the loss of its leader. If the leader has stored
+    the end, that state prevails in the next session, and the container is stopped. Moves and
+    restores wait for that, because the node confirms that no container uses the volume.
+    """
+    has_exited = status.exited and status.state in {TASK_STATE_FAILED, TASK_STATE_COMPLETE}
+    if not has_exited or task.desired_state != TASK_STATE_RUNNING:
+        return None
+    failed = status.state == TASK_STATE_FAILED
+    if record_exit(task, status, "", "", failed=failed, now_ms=status.since_ms) is None:
+        return None
+    new = TaskStatus()
+    new.CopyFrom(status)
+    new.state = TASK_STATE_RUNNING if status.started_at_ms else TASK_STATE_STARTING
+    new.unready, new.exited, new.exit_code, new.error = bool(status.started_at_ms), False, 0, ""
+    return new
 
 
 def restart_due_ms(task: Task, record: OfflineRestarts, offline_since_ms: int) -> int:

@@ -4,7 +4,7 @@ import pytest
 
 from swarmpy.pb.dispatcher_pb2 import Guard
 from swarmpy.pb.types_pb2 import TASK_STATE_READY, TASK_STATE_RUNNING
-from tests.agent.harness import agent_test
+from tests.agent.harness import STATE, agent_test
 from tests.agent.network.test_overlays import net, on_net
 
 GUARD = Guard(id="p", addresses=["10.128.0.1"], limits_ingress=True)
@@ -35,6 +35,7 @@ def test_only_selected_tasks_wait_while_the_rules_cannot_be_written(is_pod):
 @agent_test
 async def test_a_restarted_daemon_starts_no_task_before_it_has_the_policies(harness):
     task = on_net()
+    task.offline_restart_ban = ""
     task.start_after_ms = int(harness.clock.now() * 1000) + 10_000
     await harness.start_manager()
     harness.manager.assign(net(), GUARD, task)
@@ -42,11 +43,12 @@ async def test_a_restarted_daemon_starts_no_task_before_it_has_the_policies(harn
     await harness.until_state("t1", TASK_STATE_READY)
     await harness.stop_agent()
     await harness.stop_manager()
+    harness.disk.remove(STATE / "assignments")
     harness.data_plane.tables.clear()
     harness.start_agent()
     await harness.clock.sleep(30)
     assert harness.agent.tasks()[0].status.state == TASK_STATE_READY
-    assert "waiting for a manager" in harness.agent.tasks()[0].status.message
+    assert list(harness.agent.held_tasks().values()) == [{"web"}]
     await harness.start_manager()
     await harness.until_state("t1", TASK_STATE_RUNNING)
     assert harness.data_plane.tables[0].guards == (GUARD,)
@@ -56,6 +58,7 @@ async def test_a_restarted_daemon_starts_no_task_before_it_has_the_policies(harn
 def test_a_node_without_policies_starts_tasks_without_a_manager(step_s):
     async def body(harness):
         task = on_net()
+        task.offline_restart_ban = ""
         task.created_at_ms = int((harness.clock.now() - step_s) * 1000)
         task.start_after_ms = task.created_at_ms + 10_000
         await harness.start_manager()
