@@ -269,7 +269,7 @@ def test_a_crash_before_the_node_has_noticed_the_loss_is_restarted(is_pod, reboo
 def test_the_other_nodes_learn_which_tasks_still_wait_for_a_node_that_is_down():
     async def scenario(swarm):
         await declare_data(swarm.stores()["m1"])
-        spec = web(on_a_worker())
+        spec = stateful_spec("db", replicas=1, task=on_a_worker())
         spec.task.containers[0].mounts.add(type="MOUNT_TYPE_VOLUME", source=DATA, target="/data")
         task_id, host = await deploy(swarm, spec)
         version = local(host, task_id).version
@@ -277,7 +277,7 @@ def test_the_other_nodes_learn_which_tasks_still_wait_for_a_node_that_is_down():
         await swarm.crash(host.name)
         await swarm.run_for(20)
         assert [is_replaced(task_id, version, one) for one in policy.absent_nodes] == [False]
-        await swarm.client().RemoveService(RemoveServiceRequest(reference="web"), timeout=15)
+        await swarm.client().RemoveService(RemoveServiceRequest(service="db"), timeout=15)
         await swarm.run_for(2)
         assert [is_replaced(task_id, version, one) for one in policy.absent_nodes] == [True]
         swarm.restart(host.name)
