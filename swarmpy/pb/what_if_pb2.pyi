@@ -52,6 +52,7 @@ class NodeLoss(_message.Message):
     WAIT_S_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     AT_MS_FIELD_NUMBER: _builtins.int
+    DRAIN_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """its hostname"""
     keeps_quorum: _builtins.bool
@@ -79,6 +80,10 @@ class NodeLoss(_message.Message):
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """what else the recovery needs or costs"""
 
+    @_builtins.property
+    def drain(self) -> Global___DrainForecast:
+        """if the node is drained instead; a leader of 0.4 omits it"""
+
     def __init__(
         self,
         *,
@@ -92,14 +97,37 @@ class NodeLoss(_message.Message):
         wait_s: _builtins.float = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
         at_ms: _builtins.int = ...,
+        drain: Global___DrainForecast | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["drain", b"drain"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "commands", b"commands", "commands_host", b"commands_host", "data", b"data", "keeps_quorum", b"keeps_quorum", "node", b"node", "notes", b"notes", "only_copies", b"only_copies", "unplaceable", b"unplaceable", "wait_s", b"wait_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "commands", b"commands", "commands_host", b"commands_host", "data", b"data", "drain", b"drain", "keeps_quorum", b"keeps_quorum", "node", b"node", "notes", b"notes", "only_copies", b"only_copies", "unplaceable", b"unplaceable", "wait_s", b"wait_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeLoss: _TypeAlias = NodeLoss  # noqa: Y015
+
+@_typing.final
+class DrainForecast(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UNPLACEABLE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def unplaceable(self) -> _containers.RepeatedCompositeFieldContainer[Global___UnplaceableTasks]:
+        """even after the volumes that can move have moved"""
+
+    def __init__(
+        self,
+        *,
+        unplaceable: _abc.Iterable[Global___UnplaceableTasks] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["unplaceable", b"unplaceable"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DrainForecast: _TypeAlias = DrainForecast  # noqa: Y015
 
 @_typing.final
 class LostData(_message.Message):

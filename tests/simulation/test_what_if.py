@@ -462,3 +462,25 @@ def test_a_source_dies_during_an_update_that_fits_on_no_other_node(simulate, pol
         assert site.last_found_ms() == pytest.approx(copy["taken_at_ms"], abs=1500)
 
     simulate(scenario, managers=3, workers=2)
+
+
+@pytest.mark.parametrize("node", ["m1", "w1"])
+def test_a_drain_warns_of_exactly_the_services_that_do_not_move(simulate, node):
+    async def scenario(site):
+        here = {"placement": {"constraints": [f"node.hostname == {node}"]}}
+        services = {
+            "web": service(),
+            "db": service("db"),
+            "pinned": service("pinned"),
+            "tied": service("shared", deploy=here),
+            "sharer": service("shared"),
+        }
+        await site.label(node)
+        await site.deploy(services, db={}, shared={}, pinned={"scope": "pinned"})
+        await site.label("w2")
+        output = await site.run("node", "drain", "--force", node)
+        assert "no other node can run shop_pinned, shop_sharer, shop_tied\n" in output
+        await asyncio.sleep(30)
+        assert {one.service for one in site.swarm.tasks if one.node == "w2"} == {"web", "db"}
+
+    simulate(scenario)

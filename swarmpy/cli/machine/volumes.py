@@ -19,7 +19,7 @@ from swarmpy.pb.objects_pb2 import Node, Volume
 
 def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: bool) -> None:
     """Raise InUse if data would leave with the node. With `will_move`, a drain is yet to come."""
-    report_loss(client, node.id)
+    report_loss(client, node.id, is_drain=will_move)
     staying = [
         volume
         for volume in _volumes_on(client, node)

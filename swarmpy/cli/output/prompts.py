@@ -67,7 +67,7 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     """Warn about the volumes that stay on a node. Return whether any is bound to it."""
     from swarmpy.cli.output.what_if import paths_only_on, report_loss  # noqa: PLC0415
 
-    report_loss(client, node)
+    report_loss(client, node, is_drain=True)
     found = [one for one in client.volumes(node=node) if not one.volume.removing]
     tasks = client.tasks(node=node)
     for path in paths_only_on(client, client.node(node).id):

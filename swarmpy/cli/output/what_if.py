@@ -74,10 +74,10 @@ def paths_only_on(client: SyncClient, node_id: str) -> list[str]:
     return [data.name for data in data_on(node_id, used, (*client.services().services, *jobs))]
 
 
-def report_loss(client: SyncClient, node: str) -> None:
+def report_loss(client: SyncClient, node: str, *, is_drain: bool) -> None:
     """Say briefly what depends on a node. If the leader cannot tell, nothing is printed."""
     with suppress(SwarmPyError):
-        _report(client.node_what_if(node), stops_manager=False)
+        _report(client.node_what_if(node), is_drain=is_drain)
 
 
 def report_local_loss(settings: Settings) -> None:
@@ -90,12 +90,13 @@ def report_local_loss(settings: Settings) -> None:
                 _report(client.run(asyncio.wait_for(call, LOCAL_TIMEOUT_S)), stops_manager=True)
 
 
-def _report(loss: NodeLoss, *, stops_manager: bool) -> None:
+def _report(loss: NodeLoss, *, stops_manager: bool = False, is_drain: bool = False) -> None:
     node = loss.node
     if stops_manager and not loss.keeps_quorum and loss.commands_host:
         render.warn(f"without {node} the swarm has no quorum: no task is replaced or fails over")
-    if loss.unplaceable and (loss.keeps_quorum or not stops_manager):
-        render.warn(f"no other node can run {name_list(one.service for one in loss.unplaceable)}")
+    unplaceable = (loss.drain if is_drain and loss.HasField("drain") else loss).unplaceable
+    if unplaceable and (loss.keeps_quorum or not stops_manager):
+        render.warn(f"no other node can run {name_list(one.service for one in unplaceable)}")
     names = [data.name for data in loss.data if not data.copies]
     names += (f"{one.kind} {one.name}" for one in loss.only_copies if one.kind != "standby")
     if names:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
 
@@ -21,7 +21,7 @@ from swarmpy.core.model.node import is_down, keeps_quorum
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.standby import failover_after_s
 from swarmpy.core.model.task import is_live, occupies_slot
-from swarmpy.core.model.volumes import is_bound, is_derived
+from swarmpy.core.model.volumes import follows_tasks, is_bound, is_derived
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.storage import protection
 from swarmpy.core.storage.backups.repositories import local_path, shown_location
@@ -31,8 +31,9 @@ from swarmpy.core.storage.recovery.volume_restore import choose_node
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.archive_node import restore_node
 from swarmpy.core.storage.volumes.failover import begin_failover, plan_unplanned
-from swarmpy.core.storage.volumes.move_plan import ClusterState, volumes_with
-from swarmpy.errors import CannotBePlaced, SwarmPyError
+from swarmpy.core.storage.volumes.move_plan import ClusterState, tasks_with, volumes_with
+from swarmpy.core.storage.volumes.relocation import plan_relocation
+from swarmpy.errors import CannotBePlaced, InUse, SwarmPyError
 from swarmpy.pb.backups_pb2 import Repository
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.images_pb2 import PushedImage
@@ -58,7 +59,10 @@ class LossState:
 
 def what_if(node: Node, state: LossState) -> NodeLoss:
     """Return the cost of losing a node and its disks now. No argument is changed."""
-    return _Recovery(node, state).result()
+    loss = _Recovery(node, state).result()
+    loss.drain.SetInParent()
+    loss.drain.unplaceable.extend(_unplaceable_on_drain(node, state))
+    return loss
 
 
 def _command(*words: str) -> str:
@@ -87,7 +91,7 @@ class _Recovery:
                 row.manager.SetInParent()
         self._new_nodes: dict[str, list[str]] = {}
         """Volume id -> its `node_ids` after the commands so far."""
-        self._recovered = replace(self._after, find_volume=self._find_recovered)
+        self._recovered = _with_volumes_on(self._new_nodes, self._after)
 
     def result(self) -> NodeLoss:
         loss = self._loss
@@ -111,7 +115,9 @@ class _Recovery:
             )
         loss.data.extend(entry for _, entry in entries)
         loss.only_copies.extend(self._only_copies())
-        loss.unplaceable.extend(self._unplaceable())
+        loss.unplaceable.extend(
+            _unplaceable(self._node, self._recovered, self._remaining.values(), self._state)
+        )
         return loss
 
     # --- the swarm
@@ -356,13 +362,6 @@ class _Recovery:
         if command not in self._loss.commands:
             self._loss.commands.append(command)
 
-    def _find_recovered(self, name: str) -> Volume | None:
-        row = self._after.find_volume(name)
-        if row is not None and row.id in self._new_nodes:
-            row = deepcopy(row)
-            row.node_ids[:] = self._new_nodes[row.id]
-        return row
-
     # --- everything else
 
     def _only_copies(self) -> Iterator[OnlyCopy]:
@@ -388,27 +387,63 @@ class _Recovery:
     def _is_only_holder(self, node_ids: Iterable[str]) -> bool:
         return self._after.nodes.keys() & node_ids == {self._node.id}
 
-    def _unplaceable(self) -> Iterator[UnplaceableTasks]:
-        after = self._recovered
-        tasks = (task for task in after.tasks_on(self._node.id) if task.slot and is_live(task))
-        lost = {task.id: task.service_id for task in tasks if occupies_slot(task)}
-        counts = Counter(lost.values())
-        services = [after.services[key] for key in counts if key in after.services]
-        by_name = {row.spec.name: row for row in services if not is_one_off(row)}
-        cluster = ClusterSnapshot(
-            list(self._remaining.values()),
-            [task for task in after.tasks if task.id not in lost],
-            after.context,
-            after.now_ms,
-            after.find_volume,
-            users_of=self._state.users_of,
-        )
-        for one in forecast((by_name[name] for name in sorted(by_name)), cluster):
-            pending = one.started + one.replaced - sum(one.nodes.values())
-            if count := min(pending, counts[by_name[one.service].id]):
-                is_tied = f"on node {self._node.id}, " in one.reason
-                reason = "its data cannot leave that node" if is_tied else one.reason
-                yield UnplaceableTasks(service=one.service, count=count, reason=reason)
+
+def _unplaceable_on_drain(node: Node, state: LossState) -> list[UnplaceableTasks]:
+    """Unlike a loss, a drain keeps the managers, and moves plain volumes with their tasks."""
+    cluster = state.cluster
+    others = [row for row in cluster.nodes.values() if row.id != node.id]
+    new_nodes: dict[str, list[str]] = {}
+    moving: set[str] = set()
+    for row in cluster.volumes:
+        if follows_tasks(row) and node.id in row.node_ids and row.id not in new_nodes:
+            try:
+                plan = plan_relocation(row, others, cluster)
+            except InUse:  # it moves when its backup has ended, or is moving already
+                new_nodes[row.id] = []
+            except SwarmPyError:
+                continue
+            else:
+                new_nodes.update((one.id, [plan.target_id]) for one in plan.volumes)
+                moving.update(task.service_name for task in tasks_with(plan.volumes, cluster))
+    found = _unplaceable(node, _with_volumes_on(new_nodes, cluster), others, state)
+    return [one for one in found if one.service not in moving]
+
+
+def _with_volumes_on(new_nodes: Mapping[str, list[str]], cluster: ClusterState) -> ClusterState:
+    """Return a state that looks up `node_ids` in `new_nodes`, by volume id, at each use."""
+
+    def find(name: str) -> Volume | None:
+        row = cluster.find_volume(name)
+        if row is not None and row.id in new_nodes:
+            row = deepcopy(row)
+            row.node_ids[:] = new_nodes[row.id]
+        return row
+
+    return replace(cluster, find_volume=find)
+
+
+def _unplaceable(
+    node: Node, after: ClusterState, remaining: Iterable[Node], state: LossState
+) -> Iterator[UnplaceableTasks]:
+    tasks = (task for task in after.tasks_on(node.id) if task.slot and is_live(task))
+    lost = {task.id: task.service_id for task in tasks if occupies_slot(task)}
+    counts = Counter(lost.values())
+    services = [after.services[key] for key in counts if key in after.services]
+    by_name = {row.spec.name: row for row in services if not is_one_off(row)}
+    cluster = ClusterSnapshot(
+        list(remaining),
+        [task for task in after.tasks if task.id not in lost],
+        after.context,
+        after.now_ms,
+        after.find_volume,
+        users_of=state.users_of,
+    )
+    for one in forecast((by_name[name] for name in sorted(by_name)), cluster):
+        pending = one.started + one.replaced - sum(one.nodes.values())
+        if count := min(pending, counts[by_name[one.service].id]):
+            is_tied = f"on node {node.id}, " in one.reason
+            reason = "its data cannot leave that node" if is_tied else one.reason
+            yield UnplaceableTasks(service=one.service, count=count, reason=reason)
 
 
 def _as_down(node: Node) -> Node:

@@ -110,7 +110,7 @@ def _attempt(
         error = f"{volume.move.error}; it is tried again after {RETRY_MS // 60_000} minutes"
         return Relocation(errors=_errors(causes, node, error, state), requeue_at_ms=retry_at_ms)
     try:
-        plan = _plan(volume, [other for other in targets if other.id != node.id], state)
+        plan = plan_relocation(volume, [other for other in targets if other.id != node.id], state)
     except InUse:
         return Relocation()  # a backup or a restore ends by itself
     except SwarmPyError as error:
@@ -192,7 +192,7 @@ def _retry_at_ms(volume: Volume) -> int:
     return move.progressed_at_ms + RETRY_MS if is_delayed else 0
 
 
-def _plan(volume: Volume, targets: Sequence[Node], state: ClusterState) -> MovePlan:
+def plan_relocation(volume: Volume, targets: Sequence[Node], state: ClusterState) -> MovePlan:
     """Plan the move, to another node than that of a failed attempt if there is one."""
     failed_id = volume.move.target_node_id if _retry_at_ms(volume) else ""
     try:
