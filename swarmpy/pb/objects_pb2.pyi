@@ -3942,6 +3942,26 @@ class Route(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class PathSpecificityEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     CREATED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -3952,6 +3972,7 @@ class Route(_message.Message):
     RETIRING_FIELD_NUMBER: _builtins.int
     PREVIOUS_BACKENDS_FIELD_NUMBER: _builtins.int
     CLAIMED_AT_MS_FIELD_NUMBER: _builtins.int
+    PATH_SPECIFICITY_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3971,8 +3992,14 @@ class Route(_message.Message):
 
     @_builtins.property
     def claimed_at_ms(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """"HOST" or "HOST PATH" -> since when this route and its predecessors have had it. The oldest
+        """"HOST" or "HOST KIND PATH" -> since when this route and its predecessors have had it. The oldest
         claim wins. Set only for hosts that another route has too; the default is created_at_ms.
+        """
+
+    @_builtins.property
+    def path_specificity(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """"HOST KIND PATH" -> the specificity that ranks this path, instead of that of its text. Set only
+        where the spelling, such as "/" for no path, would move requests between stacks.
         """
 
     def __init__(
@@ -3988,10 +4015,11 @@ class Route(_message.Message):
         retiring: _builtins.bool = ...,
         previous_backends: _abc.Iterable[_http_pb2.RouteBackend] | None = ...,
         claimed_at_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        path_specificity: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claimed_at_ms", b"claimed_at_ms", "created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "previous_backends", b"previous_backends", "retiring", b"retiring", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claimed_at_ms", b"claimed_at_ms", "created_at_ms", b"created_at_ms", "id", b"id", "made_from", b"made_from", "path_specificity", b"path_specificity", "previous_backends", b"previous_backends", "retiring", b"retiring", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

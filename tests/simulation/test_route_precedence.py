@@ -14,12 +14,13 @@ HOST, OTHER = "web.example", "other.example"
 
 async def deploy(team, stack, *urls, service="web", image="web", user=""):
     parts = (url.partition("/") for url in urls)
-    routes = [{"host": host, "path": f"/{path}", "port": 80} for host, _, path in parts]
+    routes = [{"host": host, "path": slash + path, "port": 80} for host, slash, path in parts]
     file = team.directory / "compose.yaml"
     services = {service: {"image": image, "x-swarmpy": {"ingress": routes}}}
     file.write_text(json.dumps({"services": services}))
-    await team.run(f"stack deploy --detach -c {file} {stack}", user=user)
+    output = await team.run(f"stack deploy --detach -c {file} {stack}", user=user)
     await team.sleep(20)
+    return output
 
 
 def precedence(team):
@@ -62,3 +63,25 @@ async def test_a_namespace_still_owns_its_host_after_a_rename(team):
     await deploy(team, "shop", f"{HOST}/app", service="app", user="alice")
     await deploy(team, "shop", HOST, service="site", user="alice")
     assert precedence(team) == ["shop"]
+
+
+@simulated()
+async def test_another_spelling_of_the_path_takes_no_requests_and_is_reported(team):
+    await deploy(team, "shop", HOST)
+    assert f"gets no requests for {HOST}/ " in await deploy(team, "blog", f"{HOST}/")
+    assert precedence(team) == ["shop", "blog"]
+    [problem] = await team.problems()
+    assert (problem["reason"], problem["name"][:4]) == ("RouteProblem", "blog")
+    output = await deploy(team, "shop", f"{HOST}/", service="app")
+    assert f"this stack gets the requests for {HOST}" in output
+    assert "rollback" not in output
+
+
+@simulated()
+async def test_a_rollback_says_that_another_stack_keeps_a_dropped_host(team):
+    await deploy(team, "shop", f"{HOST}/")
+    await deploy(team, "blog", HOST)
+    assert "a rollback does not get these requests back" in await deploy(team, "shop", OTHER)
+    output = await team.run("stack rollback shop")
+    assert f"stack blog also serves {HOST}; this stack gets no requests for {HOST}" in output
+    assert precedence(team) == ["blog", "shop"]

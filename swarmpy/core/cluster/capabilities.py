@@ -271,7 +271,9 @@ RESERVED_PORTS: Final = _register(
     "reserved-ports", "reserve a port", fields=("ClusterSpec.reserved_ports",)
 )
 ROUTE_CLAIMS: Final = _register(
-    "route-claims", "keep the precedence of a changed route", fields=("Route.claimed_at_ms",)
+    "route-claims",
+    "keep the precedence of a changed route",
+    fields=("Route.claimed_at_ms", "Route.path_specificity"),
 )
 SCOPED_LOGINS: Final = _register(
     "scoped-logins",

@@ -24,7 +24,7 @@ from swarmpy.pb.http_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import Route
 
-Rank: TypeAlias = tuple[int, int, int, bool, int, int, int, str]
+Rank: TypeAlias = tuple[int, int, int, int, int, int, str]
 """The smaller rank wins. Two routes never have the same rank."""
 
 
@@ -49,7 +49,7 @@ def _split_by_rank(route: Route, match: HttpMatch) -> Iterator[tuple[Rank, HttpM
     """Split a match into one match for each group of hosts with the same rank."""
     hosts: dict[Rank, list[str]] = {}
     for host in match.hosts or [""]:
-        hosts.setdefault(_rank(route, match, host), []).append(host)
+        hosts.setdefault(rank_of(route, match, host), []).append(host)
     for rank, names in hosts.items():
         one = HttpMatch()
         one.CopyFrom(match)
@@ -58,15 +58,20 @@ def _split_by_rank(route: Route, match: HttpMatch) -> Iterator[tuple[Rank, HttpM
         yield rank, one
 
 
-def _rank(route: Route, match: HttpMatch, host: str) -> Rank:
+def specificity(match: HttpMatch) -> int:
+    """Return the length of a path as written. That of an exact path exceeds all others."""
+    return len(match.path) + (1 << 30 if match.path_match == PATH_MATCH_EXACT else 0)
+
+
+def rank_of(route: Route, match: HttpMatch, host: str) -> Rank:
     kind = 2 if not host else 1 if host.startswith("*") else 0
+    claim = path_claim(host, match)
     return (
         -route.spec.priority,
         kind,
         -len(host),
-        match.path_match != PATH_MATCH_EXACT,
-        -len(match.path),
-        claimed_at_ms(route, path_claim(host, match)),
+        -route.path_specificity.get(claim, specificity(match)),
+        claimed_at_ms(route, claim),
         route.created_at_ms,
         route.id,
     )

@@ -2,7 +2,8 @@
 
 Routes are compared by the requests that they match and not by name, because the names that a file
 generates depend on its order. What no new route matches stays in a retiring route. A new route that
-takes over a match remembers the old backends, and keeps the precedence over other routes.
+takes over a match or a part of it remembers the old backends. With the same host and path, it also
+keeps the precedence over other routes.
 """
 
 from __future__ import annotations
@@ -11,11 +12,20 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from swarmpy.core.routes.entry import weighted_backends
 from swarmpy.core.routes.filter import restrictions
-from swarmpy.core.routes.hosts.host_claims import claimed_at_ms, path_claim, patterns_of
+from swarmpy.core.routes.hosts.host_claims import (
+    ANY_HOST,
+    claimed_at_ms,
+    covering_patterns,
+    path_claim,
+    patterns_of,
+)
+from swarmpy.core.routes.match_sets import canonical_path, covers
+from swarmpy.core.routes.matcher import rank_of, specificity
 from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend, RouteSpec
 from swarmpy.pb.objects_pb2 import Route
 
 MAX_PREVIOUS_BACKENDS = 16
+_REWRITING = frozenset({"strip_prefix", "add_prefix", "replace_prefix", "rewrite_path"})
 
 
 def match_set(specs: Iterable[RouteSpec]) -> set[bytes]:
@@ -31,6 +41,9 @@ def _keys(match: HttpMatch) -> Iterator[tuple[str, bytes]]:
     one = HttpMatch()
     one.CopyFrom(match)
     one.ClearField("scheme")  # an old route for HTTP must not outrank a redirect to HTTPS
+    one.path_match, one.path = canonical_path(match)
+    one.methods.sort()
+    one.clients.sort()
     for host in match.hosts or [""]:
         one.hosts[:] = [host.lower()]
         yield host, one.SerializeToString(deterministic=True)
@@ -54,17 +67,79 @@ def previous_backends(new: RouteSpec, old_routes: Iterable[Route]) -> list[Route
     A backend is omitted if the new route admits clients that the old one refused.
     """
     found: list[RouteBackend] = []
-    keys, kept = match_set([new]), restrictions(new.filters)
+    kept = restrictions(new.filters)
     current = {(one.service, one.port, one.port_name) for one in new.backends}
-    for old in old_routes:
-        is_as_strict = all(one in kept for one in restrictions(old.spec.filters))
-        if is_as_strict and not keys.isdisjoint(match_set([old.spec])):
+    for old in _serving_routes(new, list(old_routes)):
+        if all(one in kept for one in restrictions(old.spec.filters)):
             served = (backend for backend, _ in weighted_backends(old.spec.backends))
             for one in (*served, *old.previous_backends):
                 if (key := (one.service, one.port, one.port_name)) not in current:
                     current.add(key)
                     found.append(one)
     return found[:MAX_PREVIOUS_BACKENDS] if new.backends else []
+
+
+def _serving_routes(new: RouteSpec, old_routes: Sequence[Route]) -> Iterator[Route]:
+    """Yield the routes with one of the same matches, and the first that covers each other match.
+
+    A wider route counts only if it rewrites paths alike. Otherwise its backend could be asked for
+    a path that another route restricts.
+    """
+    keys = match_set([new])
+    same = [old for old in old_routes if not keys.isdisjoint(match_set([old.spec]))]
+    yield from same
+    rest = remainder(new, match_set(old.spec for old in same)) if old_routes else None
+    for pattern, match in patterns_of(rest) if rest else ():
+        hosts = covering_patterns(pattern)
+        wider = {
+            rank_of(old, other, "" if host == ANY_HOST else host): old
+            for old in old_routes
+            for host, other in patterns_of(old.spec)
+            if host in hosts and covers(other, match) and old.spec.backends
+        }
+        if wider and _rewrite_alike((first := wider[min(wider)]).spec, new):
+            yield first
+
+
+def _rewrite_alike(wide: RouteSpec, narrow: RouteSpec) -> bool:
+    """The result of `replace_prefix` depends on the matched path, so it counts as different."""
+    first, second = (
+        [one for one in spec.filters if one.WhichOneof("filter") in _REWRITING]
+        for spec in (wide, narrow)
+    )
+    return first == second and not any(one.HasField("replace_prefix") for one in first)
+
+
+def path_specificity(
+    new: RouteSpec, predecessors: Collection[Route], rivals: Collection[Route]
+) -> dict[str, int]:
+    """Return `Route.path_specificity`. `rivals` are routes of other stacks.
+
+    The spelling of a path must not move requests between stacks. A match therefore ranks as its
+    predecessor did, or else no higher than a rival with the same path that it would shadow. Ranking
+    all paths by their canonical form instead would reorder the routes that 0.4 has stored.
+    """
+    found = {}
+    for pattern, match in patterns_of(new) if rivals else ():
+        key, own = path_claim(pattern, match), specificity(match)
+        if not (contested := list(_with_claim(rivals, key))):
+            continue
+        inherited = [
+            (old.path == match.path, value)
+            for old, value in _with_claim(predecessors, key)
+            if covers(old, match) and covers(match, old)
+        ]
+        limits = [value for other, value in contested if covers(match, other)]
+        if (ranked := max(inherited)[1] if inherited else min([own, *limits])) != own:
+            found[key] = ranked
+    return found
+
+
+def _with_claim(routes: Iterable[Route], key: str) -> Iterator[tuple[HttpMatch, int]]:
+    for route in routes:
+        for pattern, match in patterns_of(route.spec):
+            if path_claim(pattern, match) == key:
+                yield match, route.path_specificity.get(key, specificity(match))
 
 
 def claim_times(

@@ -32,13 +32,16 @@ def problems_of_route(view: View, route: Route, now_s: float) -> list[str]:
 
 def configuration_problems(view: View, route: Route, now_s: float) -> list[str]:
     """Return the problems of a route that do not depend on tasks."""
-    competing = {
-        other.id: other for key in match_keys(route) for other in view.routes.by("asked", key)
-    }
     return [
-        *route_problems(route, competing.values(), partial(_target, view)),
+        *route_problems(route, rivals_of(view, route), partial(_target, view)),
         *certificate_problems(view, route.spec, now_s),
     ]
+
+
+def rivals_of(view: View, route: Route) -> list[Route]:
+    """Return the stored routes that share a host and path with a route, which may be among them."""
+    found = (row for key in sorted(match_keys(route)) for row in view.routes.by("asked", key))
+    return list({row.id: row for row in found}.values())
 
 
 def _selected(view: View, balancer: LoadBalancer) -> list[Task] | None:

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
+from swarmpy.core.routes.match_sets import canonical_path
 from swarmpy.pb.http_pb2 import HttpMatch, RouteSpec
 from swarmpy.pb.objects_pb2 import Route
 
@@ -34,7 +35,8 @@ def patterns_of(spec: RouteSpec) -> list[tuple[str, HttpMatch]]:
 
 def path_claim(host: str, match: HttpMatch) -> str:
     """Return the key in `Route.claimed_at_ms` for a host and path. A host's key is its pattern."""
-    return f"{host.lower() or ANY_HOST} {match.path}"
+    kind, path = canonical_path(match)
+    return f"{host.lower() or ANY_HOST} {kind} {path}"
 
 
 def claimed_at_ms(route: Route, key: str) -> int:
@@ -53,9 +55,9 @@ class HostOwners:
 
     def conflict(self, pattern: str, namespace: str) -> HostClaim | None:
         """Return another namespace's claim whose requests a route for `pattern` could take."""
-        narrower = [one for one in self._claims if pattern in _covering(one)[1:]]
+        narrower = [one for one in self._claims if pattern in covering_patterns(one)[1:]]
         for affected in (pattern, *sorted(narrower)):
-            owning = next((one for one in _covering(affected) if one in self._claims), None)
+            owning = next((one for one in covering_patterns(affected) if one in self._claims), None)
             if owning is None or owning in self._shared or affected in self._shared:
                 continue
             claims = self._claims[owning]
@@ -65,7 +67,7 @@ class HostOwners:
         return None
 
 
-def _covering(pattern: str) -> list[str]:
+def covering_patterns(pattern: str) -> list[str]:
     """Return the patterns that match every request of `pattern`, the most specific first."""
     parent = pattern.partition(".")[2]
     return list(dict.fromkeys([pattern, *([f"*.{parent}"] if parent else []), ANY_HOST]))
@@ -78,5 +80,9 @@ def common_hosts(a: RouteSpec, b: RouteSpec, shared: Collection[str]) -> set[str
         for pattern, match in patterns_of(a)
         for other_pattern, other in patterns_of(b)
         if pattern == other_pattern
-        and (match.path == other.path or (pattern != ANY_HOST and pattern not in shared))
+        and (
+            match.path == other.path
+            or canonical_path(match) == canonical_path(other)
+            or (pattern != ANY_HOST and pattern not in shared)
+        )
     }

@@ -10,6 +10,8 @@ from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.balancer import balancer_problem, receives_traffic, target_of, weight_of
 from swarmpy.core.routes.auth_address import auth_backends
 from swarmpy.core.routes.entry import weighted_backends
+from swarmpy.core.routes.hosts.host_claims import path_claim
+from swarmpy.core.routes.match_sets import covers
 from swarmpy.core.routes.matcher import ranked_routes
 from swarmpy.pb.http_pb2 import HttpMatch, RouteBackend
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service, Task
@@ -22,7 +24,7 @@ TargetLookup: TypeAlias = Callable[[str], Service | LoadBalancer | None]
 def match_keys(route: Route) -> set[str]:
     """Return a route's host and path pairs. Only a route that shares one can shadow it."""
     return {
-        host.lower() + match.path
+        path_claim(host, match)
         for match in route.spec.matches or [HttpMatch()]
         for host in match.hosts or [""]
     }
@@ -34,7 +36,12 @@ def route_problems(route: Route, rivals: Iterable[Route], find: TargetLookup) ->
     `rivals` are the routes that share one of its `match_keys`, including the route itself.
     """
     unusable = () if route.retiring else _unusable_backends(route, find)
-    return [*unusable, *_shadowed_matches(route, rivals)]
+    shadowed = (
+        f"is shadowed by route {winner.spec.name} for {where}"
+        for loser, winner, where in shadowed_matches(rivals)
+        if loser.id == route.id and not (loser.retiring and winner.stack_id == loser.stack_id)
+    )
+    return [*unusable, *shadowed]
 
 
 def endpoint_problems(
@@ -143,21 +150,22 @@ def _lacks_target_port(
     )
 
 
-def _shadowed_matches(route: Route, routes: Iterable[Route]) -> Iterator[str]:
-    """Yield a message for each match that another route shadows."""
-    first: dict[tuple[str, bytes], Route] = {}
-    for one, matches in ranked_routes(routes):
+def shadowed_matches(routes: Iterable[Route]) -> Iterator[tuple[Route, Route, str]]:
+    """Yield each route that gets no request of a match, the route that does, and host and path.
+
+    A retiring route does not count against the routes of its own stack, which replace it.
+    """
+    earlier: dict[str, list[tuple[Route, HttpMatch]]] = {}
+    for route, matches in ranked_routes(routes):
         for match in matches:
             for host in match.hosts or [""]:
-                name = host.lower()
-                winner = first.setdefault((name, _without_hosts(match)), one)
-                if one.id == route.id and winner.id != route.id:
-                    where = (name or "any host") + match.path
-                    yield f"is shadowed by route {winner.spec.name} for {where}"
-
-
-def _without_hosts(match: HttpMatch) -> bytes:
-    rest = HttpMatch()
-    rest.CopyFrom(match)
-    rest.ClearField("hosts")
-    return rest.SerializeToString(deterministic=True)
+                rivals = earlier.setdefault(path_claim(host, match), [])
+                winners = (
+                    one
+                    for one, other in rivals
+                    if other.scheme in {"", match.scheme} and covers(other, match)
+                    if not (one.retiring and one.stack_id == route.stack_id)
+                )
+                if (winner := next(winners, route)).id != route.id:
+                    yield route, winner, (host.lower() or "any host") + match.path
+                rivals.append((route, match))

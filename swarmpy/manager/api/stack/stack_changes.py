@@ -15,7 +15,7 @@ from swarmpy.core.stack.images import with_digests
 from swarmpy.core.stack.objects import ObjectPlan
 from swarmpy.core.stack.plan import StackPlan, plan
 from swarmpy.core.stack.reruns import ONLY_MIGRATIONS, Reruns, with_reruns
-from swarmpy.core.stack.route_succession import claim_times
+from swarmpy.core.stack.route_succession import claim_times, path_specificity
 from swarmpy.core.storage.policy_changes import Expiry, reduced_protection
 from swarmpy.errors import InUse
 from swarmpy.manager.api.file_versions import update_followers
@@ -40,7 +40,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.manager.queries.image_pins import record_platforms
-from swarmpy.manager.queries.route_status import validate_route_certificates
+from swarmpy.manager.queries.route_status import rivals_of, validate_route_certificates
 from swarmpy.manager.queries.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.stack_state import (
     PRUNE_ALL,
@@ -319,16 +319,20 @@ def _write_route_claims(tx: Transaction, stack_id: str, now_ms: int) -> None:
         for row in (tx.view.routes.by("stack_id", stack_id) if written else ())
         if row.retiring or row.id in written_ids or tx.routes.find(row.id) is None
     }
-    if not (predecessors and may_use(tx.view, ROUTE_CLAIMS)):
+    if not (written and may_use(tx.view, ROUTE_CLAIMS)):
         return
-    others = (row for row in tx.view.routes if row.id not in predecessors)
+    others = (row for row in tx.view.routes if row.id not in predecessors) if predecessors else ()
     contested = {pattern for row in others for pattern, _ in patterns_of(row.spec)}
     for row in written:
         times = claim_times(row.spec, predecessors.values(), contested, now_ms)
-        if times != dict(row.claimed_at_ms):
+        rivals = [one for one in rivals_of(tx.view, row) if one.stack_id != stack_id]
+        paths = path_specificity(row.spec, predecessors.values(), rivals)
+        if (times, paths) != (dict(row.claimed_at_ms), dict(row.path_specificity)):
             with tx.routes.edit(row.id) as edited:
                 edited.claimed_at_ms.clear()
                 edited.claimed_at_ms.update(times)
+                edited.path_specificity.clear()
+                edited.path_specificity.update(paths)
 
 
 def _check_ports(view: View, planned: StackPlan) -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from copy import deepcopy
 
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.network.address_checks import has_ipv6, hides_ipv6_clients
 from swarmpy.core.routes.hosts.host_claims import ANY_HOST, common_hosts, patterns_of
+from swarmpy.core.routes.reports.status import match_keys, shadowed_matches
 from swarmpy.core.stack.files import check_empty_secret
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import is_running_migration
@@ -16,11 +18,12 @@ from swarmpy.core.status.fallback import stays_down
 from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.namespaces import Namespaces, name_of
+from swarmpy.manager.queries.route_status import rivals_of
 from swarmpy.manager.queries.stack_ownership import removed_undeclared
 from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DeployStackRequest
-from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.objects_pb2 import Route, Stack
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -40,8 +43,9 @@ def check_secrets(view: View, request: DeployStackRequest, stack_id: str) -> Ite
             yield from check_empty_secret(spec, stored, refuse=request.refuse_emptied_secrets)
 
 
-def shared_hosts(view: View, spec: StackSpec, stack_id: str) -> Iterator[str]:
+def shared_hosts(tx: Transaction, spec: StackSpec, stack_id: str, now_ms: int) -> Iterator[str]:
     """Yield a warning for each other stack that has a route for one of the spec's hosts."""
+    view = tx.view
     own = {pattern for route in spec.routes for pattern, _ in patterns_of(route)}
     hosts_by_stack: dict[str, set[str]] = {}
     for other in view.routes if own else ():
@@ -49,14 +53,62 @@ def shared_hosts(view: View, spec: StackSpec, stack_id: str) -> Iterator[str]:
             continue
         shared = view.cluster.spec.shared_hosts
         if hosts := {one for new in spec.routes for one in common_hosts(new, other.spec, shared)}:
-            namespace = Namespaces(view).of_object(other)
-            question = AccessQuestion(verb="list", resource="ingresses", namespace=namespace)
-            owner = f"stack {namespace}" if other.stack_id else f"route {other.spec.name}"
-            owner = owner if caller_may(view, question) else "another stack"
-            hosts_by_stack.setdefault(owner, set()).update(hosts)
+            hosts_by_stack.setdefault(_owner(view, other), set()).update(hosts)
+    effects = _shadowing(tx, stack_id, now_ms) if hosts_by_stack else {}
     for owner, hosts in sorted(hosts_by_stack.items()):
         names = ", ".join("any host" if host == ANY_HOST else host for host in sorted(hosts))
-        yield f"{owner} also serves {names}; a request that both match goes to only one of them"
+        effect = effects.get(owner, "a request that both match goes to only one of them")
+        yield f"{owner} also serves {names}; {effect}"
+
+
+def _shadowing(tx: Transaction, stack_id: str, now_ms: int) -> dict[str, str]:
+    """Say for each other stack which requests it gets instead of this one, or loses to it."""
+    view, own = tx.view, deepcopy(_declared_routes(tx, stack_id))
+    for row in own:
+        row.created_at_ms = row.created_at_ms or now_ms
+    rivals = [one for row in own for one in rivals_of(view, row) if one.stack_id != stack_id]
+    won: dict[str, list[str]] = {}
+    lost: dict[str, list[str]] = {}
+    for loser, winner, where in shadowed_matches([*own, *rivals]):
+        if winner.stack_id == stack_id != loser.stack_id:
+            won.setdefault(_owner(view, loser), []).append(where)
+        elif loser.stack_id == stack_id != winner.stack_id:
+            lost.setdefault(_owner(view, winner), []).append(where)
+    effects = {key: f"this stack gets the requests for {', '.join(won[key])}" for key in won}
+    return effects | {
+        owner: f"this stack gets no requests for {', '.join(urls)} until that route is removed, or "
+        "its own has a higher priority"
+        for owner, urls in lost.items()
+    }
+
+
+def released_hosts(tx: Transaction, stack_id: str) -> Iterator[str]:
+    """Name the requests that go to another stack because a deployment drops their route."""
+    view = tx.view
+    changed = (*tx.routes.removed(), *(old for old, _ in tx.routes.written() if old))
+    rivals = [one for row in changed for one in rivals_of(view, row)]
+    for loser, winner, where in shadowed_matches(rivals):
+        if winner.stack_id == stack_id != loser.stack_id:
+            kept = {key for row in _declared_routes(tx, stack_id) for key in match_keys(row)}
+            if kept.isdisjoint(match_keys(winner) & match_keys(loser)):
+                yield (
+                    f"{_owner(view, loser)} also has a route for {where}; once this stack's route "
+                    "is removed, a rollback does not get these requests back"
+                )
+
+
+def _declared_routes(tx: Transaction, stack_id: str) -> list[Route]:
+    """Return a stack's routes after the transaction, except the retiring ones."""
+    created = (row for old, row in tx.routes.written() if old is None)
+    stored = (tx.routes.find(row.id) for row in tx.view.routes.by("stack_id", stack_id))
+    return [row for row in (*stored, *created) if row and not row.retiring]
+
+
+def _owner(view: View, route: Route) -> str:
+    namespace = Namespaces(view).of_object(route)
+    question = AccessQuestion(verb="list", resource="ingresses", namespace=namespace)
+    owner = f"stack {namespace}" if route.stack_id else f"route {route.spec.name}"
+    return owner if caller_may(view, question) else "another stack"
 
 
 def check_migrations(

@@ -34,6 +34,7 @@ from swarmpy.manager.api.stack.stack_warnings import (
     hidden_ipv6_clients,
     immediate_removals,
     missing_fallbacks,
+    released_hosts,
     shared_hosts,
     unawaited_outcome,
     warn_of_removed_objects,
@@ -287,7 +288,6 @@ def _apply(
     warnings = [
         *map(Risk, check_secrets(view, request, stack.id)),
         *encrypted_values(request),
-        *shared_hosts(view, spec, stack.id),
         *undone_scales(spec, previous, view.services.by("stack_id", stack.id)),
     ]
     planned = changes.apply(
@@ -314,6 +314,8 @@ def _apply(
     warnings += check_migrations(view, request, stack.id, planned, changes.ctx.now_ms)
     return planned, [
         *warnings,
+        *shared_hosts(tx, spec, stack.id, changes.ctx.now_ms),
+        *released_hosts(tx, stack.id),
         *broken_calls(view, planned),
         *unawaited_outcome(request, planned),
         *(() if request.remove_now else immediate_removals(planned)),
