@@ -64,7 +64,7 @@ def _service(service: Service, migrations: list[str]) -> dict:
     if service.flaw == "dependency":
         mounts.append(f"{READY_PATH}:/ready:ro")
     awaited = {"condition": "service_completed_successfully"}
-    route = {"host": service.host, "port": service.target_port}
+    route = _given(host=service.host, path=service.path, port=service.target_port)
     return {
         "restart": "always" if is_server else None,
         "environment": _environment(service),

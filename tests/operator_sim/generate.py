@@ -98,7 +98,21 @@ def without_commits(seed: int) -> Scenario:
     rng = random.Random(seed)
     managers, workers = _draw(rng, SIZES)
     scenario = Scenario((), managers, workers, seed)
-    return with_versions(replace(scenario, steps=tuple(_Operator(rng, scenario).history())))
+    steps = (_with_paths(seed, step) for step in _Operator(rng, scenario).history())
+    return with_versions(replace(scenario, steps=tuple(steps)))
+
+
+def _with_paths(seed: int, step: Step) -> Step:
+    """Give half of the routes `path: /`. The choice goes by name, so a rename can change it."""
+
+    def with_path(service: Service) -> Service:
+        path = random.Random(f"path {seed} {step.stack} {service.name}").choice(("", "/"))
+        return replace(service, path=path) if service.host else service
+
+    if step.file is None:
+        return step
+    services = tuple(map(with_path, step.file.services))
+    return replace(step, file=replace(step.file, services=services))
 
 
 def _draw(rng: random.Random, weights: dict):
@@ -127,7 +141,7 @@ class _Operator:
             self._client = "member"
             yield Step("invite", name="edit", wait_s=0)
         yield self._deploy()
-        if self._chance(0.3):
+        if has_bystanders := self._chance(0.3):
             yield from self._add_bystanders()
         kinds = _some_of(self._rng, self._kinds(), self._rng.choice((2, 3, 6)))
         for _ in range(self._rng.randint(2, 5)):
@@ -138,6 +152,8 @@ class _Operator:
         has_standby = any(volume.standby for volume in self._file.volumes)
         if len(self._nodes) > 1 and self._chance(0.7 if has_standby else 0.25):
             yield from self._reboot_without_leader()
+        elif not has_bystanders and self._chance(0.6):
+            yield from self._contest_host()
 
     def _kinds(self) -> dict:
         has_backups = any(volume.keep for volume in self._file.volumes)
@@ -588,6 +604,20 @@ class _Operator:
         yield Step("deploy", OTHER_STACK, File((service,)), wait_s=5)
         if is_sharing and self._chance(0.5):
             yield from self._recreate()
+
+    def _contest_host(self):
+        """Another stack gets the same host. Then rename its service, or drop it and roll back."""
+        self._correct()
+        if (own := next((one for one in self._file.active if one.host), None)) is None:
+            return
+        yield Step("deploy", OTHER_STACK, File((Service("web", host=own.host),)), wait_s=12)
+        if self._chance(0.5):
+            self._change(own, name=f"{own.key}{self._serial + 1}", renamed_from=own.key)
+            yield self._deploy()
+        else:
+            self._change(own, host=f"new.{own.host}")
+            yield self._deploy()
+            yield Step("rollback", wait_s=30)
 
     # --- choices
 

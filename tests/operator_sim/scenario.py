@@ -71,6 +71,8 @@ class Service:
     port: int = 80
     is_host_port: bool = False
     host: str = ""
+    path: str = ""
+    """Of its route: "" or "/", which select the same requests."""
     order: str = ""
     failure_action: str = ""
     node: str = ""
@@ -178,7 +180,14 @@ def with_versions(scenario: Scenario) -> Scenario:
 
     def numbered(stack: str, service: Service) -> Service:
         of_tasks = replace(
-            service, version=0, replicas=1, order="", failure_action="", host="", profile=""
+            service,
+            version=0,
+            replicas=1,
+            order="",
+            failure_action="",
+            host="",
+            path="",
+            profile="",
         )
         known = versions.setdefault((stack, service.key), [])
         if of_tasks not in known:

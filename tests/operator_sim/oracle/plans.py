@@ -28,6 +28,8 @@ def violations(history: History) -> Iterator[Violation]:
         if history.overlaps_another(period):
             continue
         yield from _half_applied(history, period)
+        yield from _lost_hosts(history, period)
+        yield from _false_drain_warning(history, period)
         if period.result.plan is not None:
             yield from _planned_changes(period)
             yield from _planned_tasks(history, period)
@@ -200,6 +202,44 @@ def _shared_host(history: History) -> Iterator[Violation]:
             message = f"two stacks have a route for {host}, and only one gets its requests"
             excuse = Excuse((host,), STACK)
             yield Violation(5, "shared-host", answered[0].sent_s, message, excuse=excuse)
+
+
+def _lost_hosts(history: History, period: Period) -> Iterator[Violation]:
+    """No command gives away a host that the main stack serves, or silently fails to get one."""
+    file = period.before.file if period.step.stack == OTHER_STACK else period.file
+    if file is None or period.command.exit_code or period.step.name:
+        return
+
+    def answering(host: str, from_s: float, until_s: float) -> set[str]:
+        requests = history.requests(host, from_s, until_s)
+        return {history.tasks[one.task_id].stack for one in requests if one.task_id}
+
+    for host in (one.host for one in file.active if one.host):
+        if OTHER_STACK not in answering(host, period.command.ended_s + 1, period.ended_s):
+            continue
+        message = f"{OTHER_STACK} answers for {host}, which the file of {STACK} has"
+        was_declared = period.before.file and period.before.file.serving(host)
+        if was_declared and answering(host, period.started_s - 2, period.started_s) == {STACK}:
+            yield Violation(5, "host-taken", period.started_s, message)
+        elif period.file and not period.step.commit:
+            excuse = Excuse((host,), "gets no requests")
+            yield Violation(5, "host-not-gained", period.ended_s, message, excuse=excuse)
+
+
+def _false_drain_warning(history: History, period: Period) -> Iterator[Violation]:
+    """A drain says that no other node can run a service, and then moves all its tasks."""
+    warning = re.search(r"no other node can run (.*)", period.command.stderr)
+    if period.step.action != "drain" or warning is None:
+        return
+    before, after = history.running(period.started_s), history.running(period.ended_s - 1)
+    moved = Counter(f"{x.stack}_{x.service}" for x in after if x.node != period.result.node)
+    for name, count in Counter(f"{x.stack}_{x.service}" for x in before).items():
+        had_task = any(
+            (f"{x.stack}_{x.service}", x.node) == (name, period.result.node) for x in before
+        )
+        if had_task and mentions(warning[1], name) and moved[name] >= count:
+            message = f"the drain said that no other node can run {name}, and moved it"
+            yield Violation(5, "false-drain-warning", period.started_s, message)
 
 
 def _half_applied(history: History, period: Period) -> Iterator[Violation]:
