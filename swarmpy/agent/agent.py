@@ -465,6 +465,7 @@ class Agent:
             volumes=dependencies.volumes,
         )
         leases.load()
+        self.fault_sources.append(leases.faults)
         return leases
 
     def _lease_address(self) -> str:

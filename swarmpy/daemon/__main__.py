@@ -14,6 +14,7 @@ import swarmpy.daemon.lean_imports  # noqa: F401
 from swarmpy.daemon import config
 from swarmpy.daemon.addresses import AddressMovedError
 from swarmpy.daemon.gc_tuning import tune_gc
+from swarmpy.daemon.keys.node_keys import repair_files
 from swarmpy.daemon.lifecycle.overlap import Overlap
 from swarmpy.daemon.lifecycle.processes import stop_previous
 from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
@@ -41,10 +42,11 @@ async def run(state_dir: Path) -> bool:
     Returns: whether it has stopped because its address has changed, and has to start again.
     """
     supervisor = SupervisorLink(os.environ)
+    repair_files(state_dir)
     settings = load(state_dir, LocalDisk())
     with contextlib.ExitStack() as lock:
         lock.enter_context(lock_state_dir(settings.state_dir))
-        settings = config.apply(settings, LocalDisk())
+        settings, faults = await asyncio.to_thread(config.apply_or_keep, settings, LocalDisk())
 
         def release() -> None:
             lock.close()
@@ -55,7 +57,7 @@ async def run(state_dir: Path) -> bool:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(RESTART_SIGNAL, overlap.restart_requested.set)
         with overlap.running():
-            has_moved = await _run(Node(settings, overlap, supervisor.notify_ready))
+            has_moved = await _run(Node(settings, overlap, supervisor.notify_ready, faults))
         if not overlap.restart_requested.is_set():
             await asyncio.to_thread(stop_previous, settings.state_dir)
     return has_moved

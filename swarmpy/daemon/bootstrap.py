@@ -30,6 +30,7 @@ from swarmpy.daemon.leave_marker import LeaveMarker
 from swarmpy.daemon.lifecycle import processes, stop_report
 from swarmpy.daemon.lifecycle.startup_log import StartupLog, log_location
 from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
+from swarmpy.daemon.restore import spare_copies
 from swarmpy.daemon.roles.backends import needs_overlays
 from swarmpy.daemon.roles.listeners import listen
 from swarmpy.daemon.settings import Settings, load, save
@@ -176,7 +177,9 @@ def run_foreground(settings: Settings) -> None:
 
 
 def stored_settings(settings: Settings) -> Settings:
-    """Return the stored settings of the node in `settings.state_dir`. Raises WrongState."""
+    """Repair the node in `settings.state_dir`, and return its settings. Raises WrongState."""
+    for path in spare_copies.repair(settings.state_dir):
+        sys.stderr.write(f"warning: {path} was damaged or missing; its spare copy replaces it\n")
     return load(settings.state_dir, LocalDisk())
 
 
@@ -228,8 +231,8 @@ def running_pid(state_dir: Path) -> int | None:
     """Return the supervisor's process id while it runs."""
     try:
         pid = int(pid_file(state_dir).read_text())
-    except (FileNotFoundError, ValueError):
-        return None
+    except (FileNotFoundError, ValueError):  # it cannot be written on a full disk
+        return processes.find_supervisor(state_dir)
     return pid if processes.is_daemon(pid) else None
 
 

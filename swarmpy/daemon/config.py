@@ -2,7 +2,7 @@
 
 config_keys.py defines its keys. The daemon applies the file when it starts and saves the result in
 `node.json`. Other commands therefore see the settings that the daemon runs with, and keep working
-while the file has errors.
+while the file has errors. A daemon that finds errors starts with `node.json` as it is.
 """
 
 from __future__ import annotations
@@ -12,11 +12,13 @@ import socket
 from pathlib import Path
 
 from swarmpy.daemon.config_keys import setting_names, with_overrides
+from swarmpy.daemon.diagnostics.local_faults import invalid_configuration
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.settings import Settings, save
-from swarmpy.errors import InvalidInput, StorageFull, WrongState
+from swarmpy.errors import InvalidInput, StorageFull, SwarmPyError, WrongState
 from swarmpy.interfaces import Disk
 from swarmpy.observe.port_holder import port_holder
+from swarmpy.pb.objects_pb2 import NodeFault
 
 
 def config_file(state_dir: Path) -> Path:
@@ -51,7 +53,7 @@ def check(settings: Settings, path: Path | None = None) -> Settings:
 
     Raises:
         InvalidInput: the file has errors.
-        WrongState: a changed port is not available.
+        WrongState: a changed port or data plane is not available.
     """
     changed = configured(settings, path)
     ports = [name for name in setting_names() if name.endswith("_port")]
@@ -59,6 +61,10 @@ def check(settings: Settings, path: Path | None = None) -> Settings:
     for name in ports:
         if (port := getattr(changed, name)) not in own:
             _check_port(name, port, changed)
+    if changed.data_plane not in {"auto", settings.data_plane}:
+        from swarmpy.daemon.roles.data_plane import select_data_plane  # noqa: PLC0415  slow import
+
+        select_data_plane(changed)
     return changed
 
 
@@ -82,23 +88,31 @@ def _check_port(name: str, port: int, settings: Settings) -> None:
 def apply(settings: Settings, disk: Disk) -> Settings:
     """Apply the file to a node that is about to start, and return its new settings.
 
-    The caller holds the lock of the state directory.
+    The caller holds the lock of the state directory, and runs no event loop on this thread.
 
     Raises:
-        InvalidInput: the file has errors; nothing has changed.
+        InvalidInput, WrongState: as `check`; nothing has changed.
         StorageFull: the new settings cannot be saved.
     """
-    changed = configured(settings)
+    changed = check(settings)
     if changed == settings:
         return settings
     known = KnownManagers(disk, settings.state_dir)
     moved = {settings.api_address: changed.api_address}
     try:
-        known.update_addresses([moved.get(address, address) for address in known.api_addresses()])
         save(changed, disk)
+        known.update_addresses([moved.get(address, address) for address in known.api_addresses()])
     except OSError as error:
         raise StorageFull(
             f"cannot save the settings of {config_file(settings.state_dir)}: {error.strerror}",
             remedy="free some disk space, or undo the change",
         ) from error
     return changed
+
+
+def apply_or_keep(settings: Settings, disk: Disk) -> tuple[Settings, list[NodeFault]]:
+    """Like `apply`, but return the last valid settings and a fault instead of raising."""
+    try:
+        return apply(settings, disk), []
+    except SwarmPyError as error:
+        return settings, [invalid_configuration(settings.state_dir, error)]

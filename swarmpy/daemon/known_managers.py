@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import structlog
+from google.protobuf.message import DecodeError
 
 from swarmpy.daemon.settings import CLUSTER_PORT
 from swarmpy.interfaces import Disk, GossipSnapshot
@@ -95,7 +96,7 @@ class KnownManagers:
     def _read(self) -> JoinResponse:
         try:
             return JoinResponse.FromString(self._disk.read(self._path))
-        except FileNotFoundError:
+        except (OSError, DecodeError):  # gossip and the next session supply the addresses
             return JoinResponse()
 
 

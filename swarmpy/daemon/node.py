@@ -52,7 +52,7 @@ from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.interfaces import DataPlane
 from swarmpy.pb.local_pb2 import NodeCondition
-from swarmpy.pb.objects_pb2 import ManagerStatus
+from swarmpy.pb.objects_pb2 import ManagerStatus, NodeFault
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.grpc_transport import GrpcTransport, is_listening
@@ -73,11 +73,16 @@ class Node:
     """Built from a state directory that `bootstrap` prepared. See `run`."""
 
     def __init__(
-        self, settings: Settings, overlap: Overlap, on_listening: Callable[[], None]
+        self,
+        settings: Settings,
+        overlap: Overlap,
+        on_listening: Callable[[], None],
+        config_faults: Sequence[NodeFault],
     ) -> None:
         """`on_listening` is called when the local socket first accepts connections."""
         self._settings = settings
         self._overlap = overlap
+        self._config_faults = config_faults
         self._on_listening = on_listening
         self._agent: Agent | None = None
         self._data_plane: DataPlane | None = None
@@ -254,6 +259,7 @@ class Node:
             self._exporter,
             listeners,
         )
+        agent.fault_sources += [roles.faults, lambda: self._config_faults]
         log.info("node_started", node=node_id, role=self._role_name())
         try:
             async with TaskGroup() as group:

@@ -6,6 +6,7 @@ import ipaddress
 import json
 import os
 import re
+import shlex
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, fields, replace
@@ -186,6 +187,11 @@ class Settings:
         return self.state_dir / "raft"
 
     @property
+    def damaged_raft_dir(self) -> Path:
+        """Where a restore from the local backup leaves the log that it has replaced."""
+        return self.state_dir / "raft.damaged"
+
+    @property
     def raft_address(self) -> str:
         return join_address(self.advertise_address, self.cluster_port)
 
@@ -316,6 +322,16 @@ def _check_generic(resources: dict[str, int]) -> None:
 
 def settings_file(state_dir: Path) -> Path:
     return state_dir / "node.json"
+
+
+def local_backup_file(state_dir: Path) -> Path:
+    return state_dir / "state-backup"
+
+
+def command_for(state_dir: Path, *arguments: str) -> str:
+    """Return a command line for the node in `state_dir`, to be shown in a remedy."""
+    flag = () if state_dir == default_state_dir() else ("--state-dir", str(state_dir))
+    return shlex.join(("swarmpy", *arguments, *flag))
 
 
 def is_member(state_dir: Path) -> bool:

@@ -80,7 +80,8 @@ class Supervisor:
 
 def main() -> int:
     state_dir = Path(sys.argv[1])
-    pid_file(state_dir).write_text(str(os.getpid()))
+    with contextlib.suppress(OSError):  # the disk may be full
+        pid_file(state_dir).write_text(str(os.getpid()))
     try:
         with rotating(log_file(state_dir)):
             return Supervisor([sys.executable, "-m", "swarmpy.daemon", str(state_dir)]).run()

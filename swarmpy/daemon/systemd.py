@@ -142,9 +142,10 @@ def install(settings: Settings, environment: Mapping[str, str]) -> None:
     path = unit_of(settings.state_dir)
     text = unit(settings, unit_environment(_read(path), environment))
     try:
-        staged = path.with_suffix(".tmp")
-        staged.write_text(text)
-        staged.replace(path)
+        if text != _read(path):  # the disk may be full
+            staged = path.with_suffix(".tmp")
+            staged.write_text(text)
+            staged.replace(path)
     except OSError as error:
         raise WrongState(
             f"cannot write {path}: {error.strerror}",

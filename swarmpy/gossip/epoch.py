@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 
 from swarmpy.interfaces import Clock, Disk
@@ -14,17 +15,19 @@ class EpochFile:
         self._disk = disk
         self._path = path
         self._clock = clock
+        self._epoch = 0
 
     def next(self) -> int:
         """Store and return a new epoch: the Unix time in seconds, or the last epoch plus one."""
-        epoch = max(int(self._clock.now()), self._last() + 1)
-        self._disk.replace(self._path, str(epoch).encode())
-        return epoch
+        self._epoch = max(int(self._clock.now()), self._last() + 1, self._epoch + 1)
+        with suppress(OSError):  # the disk may be full
+            self._disk.replace(self._path, str(self._epoch).encode())
+        return self._epoch
 
     def _last(self) -> int:
         """Return the stored epoch, or 0 if the file is missing or invalid."""
         try:
             text = self._disk.read(self._path)
-        except FileNotFoundError:
+        except OSError:
             return 0
         return int(text) if text.isdigit() and len(text) < 20 else 0

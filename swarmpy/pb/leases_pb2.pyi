@@ -299,7 +299,10 @@ class StoredLeases(_message.Message):
     FORMAT_FIELD_NUMBER: _builtins.int
     HELD_FIELD_NUMBER: _builtins.int
     WITNESSED_FIELD_NUMBER: _builtins.int
+    SHA256_FIELD_NUMBER: _builtins.int
     format: _builtins.int
+    sha256: _builtins.bytes
+    """of the rest of the file, which it precedes; release 0.4 wrote none"""
     @_builtins.property
     def held(self) -> _containers.RepeatedCompositeFieldContainer[Global___LeaseGrant]:
         """only those that the node has reported as fenced"""
@@ -312,10 +315,11 @@ class StoredLeases(_message.Message):
         format: _builtins.int = ...,
         held: _abc.Iterable[Global___LeaseGrant] | None = ...,
         witnessed: _abc.Iterable[Global___WitnessedLease] | None = ...,
+        sha256: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["format", b"format", "held", b"held", "witnessed", b"witnessed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["format", b"format", "held", b"held", "sha256", b"sha256", "witnessed", b"witnessed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

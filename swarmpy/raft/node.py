@@ -12,6 +12,8 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -24,6 +26,7 @@ from swarmpy.raft.membership import Membership
 from swarmpy.raft.pysyncobj_adapter import Role
 from swarmpy.raft.replica import Replica
 from swarmpy.raft.settings import RaftSettings
+from swarmpy.raft.storage import log_end
 from swarmpy.raft.storage.commands import addresses_of, transaction
 from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.full_disk import FullDisk
@@ -35,7 +38,7 @@ from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshot_writer import SnapshotWriter
 from swarmpy.raft.storage.snapshots import SnapshotStore
-from swarmpy.task_group import TaskGroup
+from swarmpy.task_group import TaskGroup, uninterrupted
 
 
 class StepScheduler:
@@ -79,6 +82,8 @@ class StepScheduler:
 
 log = structlog.get_logger()
 
+LOG_END_INTERVAL_S = 1.0
+
 
 class RaftNode:
     """A Raft node. Call `start`, run `run` in the parent's TaskGroup, then `close`.
@@ -109,6 +114,8 @@ class RaftNode:
         self._rng = rng
         self._settings = settings or RaftSettings()
         self._directory = directory
+        self._disk = disk
+        self._recorded_end = log_end.LogEnd()
         self._store = SnapshotStore(
             disk, directory / "snapshots", clock, self._settings.snapshot_chunk_bytes, encryption
         )
@@ -197,6 +204,36 @@ class RaftNode:
         assert not self._running
         await self._network.close()
         self._log.close()
+
+    # --- storage
+
+    @property
+    def last_index(self) -> int:
+        return self._log.last_index
+
+    @property
+    def is_disk_full(self) -> bool:
+        return self._full_disk.is_full
+
+    async def _record_log_end(self) -> None:
+        if (end := self._log.durable_end) != self._recorded_end:
+            write = partial(self._disk.replace, self._directory / "log" / log_end.FILE_NAME)
+            with suppress(OSError):  # the previous record remains true
+                loop = asyncio.get_running_loop()
+                await uninterrupted(loop.run_in_executor(None, write, end.encode()))
+                self._recorded_end = end
+
+    async def keep_recording_log_end(self) -> None:
+        """Record how far the log is durable (see `log_end`), until cancelled. It uses a thread."""
+        try:
+            while True:
+                await self._record_log_end()
+                if self._log.durable_end == self._recorded_end:
+                    self._stepped.clear()
+                    await self._stepped.wait()
+                await self._clock.sleep(LOG_END_INTERVAL_S)
+        finally:
+            await self._record_log_end()
 
     # --- Consensus
 

@@ -121,6 +121,13 @@ class StoredIdentity:
         except InvalidInput as error:
             raise _damaged(path, error) from error
 
+    @classmethod
+    def require(cls, disk: Disk, directory: Path) -> Self:
+        """Like `load`, for the directory of an existing node."""
+        if (stored := cls.load(disk, directory)) is None:
+            raise _damaged(directory / IDENTITY_FILE, InvalidInput("the file is missing"))
+        return stored
+
     @property
     def is_sealed(self) -> bool:
         return bool(self.parts.sealed_key)

@@ -181,3 +181,14 @@ def test_only_a_new_node_has_a_system_reserve_by_default(settings):
     for invalid in ("512", "-1g", "10%"):
         with pytest.raises(InvalidInput, match=r"system.reserved.memory"):
             replace(flags, system_reserved_memory=invalid).settings()
+
+
+@pytest.mark.parametrize(
+    "content", [b"htp_port: 81", b"http_port: [", b"\xff\0", b"api_port: 2377"]
+)
+def test_a_daemon_keeps_the_last_valid_settings_if_the_file_has_errors(settings, content):
+    valid = start_with(settings, "hostname: web")
+    config.config_file(settings.state_dir).write_bytes(content)
+    kept, [fault] = config.apply_or_keep(load(settings.state_dir, LocalDisk()), LocalDisk())
+    assert (kept, fault.reason) == (valid, "InvalidConfiguration")
+    assert "config.yaml" in fault.cause

@@ -222,7 +222,11 @@ class SwarmSite(Site):
         while True:
             is_last = time.monotonic() > deadline_s
             result = self._run("status", "--format", "json")
-            problems = (json.loads(result.stdout)["swarm"] or {}).get("problems", ())
+            document = json.loads(result.stdout)
+            problems = (document["swarm"] or {}).get("problems", []) + [
+                {"reason": one["reason"], "name": "this node", "cause": one["message"]}
+                for one in document["node"]["conditions"]
+            ]
             causes = frozenset(problem[key] for problem in problems for key in ("reason", "name"))
             status = Status(result.returncode, causes, cause)
             if is_last or not any(check_status(status)):

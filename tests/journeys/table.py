@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.journeys import events
+from tests.journeys import events, small_faults
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
 from tests.journeys.judge import Availability, Outcome, Violation
@@ -157,6 +157,40 @@ JOURNEYS = [
         compose=UNINTERRUPTED,
         # Service names resolve only while the daemon runs.
         known_violations={Violation.FAILED_REQUESTS},
+    ),
+    Journey(
+        "full-disk",
+        small_faults.full_disk,
+        Promise.SERVING | Promise.STATUS,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        edits=[ROUTE],
+    ),
+    Journey(
+        "invalid-configuration",
+        small_faults.invalid_configuration,
+        Promise.SERVING | Promise.STATUS,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        edits=[ROUTE],
+    ),
+    Journey(
+        "damaged-log",
+        small_faults.damaged_log,
+        Promise.SERVING | Promise.STATUS | Promise.DATA,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        edits=[ROUTE],
+    ),
+    Journey(
+        "damaged-log-of-two-managers",
+        small_faults.damaged_log,
+        Promise.SERVING | Promise.STATUS,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        edits=[ROUTE],
+        cause="ManagerStateDamaged",
+        other_nodes=["manager"],
     ),
     # Maintenance
     Journey(

@@ -21,11 +21,13 @@ from swarmpy.raft.storage.commands import Voter, encode_members, membership
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.log import RaftLog
+from swarmpy.raft.storage.log_end import LogEnd
 from swarmpy.raft.storage.segments import Segments
 from swarmpy.raft.storage.snapshot_file import Snapshot
 from swarmpy.raft.storage.snapshots import SnapshotStore
 from swarmpy.security.data_keys import DataKeys
 
+LOG_END = LogEnd(3, 4096)
 GOLDEN = Path(__file__).parent / "golden"
 KEYS = DataKeys({1: bytes(range(32)), 2: bytes(range(32, 64))})
 CLUSTER_ID = "goldenswarm"
@@ -130,4 +132,5 @@ def make(directory: Path) -> None:
 
 
 if __name__ == "__main__":
+    (GOLDEN / "log-end-1").write_bytes(LOG_END.encode())
     make(Path(sys.argv[1]) if len(sys.argv) > 1 else GOLDEN)

@@ -11,6 +11,7 @@ import random
 
 import pytest
 
+from swarmpy.agent.storage.leases.node import decode
 from swarmpy.agent.storage.leases.witness import Witness
 from swarmpy.core.model.standby import is_fenced
 from swarmpy.core.storage.leases import terms
@@ -19,6 +20,7 @@ from swarmpy.pb import control_pb2 as api
 from swarmpy.pb.specs_pb2 import CONTAINER_RESTART_ALWAYS
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, FAILOVER_MODE_MANUAL, StandbyPolicy
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_FENCING, FailoverVolumeRequest
+from swarmpy.testing.simulated_daemon import STATE_DIR
 from swarmpy.testing.story import Broken
 from tests.simulation.standby_scene import Scene, simulate
 
@@ -386,3 +388,20 @@ async def test_the_new_container_of_a_restart_is_fenced_before_it_starts(scene: 
         await scene.swarm.run_for(15)
     assert len(dict(started)) == 2
     assert all(guarded == {container_id} for container_id, guarded in started)
+
+
+@automatic()
+async def test_a_damaged_lease_file_blocks_and_stays_until_the_leader_responds(scene: Scene):
+    source, path = scene.source, STATE_DIR / "agent" / "leases"
+    disk = scene.swarm.hosts[source].disk
+    for node in (*MANAGERS, source):
+        await scene.swarm.crash(node)
+    scene.swarm.restart(source)
+    disk.replace(path, b"")  # the daemon has not run yet
+    await scene.swarm.run_for(3 * DELAY_S)
+    assert not writers(scene)
+    assert disk.read(path) == b""
+    for manager in MANAGERS:
+        scene.swarm.restart(manager)
+    await scene.until(lambda: writing_nodes(scene) == [source] and is_fenced(scene.row))
+    assert decode(disk.read(path)).held

@@ -29,7 +29,11 @@ from swarmpy.cli.output.prompts import confirm_drain
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
-from swarmpy.cli.output.volumes import listed_volumes, report_left_behind
+from swarmpy.cli.output.volumes import (
+    listed_volumes,
+    report_left_behind,
+    warn_about_old_hosts,
+)
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
 from swarmpy.core.model.node import is_incompatible, task_obstacle
 from swarmpy.pb.control_pb2 import NodeGossip
@@ -357,6 +361,7 @@ def rm(
             client.remove_node(node, force=force)
             render.echo(node)
             report_left_behind(node, volumes)
+            warn_about_old_hosts(f"unless it has run swarmpy leave, {node}")
 
 
 def _set_role(nodes: list[str], role: NodeRole.ValueType) -> None:

@@ -30,8 +30,10 @@ def leave(
     """
     from swarmpy.cli.output.what_if import report_local_loss  # noqa: PLC0415
     from swarmpy.daemon import bootstrap  # noqa: PLC0415  # keeps --help fast
+    from swarmpy.daemon.restore import spare_copies  # noqa: PLC0415
 
     settings = settings_of(state_dir)
+    spare_copies.repair(settings.state_dir)  # a damaged certificate would hide the role
     report_local_loss(settings)
     if not force and _is_manager(settings):
         raise WrongState(

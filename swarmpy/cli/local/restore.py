@@ -24,15 +24,17 @@ from swarmpy.cli.commands.volume.snapshot_restore import (
 )
 from swarmpy.cli.flags.base import Format, FormatOption, with_flags
 from swarmpy.cli.flags.credentials import read_credentials
-from swarmpy.cli.flags.node import NodeFlags
+from swarmpy.cli.flags.node import NodeFlags, settings_of
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.prompts import prompt_secret
 from swarmpy.cli.output.table import Columns, format_size
+from swarmpy.cli.output.volumes import warn_about_old_hosts
 from swarmpy.core.model.volumes import missing_reason
 from swarmpy.core.storage.backups.repositories import validate_repository
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
 from swarmpy.core.storage.recovery.standby_copies import offer
+from swarmpy.daemon.settings import is_member, local_backup_file
 from swarmpy.errors import InvalidInput, NotFound, SwarmPyError, WrongState
 from swarmpy.pb.backups_pb2 import RepositoryAccess
 from swarmpy.pb.objects_pb2 import Volume
@@ -111,6 +113,9 @@ def restore(  # noqa: PLR0913, PLR0917
     automatically if this manager is at an address that they know. Bound, pinned and slot volumes
     are reattached when the hosts that hold them have joined.
 
+    If FILE is state-backup in the state directory of an only manager, it replaces that manager's
+    damaged Raft log. The node keeps its ID, settings, volumes and containers.
+
     With --repository, all nodes are removed, and tasks wait until their volumes are restored. The
     exit code is 1 if the swarm runs but a volume is not back.
 
@@ -180,9 +185,16 @@ def _drill(source: RestoreSource, scratch: Path | None, output: Format) -> None:
 def _restore_file(file: Path, flags: NodeFlags) -> None:
     from swarmpy.daemon.restore.disaster_recovery import open_state, prepare_restored
     from swarmpy.daemon.storage import standby_copies
+    from swarmpy.raft.storage.file_header import MAGIC
 
-    settings = flags.settings()
-    backup = EncryptedBackup(str(file), _read(file))
+    settings, data = flags.settings(), _read(file)
+    is_in_place = file == local_backup_file(file.parent) and is_member(file.parent)
+    if is_in_place or data.startswith(MAGIC):
+        _restore_local_backup(
+            file, flags.state_dir or (file.parent if is_in_place else None), flags
+        )
+        return
+    backup = EncryptedBackup(str(file), data)
     render.note(f"{REAL_RESTORE}; to only test a repository, use --drill")
     label = "backup passphrase" if backup.needs_passphrase else "backup recovery key"
     content = backup.open(prompt_secret(label))
@@ -193,6 +205,30 @@ def _restore_file(file: Path, flags: NodeFlags) -> None:
         doubt = "the volume's own host may return with newer data"
         render.warn(offer(copy, volumes.get(copy.volume_id), None, doubt, time.now_ms()))
     _start(prepared, key_options, backup.header.cluster_id, flags)
+
+
+def _restore_local_backup(file: Path, state_dir: Path | None, flags: NodeFlags) -> None:
+    from swarmpy.cli.local.readiness import start_and_wait
+    from swarmpy.cli.local.unlock import prompt_for_key
+    from swarmpy.daemon import bootstrap
+    from swarmpy.daemon.keys.offline import open_manager
+    from swarmpy.daemon.restore.local_backup import written_at
+    from swarmpy.daemon.restore.local_restore import restore_in_place
+
+    settings, written = bootstrap.stored_settings(settings_of(state_dir)), written_at(file)
+    other_nodes = restore_in_place(open_manager(settings, prompt_for_key), file)
+    render.echo(f"✔ restored the swarm's state of {written}; no volume's data was changed")
+    render.echo(f"The damaged log is kept in {settings.damaged_raft_dir}.")
+    render.warn(
+        f"changes to the swarm after {written} are lost: repeat any later deployment, join or "
+        "revocation. Tasks that were created later are replaced. A volume that was created later "
+        "stays on its node, and one that was moved later waits for swarmpy volume reattach"
+    )
+    if other_nodes:
+        warn_about_old_hosts("the other nodes")
+    if flags.foreground and not bootstrap.running_pid(settings.state_dir):
+        bootstrap.run_foreground(settings)
+    start_and_wait(settings, None)
 
 
 def _restore_repository(source: RestoreSource, flags: NodeFlags) -> None:
@@ -248,6 +284,7 @@ def _wait_for_data(client: SyncClient, volume: Volume) -> str:
 def _start(prepared: PreparedNode, keys: KeyOptions, swarm_id: str, flags: NodeFlags) -> None:
     from swarmpy.cli.local.start import run_in_foreground, start_node
 
+    warn_about_old_hosts("the swarm's other hosts")
     if flags.foreground:
         run_in_foreground(prepared)
         return

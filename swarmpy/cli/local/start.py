@@ -168,9 +168,9 @@ def _reconfigure(settings: Settings, flags: StartFlags) -> Settings:
         flags.advertise_addr, flags.listen_addr, flags.data_path_addr, flags.published_addr
     ).applied_to(settings)
     managers = [recovery.with_port(address, settings.api_port) for address in flags.manager]
+    config.check(changed)
     if changed == settings and not managers:
         return settings
-    config.check(changed)
     if not flags.foreground:
         bootstrap.stop(settings)
     recovery.reconfigure(settings, changed, managers)

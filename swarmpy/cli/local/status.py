@@ -21,14 +21,15 @@ from swarmpy.cli.output import render, time
 from swarmpy.cli.output.messages import escaped_lines
 from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.client.address import selected_context
-from swarmpy.client.identity import read_stored_identity
 from swarmpy.client.local import LocalClient
 from swarmpy.client.targets import LocalSocket, resolve
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
-from swarmpy.daemon.settings import default_state_dir, is_member, load
+from swarmpy.daemon.settings import command_for, default_state_dir, is_member, load
 from swarmpy.errors import (
     DaemonUnreachable,
+    InvalidInput,
     NoLeader,
+    StorageCorrupt,
     SwarmPyError,
     TimedOut,
     Unavailable,
@@ -47,6 +48,7 @@ from swarmpy.pb.monitoring_pb2 import (
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.security.certificates import read_certificate
+from swarmpy.security.node_identity import StoredIdentity
 
 app = command_app()
 
@@ -90,11 +92,14 @@ def status(
     """
     node, address = None, None
     if state_dir is not None or _shows_local_node():
-        socket_path = local_socket_path(state_dir)
-        node, address = _local_node(socket_path, state_dir), f"unix://{socket_path}"
+        try:
+            socket_path = local_socket_path(state_dir)
+            node, address = _local_node(socket_path, state_dir), f"unix://{socket_path}"
+        except (StorageCorrupt, InvalidInput, WrongState) as error:
+            node = _damaged_node(local_state_dir(state_dir, default_state_dir()), error)
     health, failure = None, None
     try:
-        health = _health(node, address)
+        health = _health(node, address) if address or node is None else None
     except SwarmPyError as error:
         failure = error
     threshold = SEVERITY_WARNING if fail_on is FailOn.WARNING else SEVERITY_CRITICAL
@@ -136,7 +141,8 @@ def _has_node(socket_path: Path) -> bool:
 
 def _local_node(socket_path: Path, state_dir: Path | None) -> LocalNode:
     """Return the state of the node at a socket. Raises WrongState if there is no node."""
-    node = _stored_node(socket_path, local_state_dir(state_dir, default_state_dir()))
+    state_dir = local_state_dir(state_dir, default_state_dir())
+    node = _stored_node(socket_path, state_dir)
     try:
         reported = LocalClient(socket_path).status()
     except (Unavailable, TimedOut) as error:
@@ -148,9 +154,9 @@ def _local_node(socket_path: Path, state_dir: Path | None) -> LocalNode:
                 "unresponsive", condition(Reason.UNRESPONSIVE, message, "swarmpy restart")
             )
         elif node.id:
-            message = "the daemon is not running"
-            stopped = condition(Reason.STOPPED, message, "swarmpy start", needs_operator=True)
-            node.set_state("stopped", stopped)
+            from swarmpy.daemon.diagnostics.stopped import stopped_conditions  # noqa: PLC0415
+
+            node.set_state("stopped", *stopped_conditions(state_dir))
         else:
             raise WrongState(
                 f"this host has no node at {socket_path}",
@@ -166,6 +172,25 @@ def _local_node(socket_path: Path, state_dir: Path | None) -> LocalNode:
     return node
 
 
+def _damaged_node(state_dir: Path, error: SwarmPyError) -> LocalNode:
+    """Return the state of a node whose files cannot be read. Raises `error` for another cause."""
+    if sys.platform != "linux":
+        raise error
+    from swarmpy.daemon.restore.spare_copies import repairable  # noqa: PLC0415  slow to import
+
+    message, remedy = error.message, error.remedy
+    if paths := repairable(state_dir):
+        message = f"damaged or missing: {', '.join(map(str, paths))}"
+        remedy = f"repair it from its spare copy: {command_for(state_dir, 'start')}"
+    elif not isinstance(error, StorageCorrupt):
+        raise error
+    node = LocalNode()
+    node.set_state(
+        "not-ready", condition(Reason.DAMAGED_FILE, message, remedy, needs_operator=True)
+    )
+    return node
+
+
 def _stored_node(socket_path: Path, state_dir: Path) -> LocalNode:
     """Return what the state directory records, unless it is that of another socket's node."""
     try:
@@ -174,7 +199,7 @@ def _stored_node(socket_path: Path, state_dir: Path) -> LocalNode:
         settings = None
     if settings is None or settings.socket_path != socket_path:
         return LocalNode()
-    identity = read_stored_identity(state_dir)
+    identity = StoredIdentity.require(LocalDisk(), state_dir)
     expiry = read_certificate(identity.parts.certificate_pem).not_valid_after_utc
     return LocalNode(
         identity.node_id,
@@ -190,6 +215,8 @@ def _health(node: LocalNode | None, address: str | None) -> Health | None:
         for item in node.conditions:
             if item["reason"] == Reason.NO_LEADER:  # the call would only wait for its timeout
                 return _without_leader(item["message"], item["remedy"])
+            if item["reason"] == Reason.MANAGER_STATE_DAMAGED:
+                return None
         if node.role == "worker" or node.state in {"stopped", "unresponsive", "locked"}:
             return None
     try:
@@ -215,8 +242,9 @@ def _print(node: LocalNode | None, health: Health | None) -> None:
     if node is not None:
         details = f" ({node.role} {node.id} at {node.address})" if node.id else ""
         render.echo(f"Node:   {node.state.replace('-', ' ')}{details}")
+        causes = {problem.cause for problem in health.problems} if health else set()
         for item in node.conditions:
-            if health is None or item["reason"] != Reason.NO_LEADER:
+            if item["message"] not in causes:
                 _print_problem(f"✘ {item['reason']}: {item['message']}", item["remedy"])
     if health is None:
         if node is not None and node.role == "worker":

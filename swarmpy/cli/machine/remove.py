@@ -10,6 +10,7 @@ from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import Host, log_in, report
 from swarmpy.cli.machine.volumes import awaits_moves, check_moved, check_volumes, stuck_services
 from swarmpy.cli.output import render
+from swarmpy.cli.output.volumes import warn_about_old_hosts
 from swarmpy.client import contexts
 from swarmpy.client.address import selected_context, selected_target
 from swarmpy.client.targets import ADDRESSES_LIMIT, SshAddress, SshManagers
@@ -87,6 +88,7 @@ def _log_in(
             remedy = f"{error.remedy}; if the host is gone, add --force"
             raise DaemonUnreachable(error.message, remedy=remedy) from error
         render.warn(f"{error.message}; if the host returns, run swarmpy leave --force on it")
+        warn_about_old_hosts(address.host)
         return None
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
@@ -18,10 +19,32 @@ from swarmpy.core.model.volumes import (
     is_dispensable,
     nonlocal_data_reason,
 )
-from swarmpy.errors import PermissionDenied
+from swarmpy.errors import PermissionDenied, SwarmPyError
 from swarmpy.pb.control_pb2 import StackChange
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
+
+
+def warn_about_old_hosts(hosts: str) -> None:
+    """Say what a forced recovery requires of the hosts that it could not reach."""
+    render.warn(
+        f"{hosts} must stay off, or be able to reach this swarm: an isolated host does not know "
+        "of this recovery, and starts its last tasks again after a reboot"
+    )
+
+
+@contextmanager
+def warning_about_holders(client: SyncClient, volume: str) -> Iterator[None]:
+    """Call `warn_about_old_hosts` after a block that takes a volume from unreachable nodes."""
+    names: list[str] = []
+    with suppress(SwarmPyError):  # the block reports it, if it matters
+        holders = client.volume(volume).volume.node_ids
+        if nodes := {node.id: node for node in client.visible_nodes()}:
+            absent = (key for key in holders if key not in nodes or not is_ready(nodes[key]))
+            names = [node_name(nodes.get(key), key) for key in absent]
+    yield
+    if names:
+        warn_about_old_hosts(", ".join(names))
 
 
 def listed_volumes(client: SyncClient, *, node: str = "", stack: str = "") -> list[Volume]:

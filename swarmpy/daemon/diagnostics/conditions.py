@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 from swarmpy.pb.local_pb2 import NodeCondition
+from swarmpy.pb.objects_pb2 import NodeFault
 
 
 class Reason(StrEnum):
@@ -20,6 +21,18 @@ class Reason(StrEnum):
     MANAGER_UNREACHABLE = "ManagerUnreachable"
     SESSION_REFUSED = "SessionRefused"
     TASKS_HELD_BACK = "TasksHeldBack"
+    MANAGER_STATE_DAMAGED = "ManagerStateDamaged"
+    INVALID_CONFIGURATION = "InvalidConfiguration"
+    DAMAGED_FILE = "DamagedFile"
+    DISK_FULL = "DiskFull"
+
+
+def from_fault(fault: NodeFault) -> NodeCondition:
+    """A damaged file of a running agent is rebuilt once there is a leader."""
+    reason = Reason(fault.reason)
+    return condition(
+        reason, fault.cause, fault.remedy, needs_operator=reason is not Reason.DAMAGED_FILE
+    )
 
 
 def condition(

@@ -10,7 +10,7 @@ import structlog
 from swarmpy.agent.agent import Agent
 from swarmpy.agent.session import SessionState
 from swarmpy.core.cluster.dashboard import port_of
-from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.diagnostics.conditions import Reason, condition, from_fault
 from swarmpy.daemon.diagnostics.held_tasks import held_conditions
 from swarmpy.errors import SwarmPyError, lost_managers_hint
 from swarmpy.interfaces import Clock, Runtime
@@ -100,7 +100,13 @@ class NodeStatus:
         # A local cause explains a missing session better than a hint at the network does.
         session = session_conditions(self._session)
         found += [item for item in session if item.needs_operator or not found]
-        return [*found, *held_conditions(self.agent.held_tasks() if self.agent else {})]
+        if self.agent is None:
+            return found
+        # Of the faults that the agent reports to the leader, those with a `Reason` are conditions.
+        reasons = set(Reason).difference(item.reason for item in found)
+        faults = (fault for source in self.agent.fault_sources for fault in source())
+        causes = [from_fault(fault) for fault in faults if fault.reason in reasons]
+        return [*causes, *found, *held_conditions(self.agent.held_tasks())]
 
     async def _engine(self) -> list[NodeCondition]:
         try:

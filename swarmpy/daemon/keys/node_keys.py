@@ -9,8 +9,9 @@ import structlog
 
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.keys.data_key_file import KeyFiles
+from swarmpy.daemon.restore import spare_copies
 from swarmpy.daemon.roles.locked import LockedRole
-from swarmpy.errors import PermissionDenied, WrongState
+from swarmpy.errors import PermissionDenied
 from swarmpy.interfaces import Disk
 from swarmpy.security.node_identity import NodeIdentity, StoredIdentity
 from swarmpy.security.sealed import FileCipher
@@ -53,6 +54,7 @@ def open_identity(disk: Disk, state_dir: Path, seal: FileCipher) -> NodeIdentity
 
     The file is read again because `swarmpy rejoin` may have replaced it meanwhile.
     """
+    repair_files(state_dir, seal)
     stored = stored_identity(disk, state_dir)
     identity = stored.open(seal)
     if not stored.is_sealed:
@@ -61,13 +63,14 @@ def open_identity(disk: Disk, state_dir: Path, seal: FileCipher) -> NodeIdentity
             log.info("tls_key_sealed")
         except OSError as error:  # the next start or renewal tries again
             log.warning("tls_key_not_sealed", error=str(error))
+    spare_copies.refresh(state_dir, seal)
     return identity
 
 
+def repair_files(state_dir: Path, seal: FileCipher | None = None) -> None:
+    for path in spare_copies.repair(state_dir, seal):
+        log.warning("file_repaired", path=str(path))
+
+
 def stored_identity(disk: Disk, state_dir: Path) -> StoredIdentity:
-    stored = StoredIdentity.load(disk, state_dir)
-    if stored is None:
-        raise WrongState(
-            f"{state_dir} contains no certificate", remedy="swarmpy init or swarmpy join"
-        )
-    return stored
+    return StoredIdentity.require(disk, state_dir)

@@ -6,7 +6,9 @@ import random
 from dataclasses import dataclass
 
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.diagnostics.local_faults import damaged_manager
 from swarmpy.daemon.keys.data_key_file import KeyFiles, KeyPrompt, RaftKeys, unlocker
+from swarmpy.daemon.restore.local_backup import LocalBackup
 from swarmpy.daemon.settings import Settings, load
 from swarmpy.errors import StorageCorrupt, WrongState, lost_managers_hint
 from swarmpy.ids import IdSource
@@ -31,6 +33,10 @@ class OfflineManager:
     unlock_key: str
     """The unlock key as the user entered it, or "" if autolock is off."""
 
+    @property
+    def local_backup(self) -> LocalBackup:
+        return LocalBackup(self.offline.disk, self.settings.state_dir, self.offline.encryption)
+
     def read(self) -> tuple[Store, int, Members]:
         """Return this manager's copy of the state, the last term and the Raft members.
 
@@ -38,7 +44,12 @@ class OfflineManager:
             StorageCorrupt: the log is damaged.
         """
         store = new_store()
-        term, members = self.offline.read_into(store)
+        try:
+            term, members = self.offline.read_into(store)
+            self.local_backup.require_in_log(store.index)
+        except StorageCorrupt as error:
+            remedy = self.local_backup.remedy()
+            raise damaged_manager(self.settings, self.identity.node_id, error, remedy) from error
         if not len(store.view.clusters):
             raise WrongState(
                 f"{self.settings.state_dir} contains no cluster state yet",

@@ -39,6 +39,19 @@ def is_daemon(pid: int) -> bool:
         return False
 
 
+def find_supervisor(state_dir: Path) -> int | None:
+    """Return the supervisor of a state directory, without its pid file."""
+    ending = b"\0-m\0swarmpy.daemon.supervise\0" + os.fsencode(state_dir) + b"\0"
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            command = (process / "cmdline").read_bytes()
+            if command == command.partition(b"\0")[0] + ending and state_dir.samefile(
+                f"{process}/root{state_dir}"  # a container may use the same path
+            ):
+                return int(process.name)
+    return None
+
+
 def handles(pid: int, signum: int) -> bool:
     """Return whether a process has a handler for a signal."""
     with contextlib.suppress(OSError):

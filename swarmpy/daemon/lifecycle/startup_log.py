@@ -32,15 +32,25 @@ def exit_reason(lines: Sequence[str]) -> tuple[str, str] | None:
     return f"{lines[end]}: {texts[-1]}" if texts else lines[end], ""
 
 
+def last_exit(state_dir: Path) -> tuple[str, str] | None:
+    """Return the error and remedy of the last daemon, unless another one has started since."""
+    lines = StartupLog(state_dir, earlier_s=3600, earlier_bytes=64 << 10).lines()
+    ends = [0, *(n + 1 for n, line in enumerate(lines) if line.startswith(EXIT_MESSAGE))]
+    if len(ends) == 1 or any('"node_started"' in line for line in lines[ends[-1] :]):
+        return None
+    return exit_reason(lines[ends[-2] :])
+
+
 class StartupLog:
     """The part of the daemon's log that is written after this object is created."""
 
-    def __init__(self, state_dir: Path) -> None:
+    def __init__(self, state_dir: Path, earlier_s: float = 0, earlier_bytes: int = 0) -> None:
+        """The journal is read from `earlier_s` before now, and a file from `earlier_bytes`."""
         self._state_dir = state_dir
-        self._since_s = time.time()
+        self._since_s = time.time() - earlier_s
         self._offset = 0
         with contextlib.suppress(OSError):
-            self._offset = log_file(state_dir).stat().st_size
+            self._offset = max(0, log_file(state_dir).stat().st_size - earlier_bytes)
 
     def raise_if_exited(self) -> None:
         """Raise TimedOut, with the reason, if a daemon has exited with an error."""

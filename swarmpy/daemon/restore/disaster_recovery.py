@@ -29,6 +29,7 @@ from swarmpy.daemon.keys.data_key_file import KeyFiles
 from swarmpy.daemon.keys.key_choice import DEFAULT_KEY_OPTIONS, KeyOptions, select_key_source
 from swarmpy.daemon.keys.offline import OfflineManager, new_store
 from swarmpy.daemon.new_node import check_preconditions, create_state_dir, first_identity, new_keys
+from swarmpy.daemon.restore.recovery import forget_assignments
 from swarmpy.daemon.settings import Settings, save
 from swarmpy.daemon.state_lock import lock_state_dir
 from swarmpy.errors import WrongState
@@ -80,6 +81,7 @@ def _force_new_cluster(manager: OfflineManager) -> list[str]:
     _remove_nodes(tx, lost)
     _keep_volume_copies(tx, store.view)
     entry = _entry(tx)
+    forget_assignments(manager.settings)
     manager.offline.force_new_cluster(node_id, address, entry)
     return lost
 
@@ -132,7 +134,7 @@ def prepare_restored(
     identity = first_identity(authority, cluster.id, IdSource(rng).new_id(), clock.now())
     identity = replace(identity, ca_certificate_pem=trusted_roots(cluster))
     source = select_key_source(key_options, identity.node_id, settings.state_dir)
-    snapshot = _initial_snapshot(settings, identity.node_id, store, content, lost_hosts)
+    snapshot = initial_snapshot(settings, identity.node_id, store, content, lost_hosts)
     with create_state_dir(settings, disk) as undo:
         if lost_hosts is not None:
             lost_hosts.write_files(settings)
@@ -148,7 +150,7 @@ def prepare_restored(
     return PreparedNode(settings, keys.to_keep)
 
 
-def _initial_snapshot(
+def initial_snapshot(
     settings: Settings,
     node_id: str,
     store: Store,
@@ -160,14 +162,21 @@ def _initial_snapshot(
     removed = [
         node.id
         for node in store.view.nodes
-        if lost_hosts
-        or NODE_ROLE_MANAGER in {node.role, node.spec.role}
-        or node.HasField("manager")
+        if node.id != node_id
+        and (
+            lost_hosts
+            or NODE_ROLE_MANAGER in {node.role, node.spec.role}
+            or node.HasField("manager")
+        )
     ]
     _remove_nodes(tx, removed)
     _keep_volume_copies(tx, store.view)
     require_volume_data(tx, store.view)
-    _disown_snapshots(tx, store.view)
+    is_in_place = store.view.nodes.find(node_id) is not None
+    if is_in_place:
+        _doubt_empty_volumes(tx, store.view)
+    else:
+        _disown_snapshots(tx, store.view)
     if lost_hosts is not None:
         lost_hosts.edit(tx, store.view, node_id)
     else:
@@ -180,7 +189,8 @@ def _initial_snapshot(
             with tx.nodes.edit(node.id) as kept:
                 kept.status.state = NODE_STATE_UNKNOWN
                 kept.status.message = "no heartbeat since the swarm was restored"
-    tx.nodes.create(_this_node(settings, node_id))
+    if not is_in_place:
+        tx.nodes.create(_this_node(settings, node_id))
     index = content.index + 1
     store.apply(index, _entry(tx))
     members = {node_id: Voter(settings.raft_address)}
@@ -245,6 +255,13 @@ def require_volume_data(tx: Transaction, view: View) -> None:
         if row.node_ids and not (row.identity or row.HasField("host_path")):
             with tx.volumes.edit(row.id) as volume:
                 volume.identity = ANY_IDENTITY
+
+
+def _doubt_empty_volumes(tx: Transaction, view: View) -> None:
+    """An anonymous volume that is recorded as empty gets deleted, but it may have data by now."""
+    for row in (row for row in view.volumes if row.anonymous.empty):
+        with tx.volumes.edit(row.id) as volume:
+            volume.anonymous.empty = False
 
 
 def check_volume_copies(tx: Transaction, view: View, removed: Collection[str]) -> None:

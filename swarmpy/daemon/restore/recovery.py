@@ -12,6 +12,7 @@ import random
 import time
 from collections.abc import Iterator, Sequence
 
+from swarmpy.agent.offline.files import FILE_NAME
 from swarmpy.daemon import bootstrap
 from swarmpy.daemon.keys.data_key_file import KeyFiles, KeyPrompt
 from swarmpy.daemon.known_managers import KnownManagers
@@ -52,7 +53,7 @@ def reconfigure(before: Settings, after: Settings, managers: Sequence[str]) -> N
         StorageFull: the state directory cannot be written.
     """
     disk = LocalDisk()
-    with lock_state_dir(before.state_dir), _writing(before):
+    with lock_state_dir(before.state_dir), writing(before):
         known = KnownManagers(disk, before.state_dir)
         moved = {before.api_address: after.api_address}
         addresses = [*managers, *(moved.get(address, address) for address in known.api_addresses())]
@@ -94,14 +95,21 @@ def rejoin(settings: Settings, address: str, token: str, prompt: KeyPrompt) -> N
         _, seal = files.open_node(prompt)
     now_ms = int(time.time() * 1000)
     renewed, response = asyncio.run(join_client.rejoin(address, stored.open(seal), now_ms, token))
-    with _writing(settings):
+    with writing(settings):
         KnownManagers(disk, settings.state_dir).record_join(address, response)
         renewed.save(disk, settings.state_dir, seal)
+        forget_assignments(settings)
     return renewed
 
 
+def forget_assignments(settings: Settings) -> None:
+    """Keep the agent from starting tasks that another history of the swarm assigned to it."""
+    LocalDisk().remove(settings.state_dir / "agent" / FILE_NAME)
+
+
 @contextlib.contextmanager
-def _writing(settings: Settings) -> Iterator[None]:
+def writing(settings: Settings) -> Iterator[None]:
+    """Convert an OSError from writing the state directory into StorageFull."""
     try:
         yield
     except OSError as error:

@@ -6,6 +6,7 @@ Nodes that share a host publish ports on separate addresses and use the mesh rou
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import random
 import socket
@@ -142,7 +143,8 @@ def open_data_plane(
         else:
             if installed_data_plane(settings.state_dir) not in {"", choice.name}:
                 _delete_rules(settings.state_dir)
-            disk.replace(_marker_path(settings.state_dir), choice.name.encode())
+            with contextlib.suppress(OSError):  # on a full disk, the previous marker stays
+                disk.replace(_marker_path(settings.state_dir), choice.name.encode())
             if ":" in settings.advertise_address or ":" in settings.published_on:
                 log.warning(
                     "ipv6_uses_userspace_proxy",
@@ -208,7 +210,7 @@ def _delete_rules(state_dir: Path) -> None:
 def installed_data_plane(state_dir: Path) -> str:
     """Return the kind of kernel rules that this node may have written: "nftables", "ipvs" or ""."""
     try:
-        return "ipvs" if _marker_path(state_dir).read_text() == "ipvs" else "nftables"
+        return "ipvs" if _marker_path(state_dir).read_bytes() == b"ipvs" else "nftables"
     except FileNotFoundError:
         return ""
 

@@ -74,7 +74,7 @@ class StoredGossipConfig:
             return GossipAccess.FromString(
                 self._seal.decrypt(self._disk.read(self._path), FILE_NAME)
             )
-        except (FileNotFoundError, StorageCorrupt, DecodeError):
+        except (OSError, StorageCorrupt, DecodeError):
             return GossipAccess()
 
 
@@ -116,9 +116,9 @@ class GossipComponent:
         return self._neighbours
 
     @property
-    def removed_node_ids(self) -> Sequence[str]:
-        """The removed nodes as last received from a manager, possibly before a restart."""
-        return self._stored.access.removed_node_ids
+    def removed_node_ids(self) -> Sequence[str] | None:
+        """The removed nodes as last received from a manager; None if there is no such record."""
+        return self._stored.access.removed_node_ids if self._stored.access.ByteSize() else None
 
     def configure(self, access: GossipAccess) -> None:
         """Apply and store the gossip configuration received from a manager."""

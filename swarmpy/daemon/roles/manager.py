@@ -16,13 +16,16 @@ from swarmpy.core.auth.sso import SIGN_IN_PROTOCOL
 from swarmpy.core.cluster.capabilities import require_known
 from swarmpy.core.cluster.keyring import KEY_BYTES
 from swarmpy.daemon.bootstrap_state import BootstrapState
-from swarmpy.daemon.diagnostics.conditions import Reason, condition
+from swarmpy.daemon.diagnostics.conditions import Reason, condition, from_fault
+from swarmpy.daemon.diagnostics.local_faults import full_disk
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.daemon.keys.data_key_file import RaftKeys
+from swarmpy.daemon.keys.offline import new_store
 from swarmpy.daemon.keys.rewrap import KeyRewrapper
 from swarmpy.daemon.keys.self_signing import sign_from_log
 from swarmpy.daemon.known_managers import KnownManagers, host_of
 from swarmpy.daemon.metrics.exporter import Exporter
+from swarmpy.daemon.restore.local_backup import BackupWriter, LocalBackup
 from swarmpy.daemon.roles.api_ports import ApiPorts
 from swarmpy.daemon.roles.backends import backup_engine_factory, git_backend_factory
 from swarmpy.daemon.roles.consensus_thread import ConsensusThread, StoreProxy
@@ -47,6 +50,7 @@ from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeDescription
 from swarmpy.raft.node import RaftNode
 from swarmpy.raft.storage.encryption import Encryption
+from swarmpy.raft.storage.full_disk import is_out_of_space
 from swarmpy.raft.storage.offline import OfflineStorage
 from swarmpy.raft.transport.tls_network import TlsPeerNetwork
 from swarmpy.rpc.address import join_address
@@ -101,8 +105,9 @@ class ManagerRole:
         self._node_status = status
         self._docker_api = docker_api
         self._exporter = exporter
-        self._removed_ids = frozenset(gossip.removed_node_ids)
+        self._removed_ids = frozenset(gossip.removed_node_ids or ())
         """Replaced as a whole, because Raft's thread reads it."""
+        self._knows_removals = gossip.removed_node_ids is not None
         self._node_id = identity().node_id
         rng = random.SystemRandom()
         ids = IdSource(rng)
@@ -125,6 +130,10 @@ class ManagerRole:
         )
         self._raft = ConsensusThread(self._node, self._raft_loop)
         self._store.connect(self._raft.propose)
+        self._offline = OfflineStorage(disk, settings.raft_dir, clock, self._encryption)
+        self.backup = LocalBackup(disk, settings.state_dir, self._encryption)
+        self._backup_writer = BackupWriter(self.backup, self._store, self._raft, clock)
+        self.has_opened_state = False
         self._images = DockerImageResolver(settings.engine_host)
         self._audit = AuditLog(settings.state_dir / "audit")
         self._manager = Manager(
@@ -150,8 +159,7 @@ class ManagerRole:
 
     async def sign_locally(self, identity: NodeIdentity) -> NodeIdentity:
         """Return a new identity signed with the stored CA key. Raises as `sign_from_log`."""
-        offline = OfflineStorage(self._disk, self._settings.raft_dir, self._clock, self._encryption)
-        return await asyncio.to_thread(sign_from_log, offline, identity, self._clock.now())
+        return await asyncio.to_thread(sign_from_log, self._offline, identity, self._clock.now())
 
     async def run(self) -> None:
         """Run the manager until cancelled. A leader transfers leadership before it stops."""
@@ -173,6 +181,10 @@ class ManagerRole:
         )
         try:
             await self._raft_loop.run(self._node.start(initial_members))
+            await asyncio.to_thread(self.backup.require_in_log, self._node.last_index)
+            if not self._knows_removals:
+                self._removed_ids = await asyncio.to_thread(self._removals_in_log)
+            self.has_opened_state = True
             api = join_address(settings.listen_address, settings.api_port)
             server = await self._transport.serve(api, self._manager.register)
             with (
@@ -197,11 +209,22 @@ class ManagerRole:
 
     def _conditions(self) -> Iterator[NodeCondition]:
         members, address = self._raft.members(), self._settings.raft_address
-        if self._node_id not in members:
+        if self._node.is_disk_full or is_out_of_space(self._backup_writer.error):
+            yield from_fault(full_disk(self._settings.state_dir))
+        elif failure := self._backup_writer.error:
+            yield condition(
+                Reason.DAMAGED_FILE,
+                f"cannot update {self.backup.path}: {failure.strerror}",
+                "repair the disk, or remove that path; the manager keeps trying",
+            )
+        if self._node.is_disk_full and self._raft.leadership.leader_id is None:
+            yield condition(Reason.NO_LEADER, "this manager cannot vote while its disk is full")
+        elif self._node_id not in members:
             yield condition(
                 Reason.NOT_IN_QUORUM,
                 "this manager has not been added to the Raft quorum yet",
-                f"check that there is a leader, and that it can reach {address}",
+                f"check that there is a leader, and that it can reach {address}; if this "
+                "manager has lost its Raft log, demote it and promote it again",
             )
         elif self._raft.leadership.leader_id is None:
             reachable = self._raft.reachable()
@@ -225,6 +248,11 @@ class ManagerRole:
         """Return the managers' hosts that the Raft membership does not list."""
         listed = {self._settings.advertise_address, *map(host_of, self._raft.members().values())}
         return [host for host in self._known.hosts() if host not in listed]
+
+    def _removals_in_log(self) -> frozenset[str]:
+        """The running store has them only once there is a leader, which is too late."""
+        self._offline.read_into(store := new_store())
+        return frozenset(key for row in store.view.clusters for key in row.removed_node_ids)
 
     async def _follow_removals(self) -> None:
         async for _ in self._store.watch(("clusters",)):
@@ -251,6 +279,9 @@ class ManagerRole:
             manager = group.create_task(self._manager.run(), name="manager")
             rewrapper = KeyRewrapper(self._store, self._keys, self._encryption, self._clock)
             group.create_task(rewrapper.run(), name="keys")
+            group.create_task(self._backup_writer.run(), name="local backup")
+            log_end = self._raft_loop.run(self._node.keep_recording_log_end())
+            group.create_task(log_end, name="log end")
             group.create_task(self._maintain_membership(bootstrap_state), name="enter")
             group.create_task(self._follow_removals(), name="removals")
             group.create_task(self._record_capabilities(), name="capabilities")

@@ -8,7 +8,7 @@ import os
 import threading
 from asyncio import AbstractEventLoop
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
@@ -19,6 +19,16 @@ if TYPE_CHECKING:
     from swarmpy.raft.storage.kernel_sync import KernelSync
 
 _NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+SPARE_DIRECTORY: Final = "spare-copies"
+SPARE_NAMES: Final = (
+    "node.json",
+    "node.pem",
+    "node-keys.pb",
+    "raft-keys.pb",
+    "managers.pb",
+    "gossip.pb",
+)
+"""Where that directory exists beside these files, it has a current copy of each, or none."""
 
 
 class LocalDisk:
@@ -31,7 +41,7 @@ class LocalDisk:
         missing = [p for p in (path, *path.parents) if not p.exists()]
         for parent in reversed(missing):
             parent.mkdir(mode=0o700, exist_ok=True)
-            _sync_dir(parent.parent)
+            sync_dir(parent.parent)
 
     def list_dir(self, path: Path) -> list[str]:
         try:
@@ -46,7 +56,7 @@ class LocalDisk:
         is_new = not path.exists()
         file = LocalAppendFile(path, self._queue, ahead_bytes)
         if is_new:
-            _sync_dir(path.parent)
+            sync_dir(path.parent)
         return file
 
     def replace(self, path: Path, data: bytes) -> None:
@@ -55,10 +65,18 @@ class LocalDisk:
         try:
             _write_all(descriptor, data, 0)
             os.fsync(descriptor)
+        except OSError:
+            fresh.unlink(missing_ok=True)  # it would keep a full disk full
+            raise
         finally:
             os.close(descriptor)
+        if spare := _spare_of(path):
+            self.remove(spare)
         fresh.replace(path)
-        _sync_dir(path.parent)
+        sync_dir(path.parent)
+        if spare:
+            with suppress(OSError):  # the next start writes it
+                self.replace(spare, data)
 
     def truncate(self, path: Path, size: int) -> None:
         descriptor = os.open(path, os.O_WRONLY)
@@ -69,11 +87,13 @@ class LocalDisk:
             os.close(descriptor)
 
     def remove(self, path: Path) -> None:
+        if spare := _spare_of(path):
+            self.remove(spare)
         try:
             path.unlink()
         except FileNotFoundError:
             return
-        _sync_dir(path.parent)
+        sync_dir(path.parent)
 
     def _queue(self) -> KernelSync | None:
         """Return the running loop's AIO sync queue, or None if the kernel provides none."""
@@ -160,6 +180,12 @@ def make_durable(disk: Disk, path: Path) -> None:
         file.sync_now()
 
 
+def _spare_of(path: Path) -> Path | None:
+    if path.name in SPARE_NAMES and (directory := path.with_name(SPARE_DIRECTORY)).is_dir():
+        return directory / path.name
+    return None
+
+
 def _write_all(descriptor: int, data: bytes, offset: int) -> None:
     rest = memoryview(data)
     while rest:
@@ -167,7 +193,7 @@ def _write_all(descriptor: int, data: bytes, offset: int) -> None:
         rest, offset = rest[written:], offset + written
 
 
-def _sync_dir(path: Path) -> None:
+def sync_dir(path: Path) -> None:
     """Make a directory's entries durable."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:

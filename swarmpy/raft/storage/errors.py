@@ -30,6 +30,7 @@ def newer_version(path: Path, version: int) -> StorageCorrupt:
     return StorageCorrupt(
         f"{path} has format version {version}, which this version of SwarmPy cannot read",
         remedy="run the version of SwarmPy that wrote it, or a newer one",
+        fields={"format": str(version)},
     )
 
 
@@ -76,6 +77,19 @@ def missing_newest(directory: Path, number: int) -> StorageCorrupt:
 def resized(path: Path, size: int, expected: int) -> StorageCorrupt:
     return StorageCorrupt(
         f"{path} has {size} bytes but had {expected} when it was closed", remedy=_REJOIN
+    )
+
+
+def truncated(path: Path, expected: int) -> StorageCorrupt:
+    return StorageCorrupt(
+        f"the Raft log has lost its end: {path} had at least {expected} valid bytes", remedy=_REJOIN
+    )
+
+
+def ends_early(directory: Path, last_index: int, expected: int) -> StorageCorrupt:
+    return StorageCorrupt(
+        f"the Raft log in {directory} ends at entry {last_index}, but had entry {expected}",
+        remedy=_REJOIN,
     )
 
 

@@ -15,6 +15,7 @@ from swarmpy.raft.storage.commands import (
     as_entries,
     members_in,
 )
+from swarmpy.raft.storage.log_end import LogEnd
 from swarmpy.raft.storage.segments import Segments
 
 FIRST_ENTRY: Entry = (NO_OP_COMMAND, 1, 0)
@@ -89,6 +90,7 @@ class RaftLog:
                 raise StorageCorrupt(
                     "the Raft log contains a record type that this version does not support",
                     remedy="run the version of SwarmPy that wrote it, or a newer one",
+                    fields={"format": "unknown"},
                 )
 
     def _replay_entries(self, entries: list[Entry]) -> None:
@@ -105,6 +107,10 @@ class RaftLog:
     def file_number(self) -> int:
         """The number of the newest segment file."""
         return self._segments.newest_number
+
+    @property
+    def durable_end(self) -> LogEnd:
+        return self._segments.durable_end
 
     @property
     def last_term(self) -> int:

@@ -24,10 +24,11 @@ import structlog
 
 from swarmpy.interfaces import AppendFile, Disk
 from swarmpy.pb.raft_pb2 import RaftBallot, RaftBatch, RaftRecord
-from swarmpy.raft.storage import errors
+from swarmpy.raft.storage import errors, log_end
 from swarmpy.raft.storage.disk import make_durable
 from swarmpy.raft.storage.encryption import Encryption
 from swarmpy.raft.storage.file_header import FileHeader, make_header
+from swarmpy.raft.storage.log_end import LogEnd
 from swarmpy.raft.storage.log_file import LogFile, read_log_file
 from swarmpy.raft.storage.records import (
     QueuedItem,
@@ -94,6 +95,9 @@ class Segments:
             StorageCorrupt: a file is missing, foreign, or damaged in its synced part.
         """
         self._disk.make_dir(self.directory)
+        end = LogEnd()
+        if log_end.FILE_NAME in self._disk.list_dir(self.directory):
+            end = LogEnd.decode(self._disk.read(self.directory / log_end.FILE_NAME))
         names = [n for n in self._disk.list_dir(self.directory) if _NAME.fullmatch(n)]
         before: LogFile | None = None
         for name in names:
@@ -104,6 +108,8 @@ class Segments:
                 raise errors.missing_before(path)
             file = read_log_file(data, path, self._encryption, before, is_last=name == names[-1])
             self._check_size_before(file)
+            if number == end.segment and file.end < end.size_bytes:
+                raise errors.truncated(path, end.size_bytes)
             if not file.end:
                 self._disk.remove(path)
                 break
@@ -111,6 +117,8 @@ class Segments:
             self._segments.append(_Segment(number, path, file.end))
             yield from self._track_last_index(file.records)
             before = file
+        if self.newest_number < end.segment:
+            raise errors.truncated(self.directory / f"log-{end.segment:010d}", end.size_bytes)
         if self._segments:
             make_durable(self._disk, self._segments[-1].path)
 
@@ -247,6 +255,12 @@ class Segments:
     def newest_number(self) -> int:
         """The number of the last segment, or 0 if there is none."""
         return self._segments[-1].number if self._segments else 0
+
+    @property
+    def durable_end(self) -> LogEnd:
+        """How far the log is synced. It is valid between `recover` and `close`."""
+        size = self._segments[-1].size if self._open is None else self._open.durable_bytes
+        return LogEnd(self.newest_number, size)
 
     def _current(self) -> tuple[_OpenSegment, _Segment]:
         assert self._open is not None, "nothing was written yet"

@@ -2,10 +2,12 @@
 
 from pathlib import Path
 
+from swarmpy.agent.storage.leases.node import encode
 from swarmpy.pb.leases_pb2 import LeaseGrant, StoredLeases, WitnessedLease
 from swarmpy.pb.standby_pb2 import LeaseTerms
 
 GOLDEN = Path(__file__).parent / "golden" / "leases-1"
+WITH_CHECKSUM = GOLDEN.with_name("leases-1-checksum")
 HELD = LeaseTerms(id="l1", epoch=2, source_node_id="a", standby_node_id="b", failover_after_s=60)
 OTHER = LeaseTerms(id="l2", epoch=1, source_node_id="c", standby_node_id="a", failover_after_s=20)
 LEASES = StoredLeases(
@@ -16,3 +18,4 @@ LEASES = StoredLeases(
 
 if __name__ == "__main__":
     GOLDEN.write_bytes(LEASES.SerializeToString())
+    WITH_CHECKSUM.write_bytes(encode(LEASES))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from swarmpy.agent.storage.leases.parts import FILE_NAME, LeaseParts, StopNote, no_lease, stays_note
 from swarmpy.core.container.state import Container
 from swarmpy.core.model.standby import fails_over_automatically
-from swarmpy.pb.objects_pb2 import Task, Volume
+from swarmpy.pb.objects_pb2 import NodeFault, Task, Volume
 
 if TYPE_CHECKING:
     from swarmpy.agent.storage.leases.node import NodeLeases
@@ -26,6 +26,13 @@ class Leases(LeaseParts):
         if FILE_NAME in self.disk.list_dir(self.directory):
             self._loaded()
 
+    def faults(self) -> list[NodeFault]:
+        if self._node is None or not self._node.damage:
+            return []
+        cause = f"{self._node.damage}; this node renews no lease, and tasks with a standby wait"
+        remedy = "start a majority of the managers; the leader then sends the leases again"
+        return [NodeFault(reason="DamagedFile", cause=cause, remedy=remedy)]
+
     async def run(self) -> None:
         if self._node is None:
             await self.sync_due.wait()
@@ -37,7 +44,8 @@ class Leases(LeaseParts):
         for volume in filter(None, map(self.volumes.get, task.volumes.values())):
             lease = volume.standby.lease
             is_expected = lease.armed_epoch and lease.terms.source_node_id == self.node_id
-            if is_expected and volume.id not in held:
+            is_unknown = self.faults() and volume.spec.HasField("standby")
+            if is_unknown or (is_expected and volume.id not in held):
                 return no_lease(volume.spec.name)
         if self._node is None:
             return ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from copy import deepcopy
@@ -29,22 +30,29 @@ RETRY_S: Final = 1.0
 MIN_INTERVAL_S: Final = 0.1
 
 
-def decode(data: bytes) -> StoredLeases:
-    """Parse the file. A damaged one counts as empty, because the leader sends the leases again.
+def encode(stored: StoredLeases) -> bytes:
+    """The checksum comes first, so that a truncated file does not look like one of release 0.4."""
+    data = stored.SerializeToString()
+    return StoredLeases(sha256=hashlib.sha256(data).digest()).SerializeToString() + data
 
-    Raises:
-        StorageCorrupt: it has a newer format.
-    """
+
+def decode(data: bytes) -> StoredLeases:
+    """Parse the file. Raises StorageCorrupt if it is damaged or has a newer format."""
     try:
         stored = StoredLeases.FromString(data)
     except DecodeError:
-        log.warning("leases_unreadable")
-        return StoredLeases(format=FORMAT)
+        stored = StoredLeases()
     if stored.format > FORMAT:
         raise StorageCorrupt(
             f"this node's volume leases were written by a newer swarmpy (format {stored.format})",
             remedy="install the version of swarmpy that wrote them, or a newer one",
         )
+    stored.ClearField("sha256")
+    is_verified = data == encode(stored)
+    stored.DiscardUnknownFields()
+    is_old = data == stored.SerializeToString() and (stored.held or stored.witnessed)
+    if not (stored.format and (is_verified or is_old)):
+        raise StorageCorrupt("the file is damaged")
     return stored
 
 
@@ -52,10 +60,15 @@ class NodeLeases:
     def __init__(self, parts: LeaseParts) -> None:
         self._parts = parts
         self._path = parts.directory / FILE_NAME
+        self.damage = ""
+        """Why the file is unusable. It is left as it is until the leader has sent the leases."""
         try:
             self._stored = decode(parts.disk.read(self._path))
         except FileNotFoundError:
             self._stored = StoredLeases(format=FORMAT)
+        except (StorageCorrupt, OSError) as error:
+            self._stored, self.damage = StoredLeases(), f"cannot read {self._path}: {error}"
+            log.warning("leases_unreadable", error=self.damage)
         self.source = Source(parts, self._stored.held)
         self.witness = Witness(parts.clock)
         self.witness.replace(deepcopy(one) for one in self._stored.witnessed)
@@ -94,6 +107,9 @@ class NodeLeases:
             if response is not None:
                 self.source.apply(response, asked_s)
                 self.witness.replace(response.witnessed)
+                if self.damage:
+                    self.witness.suspend()  # the lost record may have said so
+                    self.damage = ""
                 if self.store():
                     self._parts.sync_due.set()
             return response
@@ -119,7 +135,7 @@ class NodeLeases:
         """Write the leases if they have changed, and return whether that was done."""
         held, witnessed = self.source.to_store(), self.witness.leases.values()
         current = StoredLeases(format=FORMAT, held=held, witnessed=witnessed)
-        if current == self._stored:
+        if self.damage or current == self._stored:
             return False
         # After a failure, the file can have either content. Only what both have is durable.
         self._stored = StoredLeases(
@@ -128,7 +144,7 @@ class NodeLeases:
         )
         try:
             if held or witnessed:
-                self._parts.disk.replace(self._path, current.SerializeToString())
+                self._parts.disk.replace(self._path, encode(current))
             else:
                 self._parts.disk.remove(self._path)
         except OSError as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from typing import Annotated
 
@@ -17,7 +18,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
-from swarmpy.cli.output.volumes import report_removed
+from swarmpy.cli.output.volumes import report_removed, warning_about_holders
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy, is_before_switch, scope_name
 from swarmpy.pb.control_pb2 import VolumeSummary
@@ -261,7 +262,7 @@ def reattach(
 
     swarmpy volume ls lists these nodes under ALSO ON. No data is copied or removed.
     """
-    with SyncClient.connect() as client:
+    with SyncClient.connect() as client, warning_about_holders(client, volume):
         render.echo(client.reattach_volume(volume, node).spec.name)
 
 
@@ -297,6 +298,7 @@ def rm(
     with SyncClient.connect() as client:
         for volume in volumes:
             row = client.volume(volume).volume
-            client.remove_volume(volume, force=force)
+            with warning_about_holders(client, volume) if force else nullcontext():
+                client.remove_volume(volume, force=force)
             render.echo(volume)
             report_removed(client, [row])

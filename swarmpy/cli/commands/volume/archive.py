@@ -21,6 +21,7 @@ from swarmpy.cli.commands.volume.snapshots import back_up_to_repository
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import format_size
+from swarmpy.cli.output.volumes import warning_about_holders
 from swarmpy.client.volume_archives import ArchiveProgress, OnProgress
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
@@ -108,7 +109,12 @@ def restore(
     if flags != RestoreFlags(force=force, node=node):
         raise InvalidInput("only --force and --node can be combined with FILE", remedy="omit FILE")
     source = _standard_stream(sys.stdin, "read an archive from") if file == "-" else file
-    with _terminable(), SyncClient.connect() as client, _progress() as report:
+    with (
+        _terminable(),
+        SyncClient.connect() as client,
+        warning_about_holders(client, volume),
+        _progress() as report,
+    ):
         summary = client.restore_volume(volume, source, force=force, node=node, on_progress=report)
     _print_summary(summary, f"restored volume {summary.volume} on {summary.hostname}", sys.stdout)
 

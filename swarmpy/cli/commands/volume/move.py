@@ -12,6 +12,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.cli.output.table import format_size
 from swarmpy.cli.output.time import format_duration
+from swarmpy.cli.output.volumes import warn_about_old_hosts
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.volumes import has_external_storage, is_bound
 from swarmpy.errors import SwarmPyError
@@ -110,6 +111,7 @@ def failover(
         if started.snapshot_at_ms:
             age = format_duration((started.started_at_ms - started.snapshot_at_ms) / 1000)
             render.warn(f"the copy on {started.target_hostname} is {age} old; {_loss(started)}")
+            warn_about_old_hosts(started.source_hostname)
         if detach:
             render.echo(f"{_names(started)}: failing over to {started.target_hostname}")
         else:

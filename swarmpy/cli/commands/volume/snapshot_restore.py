@@ -9,6 +9,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render, time
+from swarmpy.cli.output.volumes import warning_about_holders
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.volumes import is_held
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
@@ -86,16 +87,17 @@ def restore_from_repository(volume: str, flags: RestoreFlags) -> None:
             name = client.cancel_volume_restore(volume).spec.name
             render.echo(f"✔ cancelled the restore of volume {name}")
             return
-        started = client.restore_snapshot(
-            volume,
-            flags.repository,
-            snapshot_id=flags.snapshot,
-            not_after_ms=not_after_ms,
-            into=flags.into,
-            node=flags.node,
-            force=flags.force,
-            wait=False,
-        )
+        with warning_about_holders(client, flags.into or volume):
+            started = client.restore_snapshot(
+                volume,
+                flags.repository,
+                snapshot_id=flags.snapshot,
+                not_after_ms=not_after_ms,
+                into=flags.into,
+                node=flags.node,
+                force=flags.force,
+                wait=False,
+            )
         state, shown = started, ""
         for state in client.follow_volume_restore(started):
             if (step := describe_step(state)) and step != shown:
