@@ -40,7 +40,7 @@ _SYSCALL_NUMBERS: Final = {
 """System call numbers on x86_64 and in asm-generic/unistd.h."""
 _COLUMNS: Final = {"x86_64": 0, "aarch64": 1, "riscv64": 1}
 _COLUMN: Final = _COLUMNS.get(os.uname().machine) if sys.maxsize > 1 << 32 else None
-_OPEN_TREE, _MOVE_MOUNT, _PIDFD_OPEN, _PIDFD_SEND_SIGNAL = 428, 429, 434, 424
+_OPEN_TREE, _MOVE_MOUNT, _PIDFD_OPEN, _PIDFD_SEND_SIGNAL, _PIDFD_GETFD = 428, 429, 434, 424, 438
 """Recent system calls such as these have the same number on all common architectures."""
 
 _SCOPE: Final = ("systemd-run", "--scope", "--quiet", "--collect", "--description=SwarmPy watchdog")
@@ -85,6 +85,11 @@ def syscall(name: str, *arguments: object) -> int:
 def pidfd_open(pid: int) -> int:
     """Return a file descriptor that becomes readable when the process exits."""
     return libc("syscall", _PIDFD_OPEN, pid, 0)
+
+
+def pidfd_getfd(pidfd: int, number: int) -> int:
+    """Return a duplicate of another process's descriptor. It needs Linux 5.6."""
+    return libc("syscall", _PIDFD_GETFD, pidfd, number, 0)
 
 
 def pidfd_send_signal(pidfd: int, signum: int) -> None:

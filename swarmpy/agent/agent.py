@@ -26,6 +26,7 @@ from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.agent.network.loopback import LoopbackPorts
 from swarmpy.agent.network.overlays import OverlaySync
 from swarmpy.agent.network.path_monitor import PathMonitor
+from swarmpy.agent.network.resets import LostTaskResets
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.network.task_ports import TaskPortRoutes
 from swarmpy.agent.offline.files import AssignmentFiles
@@ -70,7 +71,7 @@ from swarmpy.interfaces import (
     Transport,
 )
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
-from swarmpy.interfaces.dataplane import ConnectionReader
+from swarmpy.interfaces.dataplane import ConnectionReader, ConnectionResetter
 from swarmpy.interfaces.fence import Fence, LeasePort
 from swarmpy.interfaces.images import ImageStore
 from swarmpy.interfaces.ingress import DashboardRelay
@@ -155,6 +156,8 @@ class Agent:
     """If None, network diagnostics skip the checks from containers and to published ports."""
     read_connections: ConnectionReader | None = None
     """If None, a stopping task waits only for the requests that routers report."""
+    reset_connections: ConnectionResetter | None = None
+    """If None, connections to lost tasks are left to time out."""
     published_address: str = ""
     """The address that published ports listen on; empty for all addresses."""
     missing_addresses: Callable[[], Sequence[str]] = tuple
@@ -375,6 +378,7 @@ class Agent:
             group.create_task(overlays.run(), name="overlays")
             group.create_task(LiveFiles(context, worker).run(), name="live files")
             group.create_task(PullReports(context, worker).run(), name="pull reports")
+            group.create_task(self._reset_lost_connections(context, routes), name="resets")
             group.create_task(routes.run(), name="routes")
             group.create_task(routes.task_ports.run(), name="task ports")
             group.create_task(self.data_plane.keep(), name="data plane")
@@ -431,6 +435,13 @@ class Agent:
             log.info("restart_announced")
         else:
             log.warning("restart_not_announced", managers=managers)
+
+    async def _reset_lost_connections(self, context: RunnerContext, routes: RouteSync) -> None:
+        if reset := self.reset_connections:
+            networks, time = context.dependencies.networks, context.time
+            resets = LostTaskResets(reset, routes.merger, networks, self.tasks, self.clock, time)
+            routes.on_installed = resets.set_services
+            await resets.run()
 
     async def _report_serving(self, routes: RouteSync) -> None:
         await routes.wait_until_serving()

@@ -49,6 +49,7 @@ from swarmpy.dataplane.connections import server_sockets
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.dns import DnsServer
 from swarmpy.dataplane.nftables import NftablesRouter
+from swarmpy.dataplane.resets import reset_connections
 from swarmpy.ingress.http_router import HttpRouter
 from swarmpy.interfaces import DataPlane
 from swarmpy.pb.local_pb2 import NodeCondition
@@ -225,6 +226,7 @@ class Node:
             path_prober=host,
             connectivity_prober=ContainerProber(),
             read_connections=server_sockets,
+            reset_connections=reset_connections,
             published_address=settings.published_on,
             metrics_address=settings.metrics_address,
             missing_addresses=addresses.missing,

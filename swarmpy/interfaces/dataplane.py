@@ -12,6 +12,7 @@ from typing import Protocol, TypeAlias
 
 from swarmpy.core.container.requests import ServerSockets
 from swarmpy.core.dns.zone import Zone
+from swarmpy.core.network.lost_tasks import Resets
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.pb.http_pb2 import TaskTraffic
 
@@ -69,6 +70,13 @@ class ConnectionReader(Protocol):
 
     async def __call__(self, pid: int) -> ServerSockets:
         """Read the namespace of a process, or the node's own if `pid` is 0. Raises OSError."""
+
+
+class ConnectionResetter(Protocol):
+    """Resets the TCP connections that this host or its containers have opened, or it forwards."""
+
+    async def __call__(self, resets: Resets) -> int:
+        """Return how many were reset. Raises OSError; calling again is safe."""
 
 
 PidLookup: TypeAlias = Callable[[str], int | None]

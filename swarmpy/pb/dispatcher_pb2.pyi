@@ -834,6 +834,7 @@ class ServiceEndpoints(_message.Message):
     CANARY_FIELD_NUMBER: _builtins.int
     ORPHANED_TASK_IDS_FIELD_NUMBER: _builtins.int
     EXTERNAL_ENDPOINTS_FIELD_NUMBER: _builtins.int
+    LOST_TASKS_FIELD_NUMBER: _builtins.int
     UNREADY_MEMBERS_FIELD_NUMBER: _builtins.int
     PEER_IDS_FIELD_NUMBER: _builtins.int
     RESOLVES_TO_SELF_FIELD_NUMBER: _builtins.int
@@ -882,6 +883,8 @@ class ServiceEndpoints(_message.Message):
         """load balancers only"""
 
     @_builtins.property
+    def lost_tasks(self) -> _containers.RepeatedCompositeFieldContainer[Global___LostTask]: ...
+    @_builtins.property
     def unready_members(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceMember]:
         """The remaining fields are only for DNS.
         its tasks that have started and are not ready
@@ -907,6 +910,7 @@ class ServiceEndpoints(_message.Message):
         canary: Global___CanarySplit | None = ...,
         orphaned_task_ids: _abc.Iterable[_builtins.str] | None = ...,
         external_endpoints: _abc.Iterable[Global___ExternalEndpoint] | None = ...,
+        lost_tasks: _abc.Iterable[Global___LostTask] | None = ...,
         unready_members: _abc.Iterable[Global___ServiceMember] | None = ...,
         peer_ids: _abc.Iterable[_builtins.str] | None = ...,
         resolves_to_self: _builtins.bool = ...,
@@ -914,11 +918,62 @@ class ServiceEndpoints(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary", "container_name", b"container_name", "external_endpoints", b"external_endpoints", "external_name", b"external_name", "frontends", b"frontends", "hold_s", b"hold_s", "id", b"id", "members", b"members", "name", b"name", "networks", b"networks", "orphaned_task_ids", b"orphaned_task_ids", "peer_ids", b"peer_ids", "plaintext", b"plaintext", "resolves_to_self", b"resolves_to_self", "stack", b"stack", "unready_members", b"unready_members"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["balancer", b"balancer", "canary", b"canary", "container_name", b"container_name", "external_endpoints", b"external_endpoints", "external_name", b"external_name", "frontends", b"frontends", "hold_s", b"hold_s", "id", b"id", "lost_tasks", b"lost_tasks", "members", b"members", "name", b"name", "networks", b"networks", "orphaned_task_ids", b"orphaned_task_ids", "peer_ids", b"peer_ids", "plaintext", b"plaintext", "resolves_to_self", b"resolves_to_self", "stack", b"stack", "unready_members", b"unready_members"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ServiceEndpoints: _TypeAlias = ServiceEndpoints  # noqa: Y015
+
+@_typing.final
+class LostTask(_message.Message):
+    """A task that could not close its connections and has been replaced. Nodes reset those connections."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    ADDRESSES_FIELD_NUMBER: _builtins.int
+    HOST_FIELD_NUMBER: _builtins.int
+    PORTS_FIELD_NUMBER: _builtins.int
+    LOST_AT_MS_FIELD_NUMBER: _builtins.int
+    HAS_ENDED_FIELD_NUMBER: _builtins.int
+    MAY_RUN_FIELD_NUMBER: _builtins.int
+    task_id: _builtins.str
+    """with a suffix for the earlier run of a task that was restarted in place"""
+    node_id: _builtins.str
+    host: _builtins.str
+    """its node's address; empty if the node was removed"""
+    lost_at_ms: _builtins.int
+    """until then, nothing else had its addresses and ports"""
+    has_ended: _builtins.bool
+    """it is in a terminal state, so its requests get no time to finish"""
+    may_run: _builtins.bool
+    """its node is down or removed, and has not reported its end"""
+    @_builtins.property
+    def addresses(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.NetworkAddress]: ...
+    @_builtins.property
+    def ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """its TCP ports at `host`"""
+
+    def __init__(
+        self,
+        *,
+        task_id: _builtins.str = ...,
+        node_id: _builtins.str = ...,
+        addresses: _abc.Iterable[_objects_pb2.NetworkAddress] | None = ...,
+        host: _builtins.str = ...,
+        ports: _abc.Iterable[_builtins.int] | None = ...,
+        lost_at_ms: _builtins.int = ...,
+        has_ended: _builtins.bool = ...,
+        may_run: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses", "has_ended", b"has_ended", "host", b"host", "lost_at_ms", b"lost_at_ms", "may_run", b"may_run", "node_id", b"node_id", "ports", b"ports", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LostTask: _TypeAlias = LostTask  # noqa: Y015
 
 @_typing.final
 class ExternalEndpoint(_message.Message):

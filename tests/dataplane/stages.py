@@ -81,6 +81,7 @@ async def serve(stack: contextlib.AsyncExitStack, name: str, sock: socket.socket
         return
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        stack.callback(writer.close)  # the client's reset may not arrive
         with contextlib.suppress(ConnectionError):
             seen = writer.get_extra_info("peername")[0]
             while await reader.read(1024):

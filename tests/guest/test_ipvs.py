@@ -14,7 +14,7 @@ from swarmpy.dataplane.ipvs.chains import CHAIN
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel, check_ipvs
 from swarmpy.testing.conformance import data_plane
 from swarmpy.testing.conformance.data_plane import PROMISES, VIRTUAL_PROMISES, Stage, published
-from tests.dataplane import stages, test_hold
+from tests.dataplane import stages, test_hold, test_resets
 from tests.dataplane.nftables.test_firewall import check_user_rules
 from tests.dataplane.overlay.test_task_ports import check_published_port, two_nodes
 from tests.dataplane.stages import NODE, OTHER
@@ -85,3 +85,10 @@ async def test_ipvs_holds_connections() -> None:
         await test_hold.check_published_port(stage)
         await test_hold.check_published_port(stage, "node")
         await test_hold.check_vips(stage)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.long
+async def test_ipvs_clients_of_a_lost_task_are_reset() -> None:
+    async with stages.kernel_stage(IpvsRouter) as stage:
+        await test_resets.check_resets(stage)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.journeys import events, small_faults
+from tests.journeys import events, failover, small_faults
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
 from tests.journeys.judge import Availability, Outcome, Violation
@@ -191,6 +191,16 @@ JOURNEYS = [
         edits=[ROUTE],
         cause="ManagerStateDamaged",
         other_nodes=["manager"],
+    ),
+    Journey(
+        "database-host-lost",
+        failover.lose_database_host,
+        Promise.SERVING | Promise.PROTECTION,
+        swarmpy=RECOVERS,
+        compose=None,
+        cause="NodeDown",
+        edits=[failover.APP_ON_FIRST_HOST],
+        other_nodes=["manager", "manager"],
     ),
     # Maintenance
     Journey(

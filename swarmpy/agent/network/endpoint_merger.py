@@ -63,6 +63,10 @@ class EndpointMerger:
             self._presumed_down = node_ids
             self._dirty.update(self._assigned)
 
+    def gossiped(self) -> Collection[GossipEndpoint]:
+        """Return all endpoints that gossip lists, also those that are not ready."""
+        return self._endpoints.values()
+
     def merge(self, assigned: Mapping[str, ServiceEndpoints]) -> Mapping[str, ServiceEndpoints]:
         """Return the managers' current load balancers, by id, corrected by gossip."""
         left: set[str] = set()

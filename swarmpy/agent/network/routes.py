@@ -96,6 +96,8 @@ class RouteSync:
         """Also set by the agent."""
         self.loopback: LoopbackPorts | None = None
         """Also set by the agent."""
+        self.on_installed: Callable[[Mapping[str, ServiceEndpoints]], None] = lambda _services: None
+        """Also set by the agent."""
         self.http = http or HttpRoutes(None, node_id)
         self._tables = RoutingTableBuilder()
         self._holds = HoldTimer()
@@ -243,6 +245,7 @@ class RouteSync:
             self._log(closed, self._closed_ports or {})
             self._closed_ports, self._index = closed, index
             self._endpoints = table.endpoints
+            self.on_installed(of_tasks)
             async with self._installed:
                 self._installed.notify_all()
 

@@ -32,7 +32,7 @@ class ClientNamespaces:
     """The namespaces attached to one bridge. None is held open, so each ends with its container."""
 
     def __init__(self, bridge: int) -> None:
-        self._bridge = struct.pack("=i", bridge)
+        self._bridge = bridge
         self._cache: dict[str, tuple[Path, int]] = {}
         """Address -> namespace file, which is valid as long as it has this inode."""
         self._misses: set[str] = set()
@@ -62,16 +62,24 @@ class ClientNamespaces:
 
     def _scan(self) -> Iterator[tuple[str, tuple[Path, int]]]:
         """Scan the namespaces on the bridge. Others are ignored: they can claim any address."""
-        with closing(Netlink(ROUTE)) as route:
-            request = Message(
-                RTM_GETLINK, 0, bytes(_LINK_BYTES) + attribute(_IFLA_MASTER, self._bridge)
-            )
-            ports = [attributes(link[_LINK_BYTES:]) for link in route.dump(request)]
-            attached = {port.get(_IFLA_LINK_NETNSID) for port in ports}
-            for inode, path in _namespaces().items():
-                with suppress(OSError):  # the namespace has just been deleted
-                    if _id_of(route, path) in attached:
-                        yield from ((address, (path, inode)) for address in addresses_in(path))
+        for inode, path in bridged_namespaces(self._bridge).items():
+            with suppress(OSError):  # the namespace has just been deleted
+                yield from ((address, (path, inode)) for address in addresses_in(path))
+
+
+def bridged_namespaces(bridge: int = 0) -> dict[int, Path]:
+    """Return the namespaces on a bridge, or with 0 on any bridge, by inode. Raises OSError."""
+    found: dict[int, Path] = {}
+    with closing(Netlink(ROUTE)) as route:
+        request = bytes(_LINK_BYTES) + attribute(_IFLA_MASTER, struct.pack("=i", bridge))
+        links = route.dump(Message(RTM_GETLINK, 0, request))
+        ports = [attributes(link[_LINK_BYTES:]) for link in links]
+        attached = {port.get(_IFLA_LINK_NETNSID) for port in ports if _IFLA_MASTER in port}
+        for inode, path in _namespaces().items():
+            with suppress(OSError):  # the namespace has just been deleted
+                if _id_of(route, path) in attached:
+                    found[inode] = path
+    return found
 
 
 def addresses_in(namespace: Path | None) -> dict[str, int]:

@@ -1,4 +1,4 @@
-"""Deletes conntrack entries that still direct clients to a removed endpoint.
+"""Finds and deletes conntrack entries that still direct clients to a removed endpoint.
 
 The kernel picks an endpoint once per flow. An established TCP connection ends with its task, but
 three kinds of flow would never move to another endpoint:
@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from swarmpy.core.model.protocol import PROTOCOL_BY_NUMBER, SCTP, TCP, UDP
+from swarmpy.core.network.lost_tasks import Destination
 from swarmpy.core.network.routing import Listener, VirtualPort
 from swarmpy.dataplane.netlink import NESTED, Message, Netlink, attribute, attributes
 from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules
@@ -32,7 +33,10 @@ _DELETE: Final = (1 << 8) | 2
 _TUPLE_ORIGINAL, _TUPLE_REPLY, _MARK, _MARK_MASK = 1, 2, 8, 21
 _TUPLE_IP, _TUPLE_PROTO = 1, 2
 _V4_SOURCE, _V4_DESTINATION = 1, 2
-_PROTO_NUMBER, _PROTO_DESTINATION_PORT = 1, 3
+_PROTO_NUMBER, _PROTO_SOURCE_PORT, _PROTO_DESTINATION_PORT = 1, 2, 3
+_STATE_OF_TCP, _TCP_STATE = 1, 1
+_TCP_OPEN: Final = frozenset({b"\3", b"\4", b"\5"})
+"""ESTABLISHED, and the two states of a half-closed connection."""
 _STATE, _STATE_OF_SCTP, _SCTP_STATE = 4, 3, 1
 _SCTP_ESTABLISHED: Final = 4
 """Lower states mean that there is no association. Higher states are those of a shutdown."""
@@ -55,6 +59,17 @@ class _Flow:
     """The destination address after DNAT."""
     is_open: bool
     """The flow is established, and may continue after its endpoint has been removed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Translated:
+    """A TCP connection whose destination was changed from `frontend` to `backend`."""
+
+    raw: bytes
+    client: Destination
+    frontend: Destination
+    backend: Destination
+    is_open: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +109,7 @@ def delete_stale_flows(
         return False
     stale = [flow for flow in _flows(netfilter, of_mark, _LONG_LIVED) if valid.is_stale(flow)]
     ended = [flow for flow in stale if not flow.is_open]
-    _delete_flows(netfilter, ended)
+    delete_flows(netfilter, ended)
     return len(ended) < len(stale)
 
 
@@ -109,9 +124,32 @@ def delete_unreplied_flows(netfilter: Netlink, rules: Rules, changed: ChangedEnt
     unreplied = _u32_attribute(_STATUS, 0) + _u32_attribute(_STATUS_MASK, _SEEN_REPLY)
     for mark in (VIRTUAL_MARK, PUBLISHED_MARK):
         flows = list(_flows(netfilter, mark, {TCP}, unreplied))
-        _delete_flows(
+        delete_flows(
             netfilter, (flow for flow in flows if valid.is_stale(flow) and not flow.is_open)
         )
+
+
+def translated_connections(netfilter: Netlink, backends: Iterable[str]) -> Iterator[Translated]:
+    """Yield the connections that nftables or IPVS directs to these addresses. Raises OSError."""
+    packed = [socket.inet_aton(address) for address in backends if ":" not in address]
+    for body in netfilter.dump(Message(_GET, 0, _FAMILY)):
+        if not any(address in body for address in packed):  # much faster than parsing
+            continue
+        entry = attributes(body[4:])
+        if tcp := attributes(entry.get(_STATE, b"")).get(_STATE_OF_TCP):
+            client, frontend = _ends(entry[_TUPLE_ORIGINAL])
+            backend, _ = _ends(entry[_TUPLE_REPLY])
+            if backend != frontend and socket.inet_aton(backend.address) in packed:
+                is_open = attributes(tcp)[_TCP_STATE] in _TCP_OPEN
+                yield Translated(entry[_TUPLE_ORIGINAL], client, frontend, backend, is_open)
+
+
+def _ends(raw: bytes) -> Iterator[Destination]:
+    """Yield the source and the destination of a tuple."""
+    parts = attributes(raw)
+    addresses, ports = attributes(parts[_TUPLE_IP]), attributes(parts[_TUPLE_PROTO])
+    for at, port in ((_V4_SOURCE, _PROTO_SOURCE_PORT), (_V4_DESTINATION, _PROTO_DESTINATION_PORT)):
+        yield Destination(socket.inet_ntoa(addresses[at]), int.from_bytes(ports[port]))
 
 
 def _valid_endpoints(
@@ -132,7 +170,7 @@ def _valid_endpoints(
     )
 
 
-def _delete_flows(netfilter: Netlink, flows: Iterable[_Flow]) -> None:
+def delete_flows(netfilter: Netlink, flows: Iterable[_Flow | Translated]) -> None:
     deletions = [
         Message(_DELETE, 0, _FAMILY + attribute(_TUPLE_ORIGINAL | NESTED, flow.raw))
         for flow in flows

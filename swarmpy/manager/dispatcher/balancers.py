@@ -20,6 +20,7 @@ from swarmpy.core.network.balancer import balancer_endpoints, is_published
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
 from swarmpy.core.network.gossip_endpoints import tasks_of
 from swarmpy.core.network.hold import handover_hold_s, hold_s
+from swarmpy.core.network.lost_tasks import has_ended_silently, lost_tasks
 from swarmpy.core.network.manual_endpoints import add_manual_backends
 from swarmpy.core.network.task_names import are_peers, has_started_unready
 from swarmpy.core.network.task_ports import any_encrypted
@@ -193,6 +194,7 @@ def compute_endpoints(
             balancer.peer_ids.extend(_peer_ids(view, row, name))
     else:
         return None
+    balancer.lost_tasks.extend(lost_tasks(selected, nodes))
     if not tasks_of(balancer) and not balancer.external_endpoints:
         balancer.hold_s = _longest_hold_s(view, selected) or _handover_hold_s(view, row)
     if balancer.frontends:
@@ -254,7 +256,8 @@ def _routing_to(view: View, rows: Iterable[Task], without_tasks: Collection[str]
                 ids.append(row.id)
                 if is_published(row.spec, task):
                     yield row.id
-        yield from (row_id for row_id in ids if is_running(task) or row_id in without_tasks)
+        is_listed = is_running(task) or has_ended_silently(task)
+        yield from (row_id for row_id in ids if is_listed or row_id in without_tasks)
 
 
 def _address_changed(change: RowChange) -> bool:

@@ -93,3 +93,24 @@ def test_a_worker_of_an_old_release_is_refused_until_it_is_upgraded(swarm, versi
     swarm.stop(2)
     swarm.start(2)
     swarm.until_ready(1, managers=1, nodes=2)
+
+
+def test_a_manager_that_is_downgraded_while_it_misses_a_first_use_stops(swarm, tmp_path):
+    shutil.copytree(ROOT / "swarmpy", tmp_path / "swarmpy")
+    with (tmp_path / "swarmpy/core/cluster/capabilities.py").open("a") as registry:
+        registry.write('_register("later", "create a config", tables=("configs",))\n')
+    swarm.environment = later = environment_for(tmp_path)
+    swarm.init(1)
+    swarm.join(2, "manager")
+    swarm.join(3, "manager")
+    swarm.until_ready(1, managers=3, nodes=3)
+    swarm.kill(3)
+    swarm.until_ready(1, managers=2, nodes=2)
+
+    swarm.swarmpy(1, "config", "create", "first-use", "-", stdin="x")
+
+    swarm.environment = {}
+    assert "this version of SwarmPy lacks: later" in swarm.run_expecting_failure(3)
+    swarm.environment = later
+    swarm.start(3)
+    swarm.until_ready(1, managers=3, nodes=3)
