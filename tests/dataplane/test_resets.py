@@ -117,3 +117,20 @@ async def test_the_new_owner_of_a_port_keeps_its_connections(client):
         with pytest.raises(ConnectionError):
             await receive(old)
         assert await answer(new) == "other"
+
+
+async def test_a_silent_client_on_another_machine_is_reset_without_an_answer_from_the_new_owner():
+    require_namespaces()
+    async with kernel_stage() as stage, AsyncExitStack() as stack:
+        endpoints = {Listener(TCP, stage.port): (Endpoint(OTHER, TASK_PORT, "task"),)}
+        await stage.plane.install(RoutingTable(endpoints))
+        await stage.serve(stack, "other", OTHER, TASK_PORT, TCP)
+        old = await connect(stack, stage.hosts["client"], NODE, stage.port)
+        assert await answer(old) == "other"
+        stage.hosts["other"].run("iptables", "-A", "INPUT", "-j", "DROP")
+        await asyncio.sleep(2.5)  # conntrack counts whole seconds
+
+        assert await reset_connections({Destination(OTHER, TASK_PORT): 0.1}) == 1
+
+        with pytest.raises(ConnectionError):
+            await receive(old)

@@ -23,6 +23,7 @@ from typing import Final
 from swarmpy.core.model.protocol import PROTOCOL_BY_NUMBER, SCTP, TCP, UDP
 from swarmpy.core.network.lost_tasks import Destination
 from swarmpy.core.network.routing import Listener, VirtualPort
+from swarmpy.dataplane.host import sysctls
 from swarmpy.dataplane.netlink import NESTED, Message, Netlink, attribute, attributes
 from swarmpy.dataplane.nftables.desired import ChangedEntries, Rules
 from swarmpy.dataplane.nftables.skeleton import FLOW_MARK, PUBLISHED_MARK, VIRTUAL_MARK
@@ -34,7 +35,7 @@ _TUPLE_ORIGINAL, _TUPLE_REPLY, _MARK, _MARK_MASK = 1, 2, 8, 21
 _TUPLE_IP, _TUPLE_PROTO = 1, 2
 _V4_SOURCE, _V4_DESTINATION = 1, 2
 _PROTO_NUMBER, _PROTO_SOURCE_PORT, _PROTO_DESTINATION_PORT = 1, 2, 3
-_STATE_OF_TCP, _TCP_STATE = 1, 1
+_STATE_OF_TCP, _TCP_STATE, _TIMEOUT = 1, 1, 7
 _TCP_OPEN: Final = frozenset({b"\3", b"\4", b"\5"})
 """ESTABLISHED, and the two states of a half-closed connection."""
 _STATE, _STATE_OF_SCTP, _SCTP_STATE = 4, 3, 1
@@ -70,6 +71,8 @@ class Translated:
     frontend: Destination
     backend: Destination
     is_open: bool
+    silent_s: int
+    """It has carried no packet for at least this long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +135,10 @@ def delete_unreplied_flows(netfilter: Netlink, rules: Rules, changed: ChangedEnt
 def translated_connections(netfilter: Netlink, backends: Iterable[str]) -> Iterator[Translated]:
     """Yield the connections that nftables or IPVS directs to these addresses. Raises OSError."""
     packed = [socket.inet_aton(address) for address in backends if ":" not in address]
+    idle_timeout_s, *other_timeouts_s = (
+        int(sysctls.read(f"netfilter/nf_conntrack_tcp_timeout_{name}") or 0)
+        for name in ("established", "unacknowledged", "max_retrans", "fin_wait", "close_wait")
+    )
     for body in netfilter.dump(Message(_GET, 0, _FAMILY)):
         if not any(address in body for address in packed):  # much faster than parsing
             continue
@@ -141,7 +148,11 @@ def translated_connections(netfilter: Netlink, backends: Iterable[str]) -> Itera
             backend, _ = _ends(entry[_TUPLE_REPLY])
             if backend != frontend and socket.inet_aton(backend.address) in packed:
                 is_open = attributes(tcp)[_TCP_STATE] in _TCP_OPEN
-                yield Translated(entry[_TUPLE_ORIGINAL], client, frontend, backend, is_open)
+                left_s = int.from_bytes(entry.get(_TIMEOUT, b""))  # each packet restarts it
+                silent_s = idle_timeout_s - left_s - 1 if left_s > max(other_timeouts_s) else 0
+                yield Translated(
+                    entry[_TUPLE_ORIGINAL], client, frontend, backend, is_open, silent_s
+                )
 
 
 def _ends(raw: bytes) -> Iterator[Destination]:

@@ -8,6 +8,7 @@ connection, conntrack has its task, and it is from another machine if no socket 
 from __future__ import annotations
 
 import errno
+import math
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
@@ -30,14 +31,12 @@ def reset_all(resets: Resets, began_s: float) -> int:
         OSError: some could not be reset. The others have been.
     """
 
-    def silence_s(server: Destination) -> float | None:
-        return resets.get(server, resets.get(Destination(server.address)))
+    def is_stale(server: Destination, silent_s: float) -> bool:
+        needed_s = resets.get(server, resets.get(Destination(server.address)))
+        return needed_s is not None and max(0, silent_s - (time.monotonic() - began_s)) >= needed_s
 
-    remote = {
-        (one.client, one.frontend): one
-        for one in _translated({key.address for key in resets})
-        if silence_s(one.backend) is not None
-    }
+    flows = _translated({key.address for key in resets})
+    remote = {(one.client, one.frontend): one for one in flows if is_stale(one.backend, math.inf)}
     count = 0
     errors: list[OSError] = []
     for namespace in (None, *bridged_namespaces().values()):
@@ -45,14 +44,12 @@ def reset_all(resets: Resets, began_s: float) -> int:
             stale = []
             for sock in client_sockets(sock_diag):
                 flow = remote.pop((sock.local, sock.peer), None)
-                needed_s = silence_s(sock.peer if flow is None else flow.backend)
-                silent_s = max(0.0, sock.silent_s - (time.monotonic() - began_s))
-                if needed_s is not None and silent_s >= needed_s:
+                if is_stale(sock.peer if flow is None else flow.backend, sock.silent_s):
                     stale.append(sock)
             abort_sockets(sock_diag, stale)
             count += len(stale)
     if connected := [one for one in remote.values() if one.is_open]:
-        dead = [one for one in connected if not silence_s(one.backend)]
+        dead = [one for one in connected if is_stale(one.backend, one.silent_s)]
         with _collecting(errors):
             count += reset_clients(dead, doubtful=set(connected).difference(dead))
         with closing(Netlink(NETFILTER)) as netfilter:
