@@ -1,4 +1,4 @@
-"""The listening sockets that a restarting daemon passes to its successor."""
+"""The listening sockets that a traffic process passes to its successor."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from collections.abc import Iterable
 
 
 class ListeningSockets:
-    """Tracks the sockets that this daemon serves, and holds those that it inherited.
+    """Tracks the sockets that this process serves, and holds those that it inherited.
 
     A component calls `take` before it binds a port, and `track` for every socket that it uses. Both
-    daemons then accept from the same kernel queue, so no connection is refused. Thread-safe.
+    processes then accept from the same kernel queue, so no connection is refused. Thread-safe.
     """
 
     def __init__(self) -> None:
@@ -22,7 +22,7 @@ class ListeningSockets:
         self._inherited: dict[tuple[int, str, int], list[socket.socket]] = {}
 
     def track(self, sock: socket.socket) -> socket.socket:
-        """Offer a bound socket to the next daemon for as long as it is open. Returns it."""
+        """Offer a bound socket to the next process for as long as it is open. Returns it."""
         with self._lock:
             self._tracked.add(sock)
         return sock
@@ -33,7 +33,7 @@ class ListeningSockets:
             return sorted(fd for sock in self._tracked if (fd := sock.fileno()) >= 0)
 
     def inherit(self, sockets: Iterable[socket.socket]) -> None:
-        """Hold the previous daemon's sockets until they are taken or `close_unused` is called."""
+        """Hold the previous process's sockets until they are taken or `close_unused` is called."""
         with self._lock:
             for sock in sockets:
                 self._inherited.setdefault(_key(sock.type, *sock.getsockname()[:2]), []).append(

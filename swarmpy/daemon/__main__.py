@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import resource
 import signal
@@ -11,12 +10,11 @@ import sys
 from pathlib import Path
 
 import swarmpy.daemon.lean_imports  # noqa: F401
-from swarmpy.daemon import config
+from swarmpy.daemon import config, systemd
 from swarmpy.daemon.addresses import AddressMovedError
 from swarmpy.daemon.gc_tuning import tune_gc
 from swarmpy.daemon.keys.node_keys import repair_files
-from swarmpy.daemon.lifecycle.overlap import Overlap
-from swarmpy.daemon.lifecycle.processes import stop_previous
+from swarmpy.daemon.lifecycle.processes import stop_traffic
 from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
 from swarmpy.daemon.node import Node
 from swarmpy.daemon.settings import load
@@ -26,6 +24,7 @@ from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.observe.logging import configure
 from swarmpy.raft.storage.disk import LocalDisk
 from swarmpy.rpc.event_loop import GrpcEventLoop
+from swarmpy.watchdog import enable_stack_dump
 
 OPEN_FILES = 65_536
 SWITCH_INTERVAL_S = 0.001
@@ -37,29 +36,23 @@ EXIT_INVALID_SETTINGS = 2
 
 
 async def run(state_dir: Path) -> bool:
-    """Run the node until SIGTERM or SIGINT, or until it has handed over to the next daemon.
+    """Run the node until SIGTERM or SIGINT, which also end its traffic process, or a restart.
 
     Returns: whether it has stopped because its address has changed, and has to start again.
     """
     supervisor = SupervisorLink(os.environ)
     repair_files(state_dir)
     settings = load(state_dir, LocalDisk())
-    with contextlib.ExitStack() as lock:
-        lock.enter_context(lock_state_dir(settings.state_dir))
+    with lock_state_dir(settings.state_dir):
         settings, faults = await asyncio.to_thread(config.apply_or_keep, settings, LocalDisk())
-
-        def release() -> None:
-            lock.close()
-            supervisor.release()
-
-        overlap = Overlap(settings.state_dir, release)
-        if supervisor.supports_handover:
+        unit = systemd.unit_of(settings.state_dir).name if supervisor.is_systemd else ""
+        node = Node(settings, unit, supervisor.notify_ready, faults)
+        if supervisor.supports_restart:
             loop = asyncio.get_running_loop()
-            loop.add_signal_handler(RESTART_SIGNAL, overlap.restart_requested.set)
-        with overlap.running():
-            has_moved = await _run(Node(settings, overlap, supervisor.notify_ready, faults))
-        if not overlap.restart_requested.is_set():
-            await asyncio.to_thread(stop_previous, settings.state_dir)
+            loop.add_signal_handler(RESTART_SIGNAL, node.restart_requested.set)
+        has_moved = await _run(node)
+        if not (has_moved or node.restart_requested.is_set()):
+            await asyncio.to_thread(stop_traffic, settings.state_dir)
     return has_moved
 
 
@@ -93,6 +86,7 @@ def _raise_open_file_limit() -> None:
 
 def main() -> int:
     configure(sys.stderr, os.environ)
+    enable_stack_dump()
     tune_gc()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     _raise_open_file_limit()

@@ -213,12 +213,14 @@ def stop(settings: Settings) -> None:
     """
     systemd.stop(settings.state_dir)
     _terminate(running_pid(settings.state_dir))
-    processes.stop_previous(settings.state_dir)
+    if processes.listening_pid(settings.socket_path) is None:  # none runs in the foreground
+        processes.stop_traffic(settings.state_dir)
 
 
 def stop_foreground(settings: Settings) -> None:
     """Stop a daemon that runs without a supervisor. Raises TimedOut."""
     _terminate(processes.listening_pid(settings.socket_path))
+    processes.stop_traffic(settings.state_dir)
 
 
 def _terminate(pid: int | None) -> None:

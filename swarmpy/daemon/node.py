@@ -25,33 +25,27 @@ from swarmpy.daemon.keys.node_keys import open_identity, open_node, stored_ident
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.lifecycle import stop_report
-from swarmpy.daemon.lifecycle.overlap import Overlap
 from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.backends import (
     backup_engine_factory,
     create_fence,
-    create_ingress,
     create_overlay,
     create_runtime,
     create_transfer_port,
     fence_error,
+    traffic_hello,
 )
-from swarmpy.daemon.roles.data_plane import loopback_proxy, open_data_plane
+from swarmpy.daemon.roles.data_plane import open_data_plane
 from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.host_network import HostNetwork
 from swarmpy.daemon.roles.listeners import node_listeners
 from swarmpy.daemon.roles.runner import RoleRunner
-from swarmpy.daemon.roles.threads import DnsThread
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.api_relay import TcpApiRelay
 from swarmpy.dataplane.connections import server_sockets
 from swarmpy.dataplane.container_prober import ContainerProber
-from swarmpy.dataplane.dns import DnsServer
-from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.dataplane.resets import reset_connections
-from swarmpy.ingress.http_router import HttpRouter
-from swarmpy.interfaces import DataPlane
 from swarmpy.pb.local_pb2 import NodeCondition
 from swarmpy.pb.objects_pb2 import ManagerStatus, NodeFault
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NodeRole
@@ -60,13 +54,17 @@ from swarmpy.rpc.grpc_transport import GrpcTransport, is_listening
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup, cancel_and_wait
+from swarmpy.traffic.clients import DnsClient, IngressClient, ProxyClient
+from swarmpy.traffic.link import TrafficLink
+from swarmpy.traffic.protocol import KeepGossip
 
 log = structlog.get_logger()
 
 ADMISSION_WAIT_S = 5.0
 """How long a worker's gossip waits for a manager that neither answers nor fails."""
 ADDRESS_WAIT_S = 1.0
-ANNOUNCE_TIMEOUT_S = 3.0
+ANNOUNCE_TIMEOUT_S = 5.0
+"""Enough for an election. Without a quorum, no announcement succeeds."""
 LISTENING_POLL_S = 0.05
 
 
@@ -76,24 +74,28 @@ class Node:
     def __init__(
         self,
         settings: Settings,
-        overlap: Overlap,
+        unit: str,
         on_listening: Callable[[], None],
         config_faults: Sequence[NodeFault],
     ) -> None:
-        """`on_listening` is called when the local socket first accepts connections."""
+        """`on_listening` is called when the local socket first accepts connections.
+
+        `unit` is the systemd unit that runs this daemon, or "".
+        """
         self._settings = settings
-        self._overlap = overlap
+        self.restart_requested = asyncio.Event()
+        self._unit = unit
         self._config_faults = config_faults
         self._on_listening = on_listening
         self._agent: Agent | None = None
-        self._data_plane: DataPlane | None = None
-        self._ingress: HttpRouter | None = None
+        self._traffic: TrafficLink
+        """Set once the addresses are known."""
         self._control_tasks: list[asyncio.Task[None]] = []
-        """The tasks that stop at a planned restart, before the next daemon starts."""
+        """The tasks that stop before a planned restart is announced."""
         self._disk = LocalDisk()
         self._clock = SystemClock()
         identity = stored_identity(self._disk, settings.state_dir)
-        self._role = identity.role
+        self._role, self._cluster_id = identity.role, identity.cluster_id
         self._transport = GrpcTransport(lambda: self._identity)
         self._known = KnownManagers(self._disk, settings.state_dir)
         self._renewal: Renewal
@@ -117,11 +119,11 @@ class Node:
         return self._renewal.identity
 
     async def run(self, stop_requested: asyncio.Event) -> None:
-        """Run until a requested stop is prepared, or a restart no longer needs this daemon."""
+        """Run until a requested stop or restart is prepared."""
 
         async def restart() -> None:
-            await self._overlap.restart_requested.wait()
-            await self._hand_over()
+            await self.restart_requested.wait()
+            await self._prepare_restart()
             stop_requested.set()
 
         async with TaskGroup() as group:
@@ -129,7 +131,7 @@ class Node:
             restarting = group.create_task(restart(), name="restart")
             await stop_requested.wait()
             restarting.cancel()
-            if not self._overlap.restart_requested.is_set():
+            if not self.restart_requested.is_set():
                 await self._prepare_stop()
             running.cancel()
 
@@ -138,8 +140,11 @@ class Node:
             AddressWatch, self._settings, self._disk, self._clock, self._known, self._is_manager
         )
         self._settings = addresses.settings
+        hello = traffic_hello(self._settings, self._cluster_id, self._unit)
+        self._traffic = TrafficLink(self._settings.state_dir, hello, self._clock)
         with self._status.including(addresses.conditions):
             async with TaskGroup() as group:
+                group.create_task(self._traffic.run(), name="traffic")
                 self._control_tasks += [
                     group.create_task(addresses.run(), name="addresses"),
                     group.create_task(self._status.run(), name="status"),
@@ -173,16 +178,15 @@ class Node:
         dns_server = self._dns_server()
         runtime = create_runtime(settings, node_id, self._clock, dns_server)
         data_plane, choice = await asyncio.to_thread(
-            open_data_plane, settings, self._disk, self._clock, rng, self._overlap.sockets
+            open_data_plane, settings, self._disk, self._clock, partial(ProxyClient, self._traffic)
         )
         log.info("data_plane_selected", data_plane=choice.name, reason=choice.reason)
         overlay = await asyncio.to_thread(create_overlay, settings, node_id, self._clock)
         self._gossip = gossip = GossipComponent(
             settings, lambda: self._identity, self._disk, self._clock, self._known, seal
         )
-        if self._overlap.is_taking_over:
-            gossip.before_binding(self._overlap.take_gossip_port)
-        ingress = create_ingress(settings, self._clock, self._overlap.sockets)
+        gossip.outlive_daemon(self._traffic)
+        ingress = IngressClient(self._traffic) if self._traffic.hello.ingress_ports else None
         host = HostNetwork(
             settings, node_id, choice.name, self._clock, lambda: gossip.neighbours.picture
         )
@@ -195,7 +199,7 @@ class Node:
             image_store=runtime.image_store,
             backup_engine=backup_engine_factory(settings, self._clock),
             data_plane=data_plane,
-            create_loopback_proxy=partial(loopback_proxy, self._clock, rng, self._overlap.sockets),
+            create_loopback_proxy=partial(ProxyClient, self._traffic, "loopback"),
             overlay=overlay,
             membership=gossip.neighbours,
             transport=self._transport,
@@ -271,12 +275,12 @@ class Node:
                 group.create_task(self._run_gossip(gossip, agent, addresses), name="gossip")
                 self._control_tasks += [
                     group.create_task(host.run(), name="host network"),
-                    group.create_task(self._finish_takeover(agent), name="takeover"),
+                    group.create_task(self._report_serving(agent), name="serving"),
                     group.create_task(docker_api.run(), name="docker socket"),
                     group.create_task(self._export_metrics(agent), name="metrics"),
                     group.create_task(roles.run(self._role_changed), name="role"),
                 ]
-                self._agent, self._data_plane, self._ingress = agent, data_plane, ingress
+                self._agent = agent
         finally:
             self._status.forget_agent()
             await runtime.close()
@@ -292,7 +296,8 @@ class Node:
         has_moved = settings.address_change_pending and not self._is_manager()
         while not session.is_connected and (has_moved or not is_on_host(settings.bind_address)):
             await self._clock.sleep(ADDRESS_WAIT_S)
-        if not (self._is_manager() or self._overlap.is_taking_over):
+        await self._traffic.attached.wait()
+        if not (self._is_manager() or self._traffic.is_taking_over):
             deadline_s = self._clock.monotonic() + ADMISSION_WAIT_S
             while session.may_be_duplicate or not (
                 session.has_outcome or self._clock.monotonic() > deadline_s
@@ -307,6 +312,7 @@ class Node:
                 await self._clock.sleep(LISTENING_POLL_S)
             await session.found_duplicate.wait()
             running.cancel()
+        await self._traffic.call(lambda: KeepGossip(0))
 
     async def _export_metrics(self, agent: Agent) -> None:
         await self._exporter.run(
@@ -324,13 +330,11 @@ class Node:
             await self._clock.sleep(LISTENING_POLL_S)
         self._on_listening()
 
-    def _dns_server(self) -> DnsThread | None:
+    def _dns_server(self) -> DnsClient | None:
         """Return the DNS server for containers. Plain processes use the host's resolver instead."""
         if self._settings.runtime == "process":
             return None
-        cluster_id, rng = self._identity.cluster_id, random.SystemRandom()
-        server = DnsServer(cluster_id, self._clock, rng, sockets=self._overlap.sockets)
-        return DnsThread(server, self._settings.cluster_domain)
+        return DnsClient(self._traffic, self._settings.cluster_domain, self._clock)
 
     # Planned stops and restarts
 
@@ -344,46 +348,36 @@ class Node:
         if notes:
             stop_report.write(self._settings.state_dir, notes)
 
-    async def _finish_takeover(self, agent: Agent) -> None:
-        """Keep the node from being ready until it serves all ports; then end any takeover."""
+    async def _report_serving(self, agent: Agent) -> None:
+        """Keep the node from being ready while it does not serve all ports."""
+        is_serving = False
 
         def conditions() -> Iterator[NodeCondition]:
-            if agent.session_state.is_connected:
+            if not agent.session_state.is_connected:
+                return
+            if not self._traffic.attached.is_set():
+                yield condition(Reason.STARTING, "the traffic process is not running yet")
+            elif not is_serving:
                 yield condition(Reason.STARTING, "the daemon does not serve its ports yet")
 
         with self._status.including(conditions):
             await agent.serving.wait()
-            if self._ingress is not None:
-                await self._ingress.wait_for_workers()
-            self._overlap.finish_takeover()
+            await self._traffic.report_serving()
+            is_serving = True
+            await asyncio.Event().wait()
 
-    async def _hand_over(self) -> None:
-        """Stop everything but traffic and gossip, and serve until the next daemon takes over."""
-        agent, gossip = self._agent, self._gossip
-        if agent is None or gossip is None:
+    async def _prepare_restart(self) -> None:
+        """Release the leases and the leadership, and have the managers keep this node's tasks."""
+        if (agent := self._agent) is None:
             return
-        if agent.session_state.is_connected:
-            await self._overlap.wait_for_takeover()
         log.info("restarting")
         await agent.before_restart()
         # A leader transfers its leadership here, so the announcement reaches the next leader.
         await cancel_and_wait(self._control_tasks)
         await agent.detach()
-        if self._overlap.is_taking_over:
-            # The previous daemon still serves, and the next one takes over from it.
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ANNOUNCE_TIMEOUT_S):
-                    await agent.announce_restart()
-            return
-        gossip.detach()
-        async with TaskGroup() as group:
-            announcing = group.create_task(agent.announce_restart(), name="announcement")
-            if isinstance(self._data_plane, NftablesRouter):
-                await self._data_plane.release_kernel()
-            await self._overlap.hand_over(gossip)
-            announcing.cancel()
-        if self._ingress is not None:
-            self._ingress.has_successor = True
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(ANNOUNCE_TIMEOUT_S):
+                await agent.announce_restart()
 
     # Callbacks for the agent
 

@@ -4,8 +4,8 @@ It is a separate program that never imports gRPC: `python -m swarmpy.daemon.supe
 writes its pid to STATE_DIR/daemon.pid. It exits when the daemon exits with code 0 or 2 (invalid
 settings), and on SIGTERM, which it forwards.
 
-It also forwards SIGUSR2, which makes the daemon hand over to the next one. The daemon answers with
-SIGUSR1, and the supervisor exits without waiting for it. lifecycle/unit_main.sh does the same.
+It also forwards SIGUSR2, after which the daemon exits for a planned restart. The traffic process
+is ended only after SIGTERM or SIGINT.
 """
 
 from __future__ import annotations
@@ -27,7 +27,6 @@ BACKOFF_RESET_S = 60.0
 """After the daemon has run this long, the restart backoff is reset."""
 FINAL_CODES = (0, 2)
 RESTART_SIGNAL = signal.SIGUSR2
-RELEASE_SIGNAL = signal.SIGUSR1
 SUPERVISOR_PID = "SWARMPY_SUPERVISOR_PID"
 """The environment variable that tells the daemon that its parent handles these signals."""
 EXIT_MESSAGE = "the daemon exited with code"
@@ -48,12 +47,12 @@ class Supervisor:
         self._argv = argv
         self._child: subprocess.Popen[bytes] | None = None
         self._stopping = False
+        self.ends_traffic = False
 
     def run(self) -> int:
         """Return the child's last exit code."""
         for signum in (signal.SIGTERM, signal.SIGINT, RESTART_SIGNAL):
             signal.signal(signum, self._stop)
-        signal.signal(RELEASE_SIGNAL, lambda *_: sys.exit(0))
         environment = {**os.environ, SUPERVISOR_PID: str(os.getpid())}
         delay_s = BACKOFF_MIN_S
         while True:
@@ -72,6 +71,7 @@ class Supervisor:
 
     def _stop(self, signum: int, _: FrameType | None) -> None:
         self._stopping = True
+        self.ends_traffic |= signum != RESTART_SIGNAL
         if self._child is not None and self._child.poll() is None:
             self._child.send_signal(signum)
         else:
@@ -82,10 +82,15 @@ def main() -> int:
     state_dir = Path(sys.argv[1])
     with contextlib.suppress(OSError):  # the disk may be full
         pid_file(state_dir).write_text(str(os.getpid()))
+    supervisor = Supervisor([sys.executable, "-m", "swarmpy.daemon", str(state_dir)])
     try:
         with rotating(log_file(state_dir)):
-            return Supervisor([sys.executable, "-m", "swarmpy.daemon", str(state_dir)]).run()
+            return supervisor.run()
     finally:
+        if supervisor.ends_traffic:  # a daemon that was not running could not do it
+            from swarmpy.daemon.lifecycle import processes  # noqa: PLC0415  saves memory
+
+            processes.stop_traffic(state_dir)
         pid_file(state_dir).unlink(missing_ok=True)
 
 

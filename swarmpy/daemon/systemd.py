@@ -119,7 +119,7 @@ Restart=on-failure
 RestartPreventExitStatus=2
 RestartSec=1
 SuccessExitStatus=140 143
-# Tasks outlive the daemon. On a restart, the daemon serves until the next one has taken over.
+# Tasks and the traffic process outlive the daemon. The latter ends when the unit is stopped.
 KillMode=process
 RestartKillSignal=SIGUSR2
 # A stop hands volumes over to their standbys, before Docker and the network stop.

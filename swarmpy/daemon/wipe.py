@@ -16,6 +16,7 @@ from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.storage.backups.transfers import COPY_ID
 from swarmpy.daemon.clock import SystemClock
+from swarmpy.daemon.lifecycle.processes import stop_traffic
 from swarmpy.daemon.roles.backends import create_overlay, create_runtime
 from swarmpy.daemon.roles.data_plane import remove_rules
 from swarmpy.daemon.roles.host_network import remove_host_rules
@@ -33,6 +34,7 @@ from swarmpy.security.node_key import find_seal
 
 async def wipe(state_dir: Path) -> None:
     """Raises SwarmPyError if the engine is unreachable or the kernel rules cannot be removed."""
+    await asyncio.to_thread(stop_traffic, state_dir)
     disk = LocalDisk()
     settings = load(state_dir, disk)
     identity = StoredIdentity.load(disk, state_dir)

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from typing import Final
-
-import dns.exception
-import dns.message
-import dns.rcode
-import dns.rdatatype
+from typing import TYPE_CHECKING, Final
 
 from swarmpy.core.network.ports import NO_ANSWER, REFUSED
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.errors import NotFound, Unavailable
 from swarmpy.interfaces import ProbeOrigin
+
+if TYPE_CHECKING:
+    import dns.message
 
 TIMEOUT_S: Final = 2.0
 RETRANSMIT_S: Final = 1.0
@@ -50,6 +48,10 @@ class ContainerProber:
     async def look_up(
         self, place: ProbeOrigin, server: str, port: int, name: str
     ) -> frozenset[str]:
+        import dns.message  # noqa: PLC0415  an idle daemon needs no DNS library
+        import dns.rcode  # noqa: PLC0415
+        import dns.rdatatype  # noqa: PLC0415
+
         query = dns.message.make_query(name, dns.rdatatype.A)
         with await asyncio.to_thread(_socket, place, socket.SOCK_DGRAM) as sock:
             try:
@@ -113,6 +115,9 @@ async def _exchange(
 
 
 def _parse(data: bytes) -> dns.message.Message | None:
+    import dns.exception  # noqa: PLC0415
+    import dns.message  # noqa: PLC0415
+
     try:
         return dns.message.from_wire(data)
     except (dns.exception.DNSException, ValueError):

@@ -14,7 +14,8 @@ from swarmpy.linux import drop_privileges
 
 def main() -> None:
     # Ctrl-C and `systemctl stop` may signal this process too, but only the daemon should stop it.
-    for signum in (signal.SIGINT, signal.SIGTERM):
+    # The other two get handlers once the member runs.
+    for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2):
         signal.signal(signum, signal.SIG_IGN)
     sock = socket.socket(fileno=int(sys.argv[1]))
     sock.setblocking(False)

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import random
+import signal
 import socket
 from collections.abc import Callable
 from typing import Final, assert_never
 
-from swarmpy.core.cluster.gossip_profile import PROFILES
+from swarmpy.core.cluster.gossip_profile import DAEMON_ABSENT, PROFILES
 from swarmpy.errors import SwarmPyError
 from swarmpy.gossip import pipe
 from swarmpy.gossip.node import GossipNode
@@ -31,7 +32,7 @@ from swarmpy.pb.gossip_local_pb2 import (
     GossipStart,
     GossipStarted,
 )
-from swarmpy.pb.gossip_pb2 import GossipMember
+from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember
 from swarmpy.task_group import TaskGroup
 
 REPORT_INTERVAL_S: Final = 0.1
@@ -62,6 +63,8 @@ async def run(sock: socket.socket, on_bound: Callable[[], None] = lambda: None) 
             await writer.drain()
             return
         on_bound()
+        for signum in (signal.SIGUSR1, signal.SIGUSR2):
+            asyncio.get_running_loop().add_signal_handler(signum, process.on_signal, signum)
         try:
             await process.run(reader)
         except* ConnectionError:
@@ -157,6 +160,15 @@ class GossipProcess:
                 assert_never(which)
         node.flush()
         self._changed.set()
+
+    def on_signal(self, signum: int) -> None:
+        """The traffic process sends SIGUSR1 when the daemon is absent, and SIGUSR2 when back."""
+        core, now = self._node.core, self._node.now()
+        if signum == signal.SIGUSR1:
+            core.put(GossipEndpoint(network_id=DAEMON_ABSENT, task_id=core.me.node_id), now)
+        else:
+            core.remove((DAEMON_ABSENT, core.me.node_id), now)
+        self._node.flush()
 
     def _apply_changes(self, changes: GossipChanges, now: float) -> None:
         core = self._node.core

@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 import random
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+from collections.abc import AsyncGenerator, Callable, Iterable
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Final
 
@@ -25,7 +26,6 @@ from swarmpy.gossip.wire import validate_key_ring
 from swarmpy.interfaces import Clock, GossipSnapshot, ProbeResult
 from swarmpy.pb.gossip_local_pb2 import (
     GossipDescription,
-    GossipHello,
     GossipLeave,
     GossipOrder,
     GossipPapers,
@@ -78,8 +78,7 @@ class GossipSupervisor:
         """
         self.on_error: Callable[[str], object] = lambda _reason: None
         """Called with the reason why the port cannot be bound, and with "" once it can."""
-        self.before_binding: Callable[[], Awaitable[None]] | None = None
-        """Awaited when a process has started and is about to bind, to make the port free."""
+        self.spawn: Callable[[], AbstractAsyncContextManager[ProcessHandle]] = spawn_gossip_process
         self._config = config
         self._credentials = credentials
         self._epochs = epochs
@@ -213,11 +212,7 @@ class GossipSupervisor:
 
     async def _run_process(self) -> None:
         """Start a process and read its reports until it exits."""
-        async with spawn_gossip_process() as process:
-            if self.before_binding is not None:
-                process.send(GossipOrder(hello=GossipHello()))
-                await process.read()
-                await self.before_binding()
+        async with self.spawn() as process:
             process.send(GossipOrder(start=self._start_message()))
             started = await process.read()
             self.on_error(started.refusal.message)

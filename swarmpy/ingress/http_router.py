@@ -48,7 +48,7 @@ class HttpRouter:
     ) -> None:
         """One in `log_every` successful requests is written to the access log."""
         self.has_successor = False
-        """The next daemon accepts on the same sockets, so `close` can take more time."""
+        """The next process accepts on the same sockets, so `close` can take more time."""
         self._registry = sockets
         self._ports = ports
         self._excluded: Collection[int] = ()

@@ -1,4 +1,4 @@
-"""Opens the listening sockets, one per worker and port. The daemon keeps them open.
+"""Opens the listening sockets, one per worker and port. The parent keeps them open.
 
 The kernel spreads new connections over the sockets of a port. A worker only has a copy, so no
 connection is refused when it dies: clients wait in the backlog for its replacement.

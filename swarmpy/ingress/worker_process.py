@@ -1,4 +1,4 @@
-"""The daemon's handle on one worker process."""
+"""The parent's handle on one worker process."""
 
 from __future__ import annotations
 

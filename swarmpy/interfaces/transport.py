@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import (
     Callable,
 )
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
-import grpc
+if TYPE_CHECKING:
+    import grpc
 
 
 class RpcServer(Protocol):

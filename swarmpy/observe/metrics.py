@@ -6,9 +6,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Final
 
-from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
-from prometheus_client.core import GaugeMetricFamily
+from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
+
+from swarmpy.observe.mesh_counts import CARRIED, COUNTS, OPEN, REFUSED
 
 REGISTRY: Final = CollectorRegistry()
 """A separate registry, so that programs that embed SwarmPy keep the default one for themselves."""
@@ -17,17 +19,6 @@ RPCS_SERVED: Final = Counter(
     "swarmpy_rpcs_served",
     "RPCs served, by method and gRPC status.",
     ["method", "status"],
-    registry=REGISTRY,
-)
-MESH_CONNECTIONS: Final = Counter(
-    "swarmpy_mesh_connections",
-    "Connections to published ports, by outcome.",
-    ["outcome"],
-    registry=REGISTRY,
-)
-MESH_CONNECTIONS_OPEN: Final = Gauge(
-    "swarmpy_mesh_connections_open",
-    "Connections that the mesh router currently has open.",
     registry=REGISTRY,
 )
 RAFT_COMMIT_DURATION: Final = Histogram(
@@ -46,6 +37,22 @@ def gauge(
     for values, value in samples:
         family.add_metric(values, float(value))
     return family
+
+
+class _MeshCollector(Collector):
+    def collect(self) -> Iterator[Metric]:
+        text = "Connections to published ports, by outcome."
+        total = CounterMetricFamily("swarmpy_mesh_connections", text, labels=["outcome"])
+        for outcome in (CARRIED, REFUSED):
+            total.add_metric([outcome], COUNTS[outcome])
+        yield total
+        text = "Connections that the mesh router currently has open."
+        yield GaugeMetricFamily("swarmpy_mesh_connections_open", text, COUNTS[OPEN])
+
+    describe = collect
+
+
+REGISTRY.register(_MeshCollector())
 
 
 @contextmanager

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import subprocess
 import sys
+import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Final
@@ -45,6 +47,18 @@ async def child_process(
     finally:
         parent_end.close()
         await _wait_for_exit(process, module)
+
+
+def detached_process(module: str, argument: str) -> tuple[socket.socket, int]:
+    """Start a module that may outlive this process. Return the socket to its stdin, and its pid."""
+    parent_end, child_end = socket.socketpair()
+    with child_end:
+        process = subprocess.Popen(
+            [sys.executable, "-m", module, argument],
+            stdin=child_end.fileno(), stdout=subprocess.DEVNULL, start_new_session=True,
+        )  # fmt: skip
+    threading.Thread(target=process.wait, name=module, daemon=True).start()
+    return parent_end, process.pid
 
 
 async def _wait_for_exit(process: asyncio.subprocess.Process, module: str) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from swarmpy.core.model.protocol import TCP
 from swarmpy.core.network.routing import Listener, RoutingTable, VirtualPort
+from swarmpy.dataplane.kernel_holds import end_kernel_holds
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.dataplane.overlay.isolation import Isolation
 from swarmpy.testing.conformance.data_plane import NOBODY, published, virtual
@@ -118,6 +119,26 @@ async def test_the_end_of_one_hold_releases_only_its_own_connections() -> None:
         assert not to_vip.done()
         await stage.plane.install(virtual(stage, "b"))
         assert (await asyncio.wait_for(to_vip, ANSWER_S)).startswith("b ")
+
+
+async def check_a_hold_ends_without_the_router(stage: KernelStage, data_plane: str) -> None:
+    vip = stage.virtual
+    await stage.plane.install(RoutingTable(virtual={vip: ()}, held=frozenset({vip})))
+    client = stage.hosts["c"].socket(socket.SOCK_STREAM)
+    waiting = asyncio.create_task(ask(client, (vip.address, stage.target)))
+    assert not (await asyncio.wait([waiting], timeout=0.3))[0]
+    with stage.hosts["node"].entered():
+        end_kernel_holds(data_plane)
+    assert await asyncio.wait_for(waiting, ANSWER_S) == NOBODY
+    await stage.plane.install(virtual(stage, "a"))
+    await stage.plane.settle()
+    await check_vips(stage)
+
+
+async def test_a_hold_in_nftables_ends_without_the_router() -> None:
+    require_namespaces()
+    async with kernel_stage() as stage:
+        await check_a_hold_ends_without_the_router(stage, "nftables")
 
 
 async def test_the_proxy_holds_connections_to_a_published_port() -> None:

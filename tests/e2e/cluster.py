@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from swarmpy.daemon.lifecycle.processes import send_signal, traffic_pids
 from tests.e2e.command_line import CommandResult, swarmpy
 from tests.e2e.hosts import Host, run, run_detached
 from tests.e2e.paths import REPO_ROOT
@@ -98,8 +99,10 @@ class Cluster:
         return [int(pid) for pid in found.split()]
 
     def kill_node(self, host: Host) -> None:
+        """Kill the supervisor, the daemon and the traffic process. Containers keep running."""
         for pid in self.node_pids(host):
             os.kill(pid, 9)
+        kill_traffic(self.state_dir(host))
 
     def start_node(self, host: Host, **environment: str) -> None:
         """Start the daemon again, as the host would at boot."""
@@ -143,6 +146,11 @@ class Cluster:
         nodes = self.json(host, "node", "ls")
         name = next(node["status"]["address"] for node in nodes if node["leader"])
         return next(one for one in self.hosts if one.address == name)
+
+
+def kill_traffic(state_dir: Path) -> None:
+    for pid in traffic_pids(state_dir):
+        send_signal(pid, 9)
 
 
 def until(condition: Callable[[], Any], timeout_s: float, what: str) -> float:

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.e2e.cluster import until
+from tests.e2e.cluster import kill_traffic, until
 from tests.e2e.command_line import SWARMPY, CommandResult, swarmpy, wipe
 
 START_S = 90.0
@@ -143,6 +143,7 @@ class LoopbackSwarm:
             self._nodes[number].send_signal(signal.SIGKILL)
         for number in numbers:
             self._nodes.pop(number).wait()
+            kill_traffic(self.dir(number))
 
     def stop(self, number: int) -> int:
         """Stop a node with SIGTERM and return its exit code."""
@@ -207,6 +208,8 @@ class LoopbackSwarm:
             with contextlib.suppress(OSError):
                 if str(path.parent) in Path(f"/proc/{pid}/cmdline").read_text():
                     os.kill(pid, signal.SIGTERM)
+        for directory in self.root.glob("*/"):
+            kill_traffic(directory)
         for path in self.root.glob("n*/node.json"):
             wipe(path.parent)
 

@@ -85,6 +85,7 @@ async def test_ipvs_holds_connections() -> None:
         await test_hold.check_published_port(stage)
         await test_hold.check_published_port(stage, "node")
         await test_hold.check_vips(stage)
+        await test_hold.check_a_hold_ends_without_the_router(stage, "ipvs")
 
 
 @pytest.mark.timeout(600)

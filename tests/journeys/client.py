@@ -30,7 +30,7 @@ class Client:
     def __init__(self, address: str, port: int, timeout_s: float) -> None:
         self.requests: list[Request] = []
         """In the order in which they ended."""
-        self._address, self._port, self._timeout_s = address, port, timeout_s
+        self.address, self._port, self._timeout_s = address, port, timeout_s
         self._stop = threading.Event()
         self._threads = ThreadPoolExecutor(3, initializer=_enter_network)
 
@@ -67,7 +67,7 @@ class Client:
             return self._threads.submit(_send, connection, method, path).result()[0]
 
     def _connect(self) -> contextlib.closing[http.client.HTTPConnection]:
-        connection = http.client.HTTPConnection(self._address, self._port, self._timeout_s)
+        connection = http.client.HTTPConnection(self.address, self._port, self._timeout_s)
         return contextlib.closing(connection)
 
     def _loop(self, *, writes: bool) -> None:

@@ -80,9 +80,9 @@ def kill_daemon(site: Site) -> None:
 
 
 def freeze_daemon(site: Site) -> None:
+    """The watchdog has to replace it."""
     site.signal_daemon(signal.SIGSTOP)
     time.sleep(DAEMON_OUTAGE_S)
-    site.signal_daemon(signal.SIGCONT)
 
 
 def back_up_and_restore(site: SwarmSite) -> None:

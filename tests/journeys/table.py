@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.journeys import events, failover, small_faults
+from tests.journeys.daemon_faults import on_a_worker, prevent_start
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
 from tests.journeys.judge import Availability, Outcome, Violation
@@ -146,8 +147,6 @@ JOURNEYS = [
         Promise.SERVING,
         swarmpy=UNINTERRUPTED,
         compose=UNINTERRUPTED,
-        # Service names resolve only while the daemon runs.
-        known_violations={Violation.FAILED_REQUESTS},
     ),
     Journey(
         "frozen-daemon",
@@ -155,8 +154,25 @@ JOURNEYS = [
         Promise.SERVING,
         swarmpy=UNINTERRUPTED,
         compose=UNINTERRUPTED,
-        # Service names resolve only while the daemon runs.
-        known_violations={Violation.FAILED_REQUESTS},
+    ),
+    *(
+        Journey(
+            name,
+            event,
+            Promise.SERVING,
+            swarmpy=UNINTERRUPTED,
+            compose=UNINTERRUPTED,
+            edits=[ROUTE],
+            other_nodes=other_nodes,
+        )
+        for name, event, other_nodes in (
+            ("killed-daemon-with-route", events.kill_daemon, []),
+            ("frozen-daemon-with-route", events.freeze_daemon, []),
+            ("daemon-cannot-start", prevent_start, []),
+            ("killed-daemon-of-two-managers", events.kill_daemon, ["manager"]),
+            ("killed-daemon-of-worker", on_a_worker(events.kill_daemon), ["manager"]),
+            ("frozen-daemon-of-worker", on_a_worker(events.freeze_daemon), ["manager"]),
+        )
     ),
     Journey(
         "full-disk",

@@ -239,6 +239,7 @@ class RouteSync:
             dual_stack = DualStack.of(self._networks.values())
             guards = tuple(dual_stack.extend_guard(self.guards[key]) for key in sorted(self.guards))
             table = replace(self._tables.next(balancers, local), guards=guards, nodes=self.nodes)
+            table = replace(table, hold_expiry_s=self._holds.next_expiry_s)
             table, closed = await self._install(table, balancers.values())
             self._installed_guards = {guard.id: guard for guard in guards}
             closed = {**self.http.closed, **closed, **self._dns_errors()}

@@ -31,8 +31,8 @@ app = command_app()
 def restart(state_dir: StateDirOption = None, timeout: TimeoutOption = None) -> None:
     """Restart the local node's daemon and wait until the node is ready.
 
-    Tasks are neither moved nor restarted, and the previous daemon serves traffic until the new one
-    has taken over. The new daemon runs the same SwarmPy installation as this command. A stopped
+    Tasks are neither moved nor restarted, and the node keeps serving traffic while it has no
+    daemon. The new daemon runs the same SwarmPy installation as this command. A stopped
     node is started.
 
     Exit codes: 1 the node needs operator action, such as swarmpy unlock; 5 the daemon failed to

@@ -14,6 +14,9 @@ from typing import Final
 from swarmpy.core.cluster.suspicion import SuspicionTimeouts
 from swarmpy.errors import InvalidInput
 
+DAEMON_ABSENT = "daemon-absent"
+"""Network id of the endpoint with which a node announces that it serves without its daemon."""
+
 
 @dataclass(frozen=True, slots=True)
 class Profile:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Node, Volume
 
 RESTART_GRACE_S: Final = 60.0
 """How long a restarting node stays ready without a session."""
@@ -36,3 +36,10 @@ def next_restarts(
             is_known = before is not None and before.announced_ms == announced_ms
             restarts[node.id] = known[node.id] if is_known else Restart(announced_ms, now_s)
     return restarts
+
+
+def failed_daemon_grace_s(node_id: str, volumes: Iterable[Volume]) -> float:
+    """Return how long a node stays ready after its daemon has failed. It delays no failover."""
+    leases = (volume.standby.lease.terms for volume in volumes)
+    limits_s = (terms.failover_after_s for terms in leases if terms.source_node_id == node_id)
+    return min((RESTART_GRACE_S, *limits_s))

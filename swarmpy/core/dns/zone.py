@@ -143,7 +143,7 @@ class Zone:
         self.dual_stack = dual_stack
         self.domain = domain.strip(".").lower()
         self._sources = list(services)
-        self._tasks = [task for task in tasks if not is_terminated(task)]
+        self.tasks = [task for task in tasks if not is_terminated(task)]
 
     @cached_property
     def _entries(self) -> list[ServiceEntry]:
@@ -181,9 +181,9 @@ class Zone:
                 ClientTask(task.service_id, member_of(task), is_unready(task)),
                 stacks.get(task.service_id, ""),
             )
-            for task in self._tasks
+            for task in self.tasks
         )
-        return dict(chain(*per_task, _standalone_scopes(self._tasks)))
+        return dict(chain(*per_task, _standalone_scopes(self.tasks)))
 
     @cached_property
     def _scopes(self) -> dict[str, ClientScope]:
@@ -193,7 +193,7 @@ class Zone:
     @cached_property
     def subnets(self) -> dict[str, Subnet]:
         """Network id -> subnet, for each network in which a task address is known."""
-        samples = _sample_addresses(address for task in self._tasks for address in task.addresses)
+        samples = _sample_addresses(address for task in self.tasks for address in task.addresses)
         samples |= _merge(entry.sample_addresses for entry in self._entries)
         return {key: ipaddress.ip_interface(cidr).network for key, cidr in samples.items()}
 

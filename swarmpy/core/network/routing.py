@@ -86,6 +86,8 @@ class RoutingTable:
     """Entries without endpoints at which new TCP connections wait, until a later table decides."""
     retiring: frozenset[Listener] = frozenset()
     """Listeners that another service may take over. Set only in the table of a single service."""
+    hold_expiry_s: float | None = field(default=None, compare=False)
+    """The monotonic time at which the node's first hold ends."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,7 +31,7 @@ from swarmpy.daemon.diagnostics.firewall_advice import (
 )
 from swarmpy.daemon.diagnostics.packet_filter import parse_iptables, parse_nftables
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.lifecycle.processes import listening_pid
+from swarmpy.daemon.lifecycle.processes import listening_pid, traffic_pids
 from swarmpy.daemon.roles.backends import needs_overlays
 from swarmpy.daemon.roles.data_plane import installed_data_plane
 from swarmpy.daemon.settings import Settings
@@ -119,7 +119,8 @@ def daemon_sockets(
     sockets = set[tuple[str, int, str]]()
     with contextlib.suppress(psutil.Error):
         process = psutil.Process(pid)  # the supervisor, if there is one
-        for owner in (process, *process.children(recursive)):
+        traffic = map(psutil.Process, traffic_pids(settings.state_dir))
+        for owner in (process, *process.children(recursive), *traffic):
             for sock in owner.net_connections("inet"):
                 if any(sock.laddr) and not any(sock.raddr):
                     protocol = "tcp" if sock.type == socket.SOCK_STREAM else "udp"

@@ -17,8 +17,8 @@ from swarmpy.errors import PermissionDenied, TimedOut
 
 STOP_TIMEOUT_S: Final = 90.0
 """A stop can include the handover of volumes (agent/storage/leases/planned_stop.py)."""
-PREVIOUS_STOP_TIMEOUT_S: Final = 3.0
-"""How long a previous daemon may finish its connections when the node is stopped."""
+TRAFFIC_STOP_TIMEOUT_S: Final = 12.0
+"""How long a traffic process may finish its connections when the node is stopped."""
 POLL_S: Final = 0.05
 _CREDENTIALS: Final = struct.Struct("iII")
 
@@ -106,8 +106,11 @@ def wait_for_exit(pid: int, timeout_s: float = STOP_TIMEOUT_S) -> None:
 
 
 @contextlib.contextmanager
-def registered_as_previous(state_dir: Path) -> Iterator[None]:
-    """Let `stop_previous` find this process. The file is valid only while it is locked."""
+def registered_for_traffic(state_dir: Path) -> Iterator[None]:
+    """Let `stop_traffic` find this process. The file is valid only while it is locked.
+
+    A restarting daemon of release 0.4 uses the same name, so each release can stop the other.
+    """
     path = state_dir / f"previous-{os.getpid()}.lock"
     with path.open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
@@ -117,8 +120,8 @@ def registered_as_previous(state_dir: Path) -> Iterator[None]:
             path.unlink(missing_ok=True)
 
 
-def previous_pids(state_dir: Path) -> list[int]:
-    """Return the earlier daemons of a node that still serve or drain traffic."""
+def traffic_pids(state_dir: Path) -> list[int]:
+    """Return the traffic processes of a node, including replaced ones that still drain."""
     pids = []
     for path in state_dir.glob("previous-[0-9]*.lock"):
         with contextlib.suppress(FileNotFoundError), path.open() as file:
@@ -131,14 +134,15 @@ def previous_pids(state_dir: Path) -> list[int]:
     return [pid for pid in pids if pid != os.getpid()]
 
 
-def stop_previous(state_dir: Path) -> None:
-    """End the earlier daemons of a node. Their child processes exit with them. Raises TimedOut."""
-    pids = previous_pids(state_dir)
+def stop_traffic(state_dir: Path) -> None:
+    """End the traffic processes of a node, and with them their children. Raises TimedOut."""
+    pids = traffic_pids(state_dir)
     for pid in pids:
         send_signal(pid, signal.SIGTERM)
+        send_signal(pid, signal.SIGCONT)
     for pid in pids:
         try:
-            wait_for_exit(pid, PREVIOUS_STOP_TIMEOUT_S)
+            wait_for_exit(pid, TRAFFIC_STOP_TIMEOUT_S)
         except TimedOut:  # it has only connections left, and no state to save
             send_signal(pid, signal.SIGKILL)
             wait_for_exit(pid)

@@ -39,11 +39,11 @@ def restarted(settings: Settings, warn: Callable[[str], None]) -> Iterator[None]
     inherited = {} if supervisor is None else processes.environment_of(supervisor)
     environment = {name: inherited[name] for name in KEPT_VARIABLES if name in inherited}
     environment |= os.environ
-    if main_pid is not None and processes.handles(main_pid, RESTART_SIGNAL):
-        if supervisor is not None or leases.holds_leases(state_dir):
+    if main_pid is None or processes.handles(main_pid, RESTART_SIGNAL):
+        if main_pid is not None and (supervisor is not None or leases.holds_leases(state_dir)):
             processes.send_signal(main_pid, RESTART_SIGNAL)
             processes.wait_for_exit(main_pid)
-        if cause := leases.release_leases(state_dir):
+        if main_pid is not None and (cause := leases.release_leases(state_dir)):
             warn(f"{leases.NOT_RELEASED} ({cause})")
         bootstrap.start(settings, environment, restart=True)
         yield
@@ -62,8 +62,7 @@ def restarted(settings: Settings, warn: Callable[[str], None]) -> Iterator[None]
             from swarmpy.daemon.lifecycle.announcer import announcing  # noqa: PLC0415  slow import
 
             stack.enter_context(announcing(settings, daemon, stop, warn))
-        if main_pid is not None:
-            processes.wait_for_exit(main_pid)
+        processes.wait_for_exit(main_pid)
         systemd.stop(state_dir)
         bootstrap.start(settings, environment)
         yield

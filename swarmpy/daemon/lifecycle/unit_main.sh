@@ -1,18 +1,17 @@
 #!/bin/sh
 # The main process of the systemd unit: unit_main.sh DAEMON-COMMAND...
 #
-# systemd starts the next daemon only after the main process has exited, but the previous daemon
-# serves traffic until the next one has taken over. So this shell exits in its place, on SIGUSR1.
-# Otherwise it forwards signals and returns the daemon's exit code. supervise.py does the same.
+# It forwards signals to the daemon and explains its failures. Its exit status tells the traffic
+# process whether the node was stopped; see traffic/unit_watch.py.
 forward() {
     interrupted=1
     [ -n "$daemon" ] || exit 0
     kill -s "$1" "$daemon" 2>/dev/null
 }
 daemon=
-trap 'forward TERM' TERM INT
-trap 'forward USR2' USR2
-trap 'exit 0' USR1
+restarting=
+trap 'restarting=; forward TERM' TERM INT
+trap 'restarting=1; forward USR2' USR2
 SWARMPY_SUPERVISOR_PID=$$ "$@" &
 daemon=$!
 interrupted=1
@@ -21,6 +20,7 @@ while [ -n "$interrupted" ]; do
     wait "$daemon"
     code=$?
 done
+[ -z "$restarting" ] || exit 140
 environment=${1%/bin/*}
 if [ "$code" != 0 ] && [ -e "$environment/digest" ] && ! "$1" -I -c 'import swarmpy' 2>/dev/null; then
     repair="sh $environment/repair.sh"
@@ -29,4 +29,9 @@ if [ "$code" != 0 ] && [ -e "$environment/digest" ] && ! "$1" -I -c 'import swar
     echo "hint: as root, run: $repair" >&2
 fi
 [ "$code" = 0 ] || echo "the daemon exited with code $code" >&2
+# Status 2 would leave the unit failed, which ends the traffic process.
+for state_dir; do :; done
+for lock in "$state_dir"/previous-*.lock; do
+    if [ "$code" = 2 ] && [ -e "$lock" ] && ! flock -ns "$lock" true; then code=1; fi
+done
 exit "$code"

@@ -1,4 +1,4 @@
-"""Selects and creates a node's container runtime, ingress router and overlay backend.
+"""Selects and creates a node's container runtime, overlay backend and traffic process.
 
 They are imported on demand, because the CLI also uses this module and needs none of them.
 """
@@ -13,23 +13,23 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import swarmpy
 from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.core.network.reserved_ports import TRANSFERS
 from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.fence import support
 from swarmpy.interfaces import Clock, NameServer, Overlay
 from swarmpy.interfaces.backups import BackupEngine, BackupEngineFactory
-from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.rpc.address import join_address
 from swarmpy.rpc.transfer_port import TransferPort
 from swarmpy.security.node_identity import NodeIdentity
 
 if TYPE_CHECKING:
-    from swarmpy.ingress.http_router import HttpRouter
     from swarmpy.interfaces.fence import Fence
     from swarmpy.manager.git.interface import GitBackend
     from swarmpy.runtime.docker.runtime import DockerRuntime
     from swarmpy.runtime.process.runtime import ProcessRuntime
+    from swarmpy.traffic.protocol import Hello
 
 
 def check_engine(settings: Settings) -> None:
@@ -67,23 +67,21 @@ def backup_engine_factory(settings: Settings, clock: Clock) -> BackupEngineFacto
     return engine
 
 
-def create_ingress(
-    settings: Settings, clock: Clock, sockets: ListeningSockets | None = None
-) -> HttpRouter | None:
-    """Return an ingress router that is not yet started, or None if both ports are disabled."""
-    from swarmpy.ingress.http_router import HttpRouter  # noqa: PLC0415
+def traffic_hello(settings: Settings, cluster_id: str, unit: str) -> Hello:
+    """Describe the traffic process that this daemon needs. Any other is replaced."""
     from swarmpy.ingress.ports import Port  # noqa: PLC0415
+    from swarmpy.traffic.protocol import Hello  # noqa: PLC0415
 
     host = settings.published_on
-    ports = [
+    ports = tuple(
         Port(number, is_tls=is_tls, host=host, proxies=tuple(settings.proxy_protocol_from))
         for number, is_tls in ((settings.http_port, False), (settings.https_port, True))
         if number
-    ]
-    if not ports:
-        return None
-    # Leave half of the cores to the tasks.
-    return HttpRouter(ports, clock, workers=max(1, (os.cpu_count() or 1) // 2), sockets=sockets)
+    )
+    code = Path(swarmpy.__file__).resolve()
+    installation = swarmpy.__version__, str(code), code.stat().st_mtime_ns, sys.version
+    others = settings.data_plane, settings.gossip_address, os.environ.get("SWARMPY_LOG")
+    return Hello(repr((*installation, *others)), cluster_id, host, ports, unit)
 
 
 CAP_NET_ADMIN = 12

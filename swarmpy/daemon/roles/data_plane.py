@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
-import random
 import socket
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -19,23 +18,15 @@ import structlog
 
 from swarmpy import linux
 from swarmpy.daemon.roles.backends import needs_overlays, overlay_unsupported_reason
-from swarmpy.daemon.roles.listeners import LOOPBACK
 from swarmpy.daemon.settings import Settings
-from swarmpy.dataplane.mesh import MeshRouter
-from swarmpy.dataplane.mesh.socket_factory import SocketFactory
-from swarmpy.dataplane.mesh.vip_namespace import can_create_vip_namespace
-from swarmpy.dataplane.mesh.vip_router import VipMeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.dataplane.nftables.kernel import NftablesKernel, check_nftables
 from swarmpy.dataplane.nftables.router import KernelBackend
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, DataPlane, Disk
-from swarmpy.listening_sockets import ListeningSockets
+from swarmpy.traffic.protocol import ProxyKind
 
 log = structlog.get_logger()
-
-DRAIN_S: Final = 5.0
-"""How long a stopping daemon drains the open connections of published ports."""
 
 
 # IPVS is imported on first use, because its netlink library takes much memory.
@@ -117,11 +108,7 @@ def select_data_plane(settings: Settings) -> DataPlaneChoice:
 
 
 def open_data_plane(
-    settings: Settings,
-    disk: Disk,
-    clock: Clock,
-    rng: random.Random,
-    sockets: ListeningSockets | None = None,
+    settings: Settings, disk: Disk, clock: Clock, create_proxy: Callable[[ProxyKind], DataPlane]
 ) -> tuple[DataPlane, DataPlaneChoice]:
     """Return the node's data plane, not yet started, and remove the rules of a previous one.
 
@@ -130,8 +117,6 @@ def open_data_plane(
     Raises:
         SwarmPyError: the requested data plane is unavailable.
     """
-    wildcard = "::" if socket.has_dualstack_ipv6() else "0.0.0.0"  # noqa: S104  public ports
-    host = settings.published_on or wildcard
     choice = select_data_plane(settings)
     if choice.name != "mesh":
         try:
@@ -150,9 +135,9 @@ def open_data_plane(
                     "ipv6_uses_userspace_proxy",
                     data_plane=choice.name,
                     effect="published ports are proxied for IPv6 clients and to IPv6 nodes, which "
-                    "hides client addresses and needs a running daemon",
+                    "hides client addresses",
                 )
-            mesh = MeshRouter(host, clock, rng, drain_s=DRAIN_S, sockets=sockets)
+            mesh = create_proxy("ipvs" if choice.name == "ipvs" else "nftables")
             parts = mesh, clock, settings.published_on, claim.close
             if choice.name == "ipvs":
                 from swarmpy.dataplane.ipvs import IpvsRouter  # noqa: PLC0415
@@ -164,14 +149,10 @@ def open_data_plane(
     has_bridges = settings.runtime != "process" and not (
         needs_overlays(settings) and overlay_unsupported_reason(settings)
     )
-    router = VipMeshRouter if has_bridges and can_create_vip_namespace() else MeshRouter
-    return router(host, clock, rng, drain_s=DRAIN_S, sockets=sockets), choice
+    from swarmpy.dataplane.mesh.vip_namespace import can_create_vip_namespace  # noqa: PLC0415
 
-
-def loopback_proxy(clock: Clock, rng: random.Random, sockets: ListeningSockets) -> DataPlane:
-    """Return the proxy for loopback ports, not yet started. Every listener has its own address."""
-    factory = SocketFactory(LOOPBACK, sockets, shares_ports=False)
-    return MeshRouter(LOOPBACK, clock, rng, drain_s=DRAIN_S, factory_for=lambda _: factory)
+    has_vips = has_bridges and can_create_vip_namespace()
+    return create_proxy("mesh with VIPs" if has_vips else "mesh"), choice
 
 
 def _ipv4(address: str) -> str:

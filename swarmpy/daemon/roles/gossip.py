@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -18,15 +20,20 @@ from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.leave_marker import LeaveMarker
 from swarmpy.daemon.settings import Settings
 from swarmpy.errors import InvalidInput, StorageCorrupt
+from swarmpy.gossip.child import ProcessHandle
 from swarmpy.gossip.epoch import EpochFile
 from swarmpy.gossip.supervisor import GossipConfig, GossipSupervisor
 from swarmpy.interfaces import Clock, Consensus, Disk, GossipMembership, GossipSnapshot
 from swarmpy.pb.dispatcher_pb2 import GossipAccess
-from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE
+from swarmpy.pb.gossip_local_pb2 import GossipHello, GossipOrder
+from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_ALIVE, GOSSIP_STATE_LEFT
 from swarmpy.rpc.address import join_address
+from swarmpy.rpc.child_process import detached_process
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
-from swarmpy.task_group import TaskGroup, cancel_and_wait
+from swarmpy.task_group import TaskGroup
+from swarmpy.traffic.link import TrafficLink
+from swarmpy.traffic.protocol import KeepGossip
 
 log = structlog.get_logger()
 
@@ -107,9 +114,6 @@ class GossipComponent:
         epochs = EpochFile(disk, settings.state_dir / "gossip-epoch", clock)
         self._neighbours = GossipSupervisor(config, identity, epochs, clock, random.SystemRandom())
         self._apply(self._stored.access)
-        self._group: TaskGroup | None = None
-        self._process: asyncio.Task[None] | None = None
-        self._is_detached = False
 
     @property
     def neighbours(self) -> GossipMembership:
@@ -133,8 +137,7 @@ class GossipComponent:
         """Run gossip until cancelled. Then broadcast a leave message if the node is leaving."""
         self._leave_marker.clear()
         async with TaskGroup() as group:
-            self._group = group
-            self.resume()
+            group.create_task(self._neighbours.run())
             group.create_task(self._track_members())
             try:
                 await asyncio.Event().wait()
@@ -146,24 +149,31 @@ class GossipComponent:
         """Call `report` with the reason why the port cannot be bound, and with "" once it can."""
         self._neighbours.on_error = report
 
-    def before_binding(self, free_port: Callable[[], Awaitable[None]]) -> None:
-        """Await `free_port` whenever the gossip process is about to bind its port."""
-        self._neighbours.before_binding = free_port
+    def outlive_daemon(self, traffic: TrafficLink) -> None:
+        """Have the traffic process keep each gossip process until the next is ready to bind."""
 
-    def detach(self) -> None:
-        """Keep answering other nodes, but leave the stored state to the next daemon."""
-        self._is_detached = True
+        @asynccontextmanager
+        async def spawn() -> AsyncIterator[ProcessHandle]:
+            sock, pid = detached_process("swarmpy.gossip", "0")
+            with sock.dup() as copy:
+                process = ProcessHandle(*await asyncio.open_connection(sock=sock))
+                keep = partial(traffic.call, lambda: KeepGossip(pid), copy.fileno())
+                try:
+                    process.send(GossipOrder(hello=GossipHello()))
+                    await process.read()
+                    await keep()
+                    traffic.keep_gossip = keep
+                    yield process
+                finally:
+                    traffic.keep_gossip = None
+                    process.terminate()
 
-    async def suspend(self) -> None:
-        """Stop the gossip process without a leave message, and wait until its port is free."""
-        process, self._process = self._process, None
-        if process is not None:
-            await cancel_and_wait([process])
+        self._neighbours.spawn = spawn
+        traffic.has_peers = self._has_peers
 
-    def resume(self) -> None:
-        """Start the gossip process unless it runs."""
-        if self._process is None and self._group is not None:
-            self._process = self._group.create_task(self._neighbours.run())
+    def _has_peers(self) -> bool:
+        members = self._neighbours.picture.members.items()
+        return any(key != self._node_id and one.state != GOSSIP_STATE_LEFT for key, one in members)
 
     def _apply(self, access: GossipAccess) -> None:
         try:
@@ -180,8 +190,7 @@ class GossipComponent:
         """Track the manager addresses and the peers to contact after a restart."""
         async for snapshot in self._neighbours.watch():
             self._managers.update_from_gossip(snapshot)
-            if not self._is_detached:
-                self._stored.update_peers(self._peer_addresses(snapshot))
+            self._stored.update_peers(self._peer_addresses(snapshot))
 
     def _peer_addresses(self, snapshot: GossipSnapshot) -> list[str]:
         alive = [

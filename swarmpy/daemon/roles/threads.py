@@ -13,13 +13,10 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Collection, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
-from swarmpy.core.dns.zone import DOMAIN, Zone
-from swarmpy.dataplane.dns import DnsServer
-from swarmpy.interfaces import PidLookup
 from swarmpy.task_group import shielded
 
 T = TypeVar("T")
@@ -140,46 +137,3 @@ async def _run_on(
             tasks[0].exception()  # mark it as retrieved; the cancellation takes precedence
         raise
     return tasks[0].result()
-
-
-class DnsThread:
-    """Implements `NameServer` for the main loop. Call `run` in the parent's TaskGroup."""
-
-    def __init__(self, server: DnsServer, domain: str = DOMAIN) -> None:
-        self.domain = domain
-        self._server = server
-        self._thread = LoopThread("names")
-        self._running = asyncio.Event()
-        self._call_lock = asyncio.Lock()
-        """Held during a call to the thread, so that the thread is not stopped meanwhile."""
-
-    async def run(self) -> None:
-        """Serve DNS until cancelled."""
-        async with self._thread.running():
-            self._running.set()
-            try:
-                await self._thread.run(self._server.run())
-            finally:
-                self._running.clear()
-                async with self._call_lock:
-                    pass
-
-    # --- the DNS server interface
-
-    def install(self, book: Zone, pid_of: PidLookup | None = None) -> None:
-        self._server.install(book, pid_of)
-
-    async def serve(self, network_id: str, address: str) -> str:
-        if self._server.serves(network_id, address):
-            return ""
-        async with self._call_lock:
-            if not self._running.is_set():
-                return "the DNS server is not running"
-            return await self._thread.run(self._server.serve(network_id, address))
-
-    async def keep(self, network_ids: Collection[str]) -> None:
-        if self._server.serves_only(network_ids):
-            return
-        async with self._call_lock:
-            if self._running.is_set():
-                await self._thread.run(self._server.keep(network_ids))

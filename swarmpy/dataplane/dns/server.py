@@ -33,7 +33,7 @@ STOPPED_ERROR: Final = "the DNS server has stopped"
 
 
 class DnsServer:
-    """Runs on one event loop. Other threads may only call `install` and the `serves` methods."""
+    """Runs on one event loop."""
 
     def __init__(  # noqa: PLR0913  its dependencies are injected
         self,
@@ -91,7 +91,7 @@ class DnsServer:
             return STOPPED_ERROR
         is_inherited = self._sockets.is_inherited(socket.SOCK_DGRAM, address, self._port)
         if is_inherited and self._responder.zone is None:
-            return ""  # the previous daemon answers until this one knows the names
+            return ""  # the previous process answers until this one knows the names
         self._close_network(network_id)
         handler = _NetworkHandler(
             network_id, address, self._responder, self._forwarder, self._group
@@ -124,13 +124,9 @@ class DnsServer:
             self._close_network(network_id)
 
     def serves(self, network_id: str, address: str) -> bool:
-        """Return whether this server listens on the address. Thread-safe."""
+        """Return whether this server listens on the address."""
         handler = self._handlers.get(network_id)
         return handler is not None and handler.address == address
-
-    def serves_only(self, network_ids: Collection[str]) -> bool:
-        """Return whether it listens on no networks other than these. Thread-safe."""
-        return all(network_id in network_ids for network_id in tuple(self._handlers))
 
     def _close_network(self, network_id: str) -> None:
         if (handler := self._handlers.pop(network_id, None)) is not None:

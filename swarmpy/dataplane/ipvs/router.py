@@ -6,9 +6,8 @@ from collections.abc import Callable
 
 from swarmpy.dataplane.ipvs.kernel import IpvsKernel
 from swarmpy.dataplane.ipvs.services import ROUND_ROBIN
-from swarmpy.dataplane.mesh.router import MeshRouter
 from swarmpy.dataplane.nftables.router import NftablesRouter
-from swarmpy.interfaces import Clock
+from swarmpy.interfaces import Clock, DataPlane
 
 
 class IpvsRouter(NftablesRouter):
@@ -18,7 +17,7 @@ class IpvsRouter(NftablesRouter):
 
     def __init__(
         self,
-        mesh: MeshRouter,
+        mesh: DataPlane,
         clock: Clock,
         published_address: str = "",
         on_close: Callable[[], None] = lambda: None,

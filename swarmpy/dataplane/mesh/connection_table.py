@@ -9,15 +9,12 @@ from swarmpy.dataplane.mesh.attempt import AcceptedClient, ConnectAttempt, Upstr
 from swarmpy.dataplane.mesh.balance import Balancer
 from swarmpy.dataplane.mesh.reactor import Reactor
 from swarmpy.dataplane.mesh.relay import Relay
-from swarmpy.observe.metrics import MESH_CONNECTIONS, MESH_CONNECTIONS_OPEN
+from swarmpy.observe import mesh_counts
 
 CONNECTIONS_MAX: Final = 8192
 """Concurrent connections, with two descriptors each. More wait in the kernel's backlog."""
 SWEEP_INTERVAL_S: Final = 0.5
 """Interval of the periodic sweep, and so the precision of connect timeouts."""
-
-_CARRIED: Final = MESH_CONNECTIONS.labels("carried")
-_REFUSED: Final = MESH_CONNECTIONS.labels("no endpoint answered")
 
 
 class ConnectionTable:
@@ -69,7 +66,7 @@ class ConnectionTable:
     def _on_connected(self, attempt: ConnectAttempt, upstream: Upstream | None) -> None:
         self._attempts.discard(attempt)
         if upstream is None:
-            _REFUSED.inc()
+            mesh_counts.add(mesh_counts.REFUSED)
             self._notify_if_idle()
             return
         self._established += 1
@@ -106,6 +103,6 @@ class ConnectionTable:
 
     def _update_metrics(self) -> None:
         """Update the metrics."""
-        _CARRIED.inc(self._established)
-        MESH_CONNECTIONS_OPEN.inc(len(self._relays) - self._open_at_sweep)
+        mesh_counts.add(mesh_counts.CARRIED, self._established)
+        mesh_counts.add(mesh_counts.OPEN, len(self._relays) - self._open_at_sweep)
         self._established, self._open_at_sweep = 0, len(self._relays)

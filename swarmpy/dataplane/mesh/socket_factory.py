@@ -25,7 +25,7 @@ class SocketFactory:
         self._sockets = sockets or ListeningSockets()
 
     def open(self, listener: Listener) -> socket.socket:
-        """Return a bound socket. One that the previous daemon passed on may be listening."""
+        """Return a bound socket. One that the previous process passed on may be listening."""
         kind, host = SOCKETS[listener.protocol][0], listener.address or self.host
         inherited = self._sockets.take(kind, host, listener.port)
         return inherited or self._sockets.track(

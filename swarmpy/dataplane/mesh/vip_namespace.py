@@ -3,7 +3,7 @@
     container ─ the network's bridge ─ veth ─ a namespace that contains only the VIPs
 
 It uses no host ports and cannot conflict with any, is reachable only from that network, and
-disappears when the daemon exits for any reason. All calls block.
+disappears when the process exits for any reason. All calls block.
 """
 
 from __future__ import annotations
@@ -121,7 +121,7 @@ class VipNamespace(SocketFactory):
         The inner end has the same MAC address for every owner, because containers cache it. The
         outer end has a high one, because a bridge may adopt the lowest MAC address of its ports.
         """
-        route.delete_link(self._outer)  # possibly left by a daemon that has just died
+        route.delete_link(self._outer)  # possibly left by a process that has just died
         mtu, mark = route.existing_link(bridge).mtu_bytes, self._mark.hex(":")
         inner = link_settings(mac=f"06:{mark}", mtu_bytes=mtu, netns_fd=self._namespace)
         settings = link_settings(mac=f"fe:{mark}", mtu_bytes=mtu)

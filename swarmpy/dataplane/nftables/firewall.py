@@ -145,6 +145,13 @@ def delete(table: str, *rule: str) -> None:
     _iptables("-t", table, "-D", *rule)
 
 
+def delete_with_target(table: str, chain: str, target: str) -> None:
+    """Remove the rules of a chain that jump to a target."""
+    for line in (_output("iptables", "-t", table, "-S", chain) or "").splitlines():
+        if line.endswith(f" -j {target}"):
+            delete(table, *line.split()[1:])
+
+
 def restore(text: str) -> None:
     """Replace the chains in `text`, leaving all others unchanged.
 

@@ -18,7 +18,6 @@ import structlog
 
 from swarmpy.core.model.diff import without
 from swarmpy.core.network.routing import RoutingTable
-from swarmpy.dataplane.mesh.router import MeshRouter
 from swarmpy.dataplane.nftables.desired import Rules, RulesBuilder
 from swarmpy.dataplane.nftables.kernel import NftablesKernel
 from swarmpy.dataplane.nftables.node_marks import uniquely_marked_peers
@@ -27,7 +26,7 @@ from swarmpy.dataplane.nftables.sctp_ports import SctpPorts, without_sctp
 from swarmpy.dataplane.nftables.syn_queue import SynQueue
 from swarmpy.dataplane.resolve import EndpointResolver
 from swarmpy.errors import Unavailable
-from swarmpy.interfaces import Clock
+from swarmpy.interfaces import Clock, DataPlane
 from swarmpy.pb.http_pb2 import TaskTraffic
 from swarmpy.task_group import TaskGroup
 
@@ -69,7 +68,7 @@ class NftablesRouter:
 
     def __init__(
         self,
-        mesh: MeshRouter,
+        mesh: DataPlane,
         clock: Clock,
         published_address: str = "",
         on_close: Callable[[], None] = lambda: None,
@@ -188,12 +187,6 @@ class NftablesRouter:
             self._table = None
             await self._in_thread(self._syns.close)
             await self._in_thread(self._kernel.remove)
-
-    async def release_kernel(self) -> None:
-        """Leave the kernel's rules to the next daemon. The mesh router serves until `close`."""
-        await self._in_thread(self._sctp.close)  # after any write that is still running
-        await self._in_thread(self._syns.close)
-        self._on_close()
 
     async def close(self) -> None:
         """Close the mesh router's ports. The kernel's rules stay."""

@@ -31,9 +31,9 @@ def _log_once(text: str) -> None:
 
 
 def main() -> None:
-    """Serve until the daemon closes the control socket or a drain completes."""
+    """Serve until the parent closes the control socket or a drain completes."""
     load_hash_backends()
-    drop_privileges()  # the daemon opens all listening sockets and passes them in
+    drop_privileges()  # the parent opens all listening sockets and passes them in
     loop = Loop(_log_crash)
     config = RouteConfig(seed=int.from_bytes(os.urandom(4)))
     router = WorkerState(loop, config, AccessLog(), prefix=os.urandom(5).hex().encode())

@@ -1,4 +1,4 @@
-"""Handles the daemon's commands, which arrive on a private socket pair."""
+"""Handles the parent's commands, which arrive on a private socket pair."""
 
 from __future__ import annotations
 
@@ -162,4 +162,4 @@ class ControlConnection(Connection):
         """Do nothing: no sender is paused on the control socket."""
 
     def on_end(self) -> None:
-        os._exit(0)  # the daemon is gone, so clients should use another node
+        os._exit(0)  # the parent is gone, so clients should use another node

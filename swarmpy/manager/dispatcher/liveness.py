@@ -11,7 +11,8 @@ late, so the timeouts also pause while a check is overdue, and while the leader 
 a node's previous message. Otherwise it would replace healthy tasks, which adds to its load.
 
 A node that has announced a restart stays READY until its next session, for at most the restart
-grace period. The announcement is stored, and a new leader begins the period again.
+grace period. The announcement is stored, and a new leader begins the period again. A node
+whose daemon has failed gets the same period, for as long as gossip shows that it still serves.
 
 A node is also DOWN when its engine has been unresponsive for `engine_grace_s`, even if its agent
 still sends heartbeats, because no task can start or stop there. The agent keeps receiving
@@ -27,7 +28,13 @@ from contextlib import contextmanager
 
 import structlog
 
-from swarmpy.core.cluster.restart import RESTART_GRACE_S, Restart, next_restarts
+from swarmpy.core.cluster.gossip_profile import DAEMON_ABSENT
+from swarmpy.core.cluster.restart import (
+    RESTART_GRACE_S,
+    Restart,
+    failed_daemon_grace_s,
+    next_restarts,
+)
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_drained
 from swarmpy.errors import Conflict, StorageFull
@@ -66,6 +73,8 @@ class LivenessMonitor:
         """Messages in progress by node id. A new session overlaps the one that it replaces."""
         self._receiving_until: dict[str, float] = {}
         self._restarts: Mapping[str, Restart] = {}
+        self._daemon_absent: set[str] = set()
+        """The nodes that have gossiped since their last message that their daemon is absent."""
         self._first_contact_by = self._checked_at + FIRST_CONTACT_S
         self._awaited = {node.id for node in ctx.store.view.nodes}
 
@@ -95,6 +104,7 @@ class LivenessMonitor:
             self._handling[node_id] -= 1
         self._last_seen_at[node_id] = self._now()
         self._awaited.discard(node_id)
+        self._daemon_absent.discard(node_id)
 
     def record_transfer(self, node_id: str, size_bytes: int) -> None:
         """Allow for late heartbeats while a node receives and stores large configs or secrets."""
@@ -140,6 +150,7 @@ class LivenessMonitor:
         }
         self._handling = +self._handling  # drops the zero counts
         self._restarts = next_restarts(self._restarts, nodes, now)
+        self._daemon_absent = self._serving_without_daemon(nodes)
         changes = state_changes(
             nodes,
             {node.id: self._idle_s(node, now) for node in nodes},
@@ -182,7 +193,22 @@ class LivenessMonitor:
         is_waiting = node.id in self._handling and node.status.state != NODE_STATE_DOWN
         if is_waiting or node.id in self._receiving_until:
             return 0.0
-        return now - self._last_seen_at[node.id]
+        idle_s, volumes = now - self._last_seen_at[node.id], self._ctx.store.view.volumes
+        if node.id in self._daemon_absent and idle_s < failed_daemon_grace_s(node.id, volumes):
+            return 0.0
+        return idle_s
+
+    def _serving_without_daemon(self, nodes: Sequence[Node]) -> set[str]:
+        """A node stays in the set, because its next daemon may gossip before it has a session."""
+        picture = self._ctx.neighbours.picture
+        return {
+            node.id
+            for node in nodes
+            if (node.id in self._daemon_absent or (DAEMON_ABSENT, node.id) in picture.endpoints)
+            and node.status.state == NODE_STATE_READY
+            and (member := picture.members.get(node.id)) is not None
+            and member.state not in GONE
+        }
 
     def _dead_by_gossip(self, nodes: Sequence[Node]) -> frozenset[str]:
         """Return the nodes that gossip is certain are gone, or none if there are too many."""

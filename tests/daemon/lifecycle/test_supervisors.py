@@ -12,6 +12,7 @@ from swarmpy.daemon.lifecycle import processes
 from swarmpy.daemon.lifecycle.startup_log import exit_reason
 from swarmpy.daemon.supervise import RESTART_SIGNAL, pid_file
 from swarmpy.daemon.systemd import UNIT_MAIN
+from swarmpy.traffic.unit_watch import RESTART_STATUS
 
 SUPERVISE = (
     "import sys; from swarmpy.daemon.supervise import Supervisor;"
@@ -19,17 +20,11 @@ SUPERVISE = (
 )
 SUPERVISORS = {"python": [sys.executable, "-c", SUPERVISE], "shell": ["/bin/sh", str(UNIT_MAIN)]}
 DAEMON = """
-import os, pathlib, signal, sys
-from swarmpy.daemon.lifecycle.processes import registered_as_previous
-from swarmpy.daemon.lifecycle.supervisor_link import SupervisorLink
-link = SupervisorLink(os.environ)
+import os, signal, sys
 signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGUSR2})
 print(os.getpid(), flush=True)
 if signal.sigwait({signal.SIGTERM, signal.SIGUSR2}) == signal.SIGTERM:
     sys.exit(7)
-with registered_as_previous(pathlib.Path(sys.argv[1])):
-    link.release()
-    signal.sigwait({signal.SIGTERM})
 """
 
 
@@ -48,13 +43,11 @@ def test_a_supervisor_waits_for_a_stopping_daemon_and_returns_its_code(supervise
     assert not processes.is_alive(daemon)
 
 
-def test_a_supervisor_exits_while_a_restarting_daemon_lives_on(supervised, tmp_path):
+def test_a_supervisor_exits_with_a_restarting_daemon(supervised):
     supervisor, daemon = supervised
     assert processes.handles(supervisor.pid, RESTART_SIGNAL)
     supervisor.send_signal(RESTART_SIGNAL)
-    assert supervisor.wait() == 0
-    assert processes.previous_pids(tmp_path) == [daemon]
-    processes.stop_previous(tmp_path)
+    assert supervisor.wait() == (RESTART_STATUS if supervisor.args[0] == "/bin/sh" else 0)
     assert not processes.is_alive(daemon)
 
 
@@ -63,7 +56,7 @@ def test_pids_from_before_a_reboot_are_not_trusted(tmp_path):
         pid_file(tmp_path).write_text(str(other.pid))
         (tmp_path / f"previous-{other.pid}.lock").touch()
         assert bootstrap.running_pid(tmp_path) is None
-        assert processes.previous_pids(tmp_path) == []
+        assert processes.traffic_pids(tmp_path) == []
     assert os.listdir(tmp_path) == ["daemon.pid"]  # noqa: PTH208
 
 

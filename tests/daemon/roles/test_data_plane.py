@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import random
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -26,7 +26,9 @@ from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.mesh import MeshRouter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.errors import InvalidInput, Unavailable, WrongState
+from swarmpy.listening_sockets import ListeningSockets
 from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.traffic.servers import create_proxy
 from tests.dataplane.namespaces import NetnsHost, require_namespaces
 
 
@@ -111,16 +113,17 @@ def test_a_node_is_not_created_if_its_data_plane_is_unavailable(
 async def test_only_one_node_per_host_uses_the_kernel_tables(tmp_path: Path) -> None:
     require_namespaces()
     machine = NetnsHost("claim")
-    disk, clock, rng = LocalDisk(), SystemClock(), random.Random(1)
+    disk, clock = LocalDisk(), SystemClock()
+    proxy = partial(create_proxy, address="", clock=clock, sockets=ListeningSockets())
     first, second = settings(tmp_path / "1"), settings(tmp_path / "2")
     for one in (first, second):
         one.state_dir.mkdir()
     try:
         with machine.entered():
-            plane, choice = await asyncio.to_thread(open_data_plane, first, disk, clock, rng)
+            plane, choice = await asyncio.to_thread(open_data_plane, first, disk, clock, proxy)
             assert isinstance(plane, NftablesRouter)
             assert choice.name == installed_data_plane(first.state_dir) == "nftables"
-            other, choice = await asyncio.to_thread(open_data_plane, second, disk, clock, rng)
+            other, choice = await asyncio.to_thread(open_data_plane, second, disk, clock, proxy)
             assert isinstance(other, MeshRouter)
             assert "another node on this host" in choice.reason
             with pytest.raises(WrongState, match="another node"):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 import socket
 from contextlib import asynccontextmanager
 
@@ -11,14 +10,14 @@ import pytest
 
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
 from swarmpy.daemon.clock import SystemClock
-from swarmpy.daemon.roles.data_plane import loopback_proxy
 from swarmpy.dataplane.mesh.ports import SOCKETS, family_of
 from swarmpy.listening_sockets import ListeningSockets
+from swarmpy.traffic.servers import create_proxy
 
 
 @asynccontextmanager
 async def proxy():
-    router = loopback_proxy(SystemClock(), random.Random(1), ListeningSockets())
+    router = create_proxy("loopback", "", SystemClock(), ListeningSockets())
     await router.start()
     try:
         yield router

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from swarmpy import Client, SyncClient
+from swarmpy.daemon.lifecycle.processes import traffic_pids
 from swarmpy.errors import OutcomeUnknown, StorageFull
 from tests.e2e.cluster import until
 from tests.e2e.loopback import LoopbackSwarm, loopback_swarm
@@ -177,8 +178,9 @@ def test_connected_clients_leave_a_frozen_leader():
             leader = leader_of(client)
         direct = f"{swarm.address(leader)}:2378"
         with SyncClient.connect(direct, identity=swarm.dir(leader)) as idle:
+            pids = *traffic_pids(swarm.dir(leader)), swarm.pid(leader)  # with its watchdog
             took = asyncio.run(
-                fail_over(swarm, leader, lambda: os.kill(swarm.pid(leader), signal.SIGSTOP))
+                fail_over(swarm, leader, lambda: [os.kill(pid, signal.SIGSTOP) for pid in pids])
             )
             started_at = time.monotonic()
             idle.create_config("idle", b"x")  # never sent to the frozen leader, so not in doubt

@@ -32,7 +32,7 @@ services:
 """
 NOT_FOR_IDLE_NODES = {
     "acme", "charset_normalizer", "pygments", "pyroute2", "rich", "starlette", "typer", "uvicorn",
-    "lexicon", "dns.query", "yaml", "swarmpy.kubernetes.backend", "swarmpy.kubernetes.encode",
+    "lexicon", "dns", "yaml", "swarmpy.kubernetes.backend", "swarmpy.kubernetes.encode",
     "swarmpy.cli", "swarmpy.dashboard", "swarmpy.dockerapi", "swarmpy.kubernetes.apiserver",
     "swarmpy.client.client",
 }  # fmt: skip
@@ -44,9 +44,11 @@ NOT_FOR_CHILDREN = NOT_FOR_WORKERS | {
     "cryptography.x509", "dns", "docker", "grpc", "prometheus_client", "structlog",
     "swarmpy.agent", "swarmpy.daemon", "swarmpy.interfaces", "swarmpy.pb.control_pb2",
 }  # fmt: skip
+NOT_FOR_TRAFFIC = NOT_FOR_CHILDREN - {"structlog", "swarmpy.daemon", "swarmpy.interfaces"}
 BUDGETS = {
     "manager-swarmpy.daemon": 1100,
     "worker-swarmpy.daemon": 600,
+    "worker-swarmpy.traffic": 170,
     "worker-swarmpy.gossip": 54,
     "worker-swarmpy.ingress.worker": 80,
 }
@@ -77,6 +79,7 @@ def test_each_process_of_a_node_loads_only_what_it_uses(
     for process, own, unwanted in (
         ("manager-swarmpy.daemon", "swarmpy.manager", NOT_FOR_IDLE_NODES | {"swarmpy.gossip.swim"}),
         ("worker-swarmpy.daemon", "swarmpy.agent", NOT_FOR_WORKERS),
+        ("worker-swarmpy.traffic", "swarmpy.ingress.http_router", NOT_FOR_TRAFFIC),
         ("worker-swarmpy.gossip", "swarmpy.gossip.node", NOT_FOR_CHILDREN),
         ("worker-swarmpy.ingress.worker", "ngh2", NOT_FOR_CHILDREN | {"asyncio", "cryptography"}),
     ):

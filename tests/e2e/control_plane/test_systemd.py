@@ -1,5 +1,6 @@
 """A node as a unit of a real systemd."""
 
+import contextlib
 import json
 import subprocess
 import sys
@@ -15,7 +16,8 @@ pytestmark = [pytest.mark.hosts, pytest.mark.timeout(300)]
 
 WAIT_S = 90
 UNIT = "swarmpy.service"
-DAEMON_PROCESSES = r"-m swarmpy\.(daemon|gossip|ingress)"
+DAEMON_PROCESSES = r"-m swarmpy\.(daemon|gossip)"
+TRAFFIC_PROCESSES = r"-m swarmpy\.(traffic|ingress)"
 SERVER = """
 import http.server, os
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -91,20 +93,72 @@ def test_systemd_accepts_the_unit_and_its_settings(box):
     assert UNIT not in box.run("systemd-analyze", "verify", UNIT).stderr
 
 
-def test_restarts_keep_the_task_and_fail_no_request(box):
-    tasks, old = box.pids("/srv/server.py$"), box.pids(DAEMON_PROCESSES)
+@contextlib.contextmanager
+def only_the_daemon_is_replaced(box):
+    """The task and the traffic processes stay, and no request fails."""
+    others = f"/srv/server.py$|{TRAFFIC_PROCESSES}"
+    kept, old = box.pids(others), box.pids(DAEMON_PROCESSES)
     load = (sys.executable, str(REPO_ROOT / "tests/e2e/upgrade/load.py"))
     argv = box.command(*load, f"shop.example@{ADDRESS}:80", "127.0.0.1:8080")
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
-        box.run("systemctl", "restart", "swarmpy")
-        assert is_ready(box)
-        box.swarmpy("restart")
+        yield
         until(lambda: not old & box.pids(DAEMON_PROCESSES), WAIT_S, "the old processes have exited")
+        assert is_ready(box)
         results = json.loads(client.communicate(timeout=WAIT_S)[0]).values()
     assert [result["failed"] for result in results] == [[]] * 4
     assert min(result["succeeded"] for result in results) >= 10
-    assert box.pids("/srv/server.py$") == tasks
+    assert box.pids(others) == kept
+
+
+def signal_daemon(box, name):
+    [pid] = box.run("pgrep", "-P", box.show(UNIT, "MainPID")).stdout.split()
+    box.run("kill", f"-{name}", pid)
+
+
+def test_restarts_keep_the_task_and_fail_no_request(box):
+    with only_the_daemon_is_replaced(box):
+        box.run("systemctl", "restart", "swarmpy")
+        assert is_ready(box)
+        box.swarmpy("restart")
     assert box.show(UNIT, "NRestarts") == "0"
+
+
+def test_a_killed_or_frozen_daemon_is_replaced_and_fails_no_request(box):
+    for name in ("KILL", "STOP"):
+        with only_the_daemon_is_replaced(box):
+            signal_daemon(box, name)
+    journal = box.run("journalctl", "-u", UNIT).stdout
+    assert "daemon_frozen" in journal
+    assert "most recent call first" in journal
+
+
+def test_traffic_is_served_while_the_unit_is_inactive_for_a_restart(box):
+    with only_the_daemon_is_replaced(box):
+        box.run("kill", "-USR2", box.show(UNIT, "MainPID"))  # as for a node with leases
+        until(lambda: box.show(UNIT, "ActiveState") == "inactive", WAIT_S, "the daemon exits")
+        box.run("sleep", "5")
+        box.run("systemctl", "start", UNIT)
+
+
+@pytest.mark.parametrize("code", [1, 2])
+def test_a_crash_loop_fails_no_request_and_systemctl_stop_ends_the_traffic(box, code):
+    box.write("/srv/sitecustomize.py", f"import os; os._exit({code})")
+
+    def crash_repeatedly():
+        restarts = int(box.show(UNIT, "NRestarts"))
+        box.run("systemctl", "set-environment", "PYTHONPATH=/srv")
+        signal_daemon(box, "KILL")
+        until(lambda: int(box.show(UNIT, "NRestarts")) > restarts + 3, WAIT_S, "it fails again")
+
+    with only_the_daemon_is_replaced(box):
+        crash_repeatedly()
+        box.run("systemctl", "unset-environment", "PYTHONPATH")
+        box.swarmpy("restart")
+    crash_repeatedly()
+    box.run("systemctl", "stop", UNIT)
+    box.run("systemctl", "unset-environment", "PYTHONPATH")
+    until(lambda: not box.pids(f"{DAEMON_PROCESSES}|{TRAFFIC_PROCESSES}"), WAIT_S, "all have ended")
+    assert is_ready(box)
 
 
 def test_a_second_node_has_its_own_unit_passphrase_and_failure_reason(box):
@@ -138,7 +192,7 @@ def test_the_daemon_ends_with_the_main_process_and_is_started_again(box):
 def test_stop_keeps_the_task_and_the_unit_and_leave_removes_both(box):
     tasks = box.pids("/srv/server.py$")
     box.swarmpy("stop")
-    assert box.pids(DAEMON_PROCESSES) == set()
+    assert box.pids(f"{DAEMON_PROCESSES}|{TRAFFIC_PROCESSES}") == set()
     assert box.pids("/srv/server.py$") == tasks
     assert (box.show(UNIT, "ActiveState"), box.show(UNIT, "UnitFileState")) == (
         "inactive",

@@ -20,6 +20,7 @@ from dataclasses import dataclass
 import psutil
 import pytest
 
+from swarmpy.daemon.lifecycle.processes import traffic_pids
 from tests.e2e.cluster import Cluster, until
 from tests.e2e.hosts import Host
 from tests.e2e.postgres_image import import_postgres, postgres_bin
@@ -238,7 +239,8 @@ def test_the_kernel_alone_fences_a_host_whose_daemon_and_watchdog_are_frozen(sit
     source, standby = site.pair()
     with site.writing(source, standby) as writes:
         site.wait_for_snapshot()
-        frozen = [*site.cluster.node_pids(source), *watchdogs(source)]
+        traffic = traffic_pids(site.cluster.state_dir(source))  # it would replace the daemon
+        frozen = [*traffic, *site.cluster.node_pids(source), *watchdogs(source)]
         assert watchdogs(source)
         for pid in frozen:
             os.kill(pid, signal.SIGSTOP)

@@ -112,7 +112,7 @@ def swarmpy_processes(host):
     for pid in run("ip", "netns", "pids", host.namespace).split():
         with contextlib.suppress(OSError):
             command = Path(f"/proc/{pid}/cmdline").read_text().replace("\0", " ")
-            if re.search(r"-m swarmpy\.(daemon|gossip|ingress)", command):
+            if re.search(r"-m swarmpy\.(daemon|gossip|ingress|traffic)", command):
                 found[int(pid)] = command
     return found
 
@@ -331,7 +331,7 @@ def test_a_restart_of_the_engine_fails_no_request_on_other_nodes(cluster):
     check_load(client)
 
 
-def test_the_previous_daemon_serves_while_the_next_one_fails_and_ends_with_stop(cluster, tmp_path):
+def test_traffic_is_served_while_the_next_daemon_fails_and_ends_with_stop(cluster, tmp_path):
     upgrade_remaining(cluster)
     host, state_dir = cluster.hosts[2], str(cluster.state_dir(cluster.hosts[2]))
     shutil.copytree(Path(swarmpy.__file__).parent, tmp_path / "swarmpy")

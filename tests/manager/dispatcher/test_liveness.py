@@ -6,10 +6,12 @@ import asyncio
 
 import pytest
 
+from swarmpy.core.cluster.gossip_profile import DAEMON_ABSENT
+from swarmpy.core.cluster.restart import RESTART_GRACE_S, failed_daemon_grace_s
 from swarmpy.manager.dispatcher.liveness import state_changes
 from swarmpy.manager.settings import ManagerSettings
-from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT, GossipState
-from swarmpy.pb.objects_pb2 import Config, Task
+from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_DEAD, GOSSIP_STATE_LEFT, GossipEndpoint, GossipState
+from swarmpy.pb.objects_pb2 import Config, Task, Volume
 from swarmpy.pb.types_pb2 import (
     NODE_STATE_DOWN,
     NODE_STATE_READY,
@@ -241,6 +243,30 @@ async def test_a_node_that_gossip_reports_gone_is_down_after_one_period(
     assert state_of(swarm, "w1") == NODE_STATE_READY
     await swarm.clock.advance(PERIOD_S / 2 + 0.1)
     assert state_of(swarm, "w1") == NODE_STATE_DOWN
+
+
+@pytest.mark.parametrize("end", ["timeout", "host failure"])
+async def test_a_node_that_serves_without_its_daemon_gets_the_restart_grace_period(
+    swarm: Swarm, end: str
+) -> None:
+    await swarm.connect("w1")
+    gossip = await start_gossip(swarm, 0)
+    member = FakeNeighbours(gossip, "w1", "w1:7947")
+    member.set_keys(swarm.ctx.neighbours.keys)
+    member.put_all([GossipEndpoint(network_id=DAEMON_ABSENT, task_id="w1")])
+    await swarm.clock.advance(RESTART_GRACE_S / 4)
+    member.put_all([])  # the next daemon gossips before it has a session
+    await swarm.clock.advance(RESTART_GRACE_S / 4)
+    assert state_of(swarm, "w1") == NODE_STATE_READY
+    if end == "host failure":
+        gossip.kill("w1")
+    await swarm.clock.advance(PERIOD_S + (0 if end != "timeout" else RESTART_GRACE_S / 2))
+    assert state_of(swarm, "w1") == NODE_STATE_DOWN
+
+
+def test_the_grace_period_of_a_failed_daemon_delays_no_failover() -> None:
+    volume = Volume(standby={"lease": {"terms": {"source_node_id": "w1", "failover_after_s": 20}}})
+    assert [failed_daemon_grace_s(key, [volume]) for key in ("w1", "w2")] == [20, RESTART_GRACE_S]
 
 
 async def test_heartbeats_override_gossip(swarm: Swarm) -> None:

@@ -1,0 +1,1 @@
+"""The traffic process, which serves DNS, the ingress and the userspace proxy without a daemon."""
