@@ -146,7 +146,7 @@ class Driver:
                 ["node", "what-if", "--format", "json", result.node]
             )
         if step.action in FAULTS:
-            await self._inject(step, result.node)
+            await asyncio.gather(*(self._inject(step, node) for node in result.node.split(", ")))
         elif step.action == "leftover":
             await swarm.leave_volume(result.node, f"{step.stack}_{step.name}", LEFTOVER)
         elif step.action == "provide":
@@ -201,11 +201,12 @@ class Driver:
     def _node_of(self, step: Step) -> str:
         if step.node == "@lost":
             return next((one.node for one in self._run.faults[::-1] if one.kind == "lose"), "none")
-        if step.node in {"@cut", "@other-manager"}:
-            off = [one.node for one in self._active_faults() if one.kind in {"power-cut", "lose"}]
-            cut = [one.node for one in self._active_faults() if one.kind == "power-cut"]
-            others = [name for name in self._scenario.nodes if name not in off]
-            return next(iter(cut if step.node == "@cut" else others), self._scenario.nodes[0])
+        cut = [one.node for one in self._active_faults() if one.kind == "power-cut"]
+        if step.node == "@cut":
+            return next(iter(cut), self._scenario.nodes[0])
+        if step.node == "@managers":
+            managers = self._scenario.nodes[: self._scenario.managers]
+            return ", ".join(name for name in managers if name not in cut) or managers[0]
         if step.node == "@drained":
             drains = (one.node for one in reversed(self._run.results) if one.step.action == "drain")
             return next(drains, self._scenario.nodes[-1])

@@ -127,7 +127,6 @@ class _Operator:
     def __init__(self, rng: random.Random, scenario: Scenario) -> None:
         self._rng = rng
         self._nodes = scenario.nodes
-        self._managers = scenario.managers
         self._mounts = _some_of(rng, MOUNTS, rng.choice((1, 1, 2, 4)))
         self._client = ""
         self._serial = 1
@@ -477,9 +476,9 @@ class _Operator:
             yield Step("wait", wait_s=off_s - 30)
             if volume.standby == "manual":
                 yield Step("failover", name=volume.name, in_background=True, wait_s=10)
-        for _ in range(0 if is_partition else (self._managers + 1) // 2):
-            yield Step("power-cut", node="@other-manager", number=70, in_background=True, wait_s=0)
-        yield Step("wait", wait_s=95)
+        if not is_partition:
+            yield Step("power-cut", node="@managers", number=70, in_background=True, wait_s=0)
+        yield Step("wait", wait_s=95 if is_partition else 65)
 
     def _lose_dependency(self):
         """A good release crashes during its first minutes, because another service is away."""

@@ -134,7 +134,7 @@ class Step:
     """The service or volume in the stack's file (for a deployment: --service), or a role."""
     node: str = ""
     """A node's name, "@lost", "@drained", or "@db" for where the service with that key ran last.
-    "@cut" is the first node without power, and "@other-manager" the first one that has it."""
+    "@cut" is the first node without power, and "@managers" are all managers that have it."""
     number: int = 0
     """Replicas, a revision, or the seconds that a fault lasts."""
     client: str = ""

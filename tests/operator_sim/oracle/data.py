@@ -131,6 +131,7 @@ def _failover_losses(history: History, data: Data, uses: list[Use]) -> Iterator[
         copied_ms = row.get("standby", {}).get("snapshot", {}).get("taken_at_ms", 0)
         for old, new in itertools.pairwise(use.task for use in uses):
             is_affected = fault in history.faults(new.started_s, new.started_s)
+            is_affected |= old.ended_s <= fault.started_s < new.started_s  # a stopped service
             if is_affected and old.node != new.node and fault.node in {"", old.node}:
                 yield Loss(copied_ms / 1000 - history.run.epoch_s, new.started_s)
 
