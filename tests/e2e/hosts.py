@@ -217,16 +217,21 @@ class Host:
         self.start_engine()
 
     def reset_kernel_state(self) -> None:
-        """Discard the links, firewall rules and mounts of a powered-off host, as a boot does.
+        """Discard the links, rules, mounts and task files of a powered-off host, as a boot does.
 
         The host is connected afterwards. Call `mount_own_directory` and `start_engine` again.
         """
+        from swarmpy.runtime.task_files import memory_directory  # noqa: PLC0415
+
         mac = run("ip", "-n", self.namespace, "-brief", "link", "show", "eth0").split()[2]
         run("ip", "-n", FABRIC, "link", "delete", self.veth_name)
         run("umount", str(self._mounts))
         run("ip", "netns", "del", self.namespace)
         for name in ("run-docker", "exec"):
             shutil.rmtree(self.root / name)
+        files = memory_directory("*", self.root / "swarmpy" / "runtime" / "files")
+        for path in files.parent.glob(files.name):  # the hosts share /dev/shm
+            shutil.rmtree(path)
         self.create_network(mac)
 
     def unplug(self) -> None:
