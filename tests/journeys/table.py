@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.journeys import events, failover, small_faults
+from tests.journeys import events, failover, small_faults, without_leader
 from tests.journeys.daemon_faults import on_a_worker, prevent_start
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
@@ -139,6 +139,34 @@ JOURNEYS = [
         swarmpy=RECOVERS,
         compose=RECOVERS,
         cause="NoLeader",
+        other_nodes=["manager"],
+    ),
+    Journey(
+        "reboot-and-regained-quorum",
+        without_leader.reboot_and_regain_quorum,
+        Promise.SERVING,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        edits=without_leader.FILES_AND_HOOK,
+        other_nodes=["manager"],
+    ),
+    Journey(
+        "reboot-with-standby",
+        without_leader.reboot_with_standby,
+        Promise.SERVING | Promise.DATA,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        cause="NoLeader",
+        other_nodes=["manager"],
+    ),
+    Journey(
+        "daemon-restart-without-quorum",
+        without_leader.restart_daemon,
+        Promise.SERVING,
+        swarmpy=UNINTERRUPTED,
+        compose=UNINTERRUPTED,
+        cause="NoLeader",
+        edits=[ROUTE],
         other_nodes=["manager"],
     ),
     Journey(
