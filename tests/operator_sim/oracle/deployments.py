@@ -76,6 +76,8 @@ def _refused(history: History, period: Period) -> Iterator[Violation]:
     )
     if ("edit" in roles and needs_host) or not history.can_run(file, period.before):
         return
+    if period.step.client == "member" and _claims_foreign_host(history, period):
+        return
     facts = circumstances(
         period.step.client,
         writable_project_directory=SEEDED_PATH in sources,
@@ -85,6 +87,15 @@ def _refused(history: History, period: Period) -> Iterator[Violation]:
     )
     message = f"a file that works under Compose was refused: {_error(period)}"
     yield Violation(2, "refused", period.started_s, message, facts)
+
+
+def _claims_foreign_host(history: History, period: Period) -> bool:
+    """Promise 5 requires the refusal of a host that only another member's stack routes."""
+    earlier = (one.step for one in history.between(0, period.started_s))
+    others = [step.file for step in earlier if step.file and step.stack != STACK]
+    foreign = {one.host for file in others[-1:] for one in file.active} - {""}
+    own = {one.host for one in period.before.file.active} if period.before.file else set()
+    return any(one.host in foreign - own for one in period.file.active)
 
 
 def _good(history: History, period: Period) -> Iterator[Violation]:

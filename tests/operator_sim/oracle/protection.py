@@ -152,6 +152,9 @@ def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
     lost = [one for one in history.faults(period.started_s, period.ended_s) if one.kind == "lose"]
     if len(lost) != 1 or not period.command.exit_code or not state.file or not state.is_certain:
         return
+    faults = history.faults(period.started_s, period.command.ended_s)
+    if any(one.kind == "power-cut" and one.ended_s > period.started_s for one in faults):
+        return  # a second node has failed, which no standby is promised to survive
     volume = state.file.volume(period.step.name)
     row = volume_row(last_result(history.run, lost[0].started_s), name)
     if volume.standby and not state.drained and row and row["node_ids"]:
