@@ -121,12 +121,10 @@ class RouteSync:
 
     def serve(self, *, is_stored: bool) -> None:
         """Install a full assignment set. A stored one may list nodes that have failed since."""
-        listed = {
-            one.node_id
-            for service in (self.balancers.values() if is_stored else ())
-            for group in (service.members, *(frontend.backends for frontend in service.frontends))
-            for one in group
-        }
+        listed: set[str] = set()
+        for service in self.balancers.values() if is_stored else ():
+            listed.update(member.node_id for member in service.members)
+            listed.update(one.node_id for port in service.frontends for one in port.backends)
         self.merger.presume_down(listed - {self._node_id, ""})
         self.is_synced = True
         self.refresh()
