@@ -52,6 +52,7 @@ from swarmpy.agent.tasks.pull_reports import PullReports
 from swarmpy.agent.tasks.task_runner import RunnerContext
 from swarmpy.agent.tasks.worker import Worker
 from swarmpy.agent.transfers import NodeTransfers
+from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE, MinFreeDisk
 from swarmpy.core.container.offline_start import Hold
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.network.gossip_endpoints import node_announcement
@@ -124,6 +125,7 @@ class Agent:
     """Resources that the engine does not report, such as {"gpu": 2}."""
     reserved_memory_bytes: int | None = 0
     """The memory that tasks cannot reserve. None: a default that depends on the host's size."""
+    min_free_disk: MinFreeDisk = DEFAULT_MIN_FREE
     read_memory: MemoryReader | None = None
     """If None, the node reports no memory pressure."""
     fault_sources: list[FaultSource] = field(default_factory=list)
@@ -162,6 +164,8 @@ class Agent:
     """The address that published ports listen on; empty for all addresses."""
     missing_addresses: Callable[[], Sequence[str]] = tuple
     """Returns the configured addresses that the host has lost."""
+    can_use_addresses: Callable[[], bool] = lambda: True
+    """Returns False if a missing address has no placeholder, as on a host that may be a clone."""
     metrics_address: str = ""
     """host:port of the TLS metrics listener; empty if it is disabled."""
     image_store: ImageStore | None = None
@@ -248,6 +252,7 @@ class Agent:
         )
         self._offline = offline = OfflineGate(dependencies, time.now_ms())
         offline.may_be_clone = lambda: self.session_state.may_be_duplicate
+        offline.can_use_addresses = self.can_use_addresses
         context = RunnerContext(
             runtime=self.runtime,
             checkpoints=TaskCheckpoints(self.disk, self.directory / "tasks", self.seal),
@@ -299,7 +304,9 @@ class Agent:
             overlays=overlays,
             volumes=volumes,
             transfers=self.transfers,
-            disk=PressureWatch(self.runtime, self.clock, self.read_memory, self.fault_sources),
+            disk=PressureWatch(
+                self.runtime, self.clock, self.read_memory, self.fault_sources, self.min_free_disk
+            ),
             engine=EngineWatch(self.runtime, self.clock),
             description=NodeDescriber(
                 self.runtime,
@@ -312,6 +319,7 @@ class Agent:
                 metrics_address=self.metrics_address,
                 reserved_memory_bytes=self.reserved_memory_bytes,
                 missing_addresses=self.missing_addresses,
+                can_use_addresses=self.can_use_addresses,
                 fence_error=self.fence_error,
                 answers_probes=self.path_prober.answers_probes if self.path_prober else bool,
             ),

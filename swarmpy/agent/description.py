@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 
 import structlog
 
@@ -40,6 +41,7 @@ class NodeDescriber:
         metrics_address: str = "",
         reserved_memory_bytes: int | None = 0,
         missing_addresses: Callable[[], Sequence[str]] = tuple,
+        can_use_addresses: Callable[[], bool] = bool,
         fence_error: Callable[[], str] = str,
         answers_probes: Callable[[], bool] = bool,
     ) -> None:
@@ -56,6 +58,7 @@ class NodeDescriber:
         self._metrics_address = metrics_address
         self._reserved_memory_bytes = reserved_memory_bytes
         self._missing_addresses = missing_addresses
+        self._can_use_addresses = can_use_addresses
         self._fence_error = fence_error
         self._answers_probes = answers_probes
         self._current: NodeDescription | None = None
@@ -71,12 +74,16 @@ class NodeDescriber:
                     last_error = error.message
                     log.warning("engine_unavailable", error=last_error, remedy=error.remedy)
                 await self._clock.sleep(RETRY_S)
+        if list(self._current.missing_addresses) != list(self._missing_addresses()):
+            with suppress(EngineUnavailable):  # the leader identifies clones by these addresses
+                return await self.query()
         return self._current
 
     async def changed(self) -> NodeDescription:
         """Wait until the description differs from the last one returned, and return it."""
         while True:
-            await self._clock.sleep(REFRESH_S)
+            awaits_address = self._current is not None and self._current.missing_addresses
+            await self._clock.sleep(RETRY_S if awaits_address else REFRESH_S)
             before = self._current
             try:
                 now = await self.query()
@@ -108,6 +115,8 @@ class NodeDescriber:
         description.listeners.extend(self._listeners)
         description.metrics_address = self._metrics_address
         description.missing_addresses.extend(self._missing_addresses())
+        if description.missing_addresses:
+            description.has_placeholders = self._can_use_addresses()
         description.subnets.extend(await self._overlay.subnets())
         self._current = description
         return description

@@ -8,6 +8,7 @@ from typing import TypeAlias
 import structlog
 
 from swarmpy.agent.disk_pressure import disk_pressure
+from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE, MinFreeDisk
 from swarmpy.core.cluster.memory import memory_pressure
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
@@ -32,7 +33,9 @@ class PressureWatch:
         clock: Clock,
         read_memory: MemoryReader | None,
         fault_sources: Iterable[FaultSource] = (),
+        min_free_disk: MinFreeDisk = DEFAULT_MIN_FREE,
     ) -> None:
+        self._min_free_disk = min_free_disk
         self._fault_sources = fault_sources
         self._read_memory = read_memory
         self._memory_pressure = ""
@@ -60,7 +63,9 @@ class PressureWatch:
             if space is None:
                 return  # the engine runs on another host
             before = self._pressure
-            self._pressure = disk_pressure(space.free_bytes, space.total_bytes, space.path, before)
+            self._pressure = disk_pressure(
+                space.free_bytes, space.total_bytes, space.path, before, self._min_free_disk
+            )
             if self._pressure != before:
                 log.warning("disk_pressure", pressure=self._pressure or "resolved")
         if self._read_memory is not None:

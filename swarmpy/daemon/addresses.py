@@ -6,10 +6,14 @@ host's private address instead.
 
 An address that was detected is detected again when it is lost, but only on the same interface, so
 that a node does not move to another network while its own is down.
+
+While that network is down, a placeholder keeps the address usable within the host. The address
+still counts as missing, so that the checks against clones apply.
 """
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import ipaddress
 import socket
@@ -21,7 +25,7 @@ import structlog
 
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.known_managers import KnownManagers
-from swarmpy.daemon.roles.backends import needs_overlays
+from swarmpy.daemon.roles.backends import has_net_admin, needs_overlays
 from swarmpy.daemon.settings import (
     DEFAULT_ROUTE_HOSTS,
     Settings,
@@ -29,15 +33,20 @@ from swarmpy.daemon.settings import (
     listen_address_for,
     save,
 )
+from swarmpy.dataplane.host import placeholders
 from swarmpy.errors import InvalidInput
 from swarmpy.interfaces import Clock, Disk
 from swarmpy.pb.local_pb2 import NodeCondition
-from swarmpy.rpc.address import source_address, split_address
+from swarmpy.rpc.address import join_address, source_address, split_address
 from swarmpy.rpc.dial import connect_error
 
 log = structlog.get_logger()
 
 RECORD_EVERY_S = 10.0
+VPN_MTU_BYTES = 1420
+"""WireGuard's default, for a placeholder whose real interface was never seen."""
+ADDRESS_EVENTS = 0x10 | 0x100
+"""RTMGRP_IPV4_IFADDR and RTMGRP_IPV6_IFADDR of rtnetlink(7)."""
 FLAGS = {
     "advertise_address": "--advertise-addr",
     "listen_address": "--listen-addr",
@@ -49,6 +58,13 @@ FLAGS = {
 
 def is_on_host(address: str) -> bool:
     """Return whether an IP address is assigned to this host, or is the wildcard. Sends nothing."""
+    if placeholders.exists(address):
+        return bool(placeholders.real_mtu(address))
+    return can_bind(address)
+
+
+def can_bind(address: str) -> bool:
+    """Like `is_on_host`, but a placeholder counts too."""
     if ipaddress.ip_address(address).is_unspecified:
         return True
     try:
@@ -151,6 +167,8 @@ def address_conditions(settings: Settings) -> Iterator[NodeCondition]:
         current = default_address()
         has_route = not ipaddress.ip_address(current).is_loopback
         found = f" (its default route uses {current})" if has_route else ""
+        if placeholders.exists(address):
+            found += "; its tasks can run, but do not reach other nodes"
         yield condition(
             Reason.ADDRESS_CHANGED,
             f"the {name.replace('_', ' ')} {address} is no longer on this host{found}",
@@ -199,6 +217,7 @@ class AddressWatch:
         self._is_manager = is_manager
         self._next: Settings | None = None
         """The settings that the node moves to if the next check finds the same address."""
+        self._placeholders: list[str] | None = None
         self._saved = settings
         self._settings = with_private_address(
             replace(settings, local_addresses=_seen_before(settings))
@@ -213,6 +232,57 @@ class AddressWatch:
 
     def missing(self) -> list[str]:
         return missing_addresses(self._settings)
+
+    def are_usable(self) -> bool:
+        """Return whether the host has each address that tasks need, or a placeholder for it."""
+        return all(map(can_bind, self._missing_for_tasks()))
+
+    def _missing_for_tasks(self) -> list[str]:
+        settings = self._settings
+        needed = {settings.bind_address, settings.data_bind_address, settings.listen_address}
+        return [address for address in self.missing() if address in needed]
+
+    async def update_placeholders(self) -> None:
+        """Give a placeholder to exactly the addresses whose network is down."""
+        if not has_net_admin():
+            return
+        try:
+            wanted = [one for one in self._missing_for_tasks() if await self._is_network_down(one)]
+            if wanted or wanted != self._placeholders:
+                owner = str(self._settings.state_dir)
+                mtu_bytes = self._settings.underlay_mtu_bytes or VPN_MTU_BYTES
+                await asyncio.to_thread(placeholders.install, owner, wanted, mtu_bytes)
+                if wanted != (self._placeholders or []):
+                    log.warning("address_placeholders_changed", addresses=wanted)
+                self._placeholders = wanted
+            if real_bytes := placeholders.real_mtu(self._settings.data_bind_address):
+                self._settings = replace(self._settings, underlay_mtu_bytes=real_bytes)
+        except OSError as error:
+            log.warning("address_placeholders_failed", error=str(error))
+
+    async def _is_network_down(self, address: str) -> bool:
+        """A host that is in that network with another address has moved, or is a clone."""
+        settings = self._settings
+        if self.is_duplicate() or placeholders.is_attached(address):
+            return False
+        if redetected(settings, self._known.hosts()):
+            return False
+        original = join_address(address, settings.gossip_port)
+        return placeholders.exists(address) or bool(await connect_error(original))
+
+    async def keep_placeholders(self) -> None:
+        """Follow each change of the host's addresses. The placeholders outlive the daemon."""
+        if not has_net_admin():
+            return
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK) as events:
+            events.bind((0, ADDRESS_EVENTS))
+            while True:
+                await self.update_placeholders()
+                with suppress(OSError):  # a timeout, an overflow, or the end of the queue
+                    async with asyncio.timeout(RECORD_EVERY_S if self.missing() else None):
+                        await asyncio.get_running_loop().sock_recv(events, 1)
+                    while events.recv(1):
+                        pass
 
     def conditions(self) -> Iterator[NodeCondition]:
         if self._next is not None:

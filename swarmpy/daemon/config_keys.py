@@ -9,7 +9,7 @@ from typing import Any
 from swarmpy.daemon.settings import Settings
 
 _ADDRESSES = {"local_addresses", "address_change_pending", "private_address", "detected_interface"}
-INTERNAL = frozenset({"state_dir", "overridden", *_ADDRESSES})
+INTERNAL = frozenset({"state_dir", "overridden", "underlay_mtu_bytes", *_ADDRESSES})
 """Fields that are the node's own records rather than settings."""
 _JOIN_AGAIN = "to change it, run swarmpy leave and join again"
 FIXED = {

@@ -139,6 +139,7 @@ class Node:
         addresses = await asyncio.to_thread(
             AddressWatch, self._settings, self._disk, self._clock, self._known, self._is_manager
         )
+        await addresses.update_placeholders()
         self._settings = addresses.settings
         hello = traffic_hello(self._settings, self._cluster_id, self._unit)
         self._traffic = TrafficLink(self._settings.state_dir, hello, self._clock)
@@ -147,6 +148,7 @@ class Node:
                 group.create_task(self._traffic.run(), name="traffic")
                 self._control_tasks += [
                     group.create_task(addresses.run(), name="addresses"),
+                    group.create_task(addresses.keep_placeholders(), name="placeholders"),
                     group.create_task(self._status.run(), name="status"),
                     group.create_task(self._report_listening(), name="listening"),
                     group.create_task(trim_heap(self._clock), name="heap"),
@@ -214,6 +216,7 @@ class Node:
             hostname=settings.hostname,
             generic_resources=settings.generic_resources,
             reserved_memory_bytes=settings.system_reserved_memory_bytes,
+            min_free_disk=settings.disk_threshold(),
             read_memory=host_memory,
             managers=self._manager_addresses,
             manager_status=self._manager_status,
@@ -234,6 +237,7 @@ class Node:
             published_address=settings.published_on,
             metrics_address=settings.metrics_address,
             missing_addresses=addresses.missing,
+            can_use_addresses=addresses.are_usable,
             transfer_port=transfer_port,
             lease_port=transfer_port,
             create_fence=partial(create_fence, node_id, self._clock),

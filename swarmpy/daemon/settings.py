@@ -15,6 +15,7 @@ from typing import Any
 
 from swarmpy.client.targets import API_PORT, default_socket
 from swarmpy.core.cluster.capabilities import RELEASE_0_2, require_known
+from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE, MinFreeDisk
 from swarmpy.core.cluster.memory import MIB
 from swarmpy.core.dns.zone import DOMAIN
 from swarmpy.core.network import reserved_ports
@@ -39,6 +40,8 @@ DOMAIN_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?"
                          r"(\.[a-zA-Z0-9]([a-zA-Z0-9-]{0,61}[a-zA-Z0-9])?)*")  # fmt: skip
 DOMAIN_MAX = 128
 """The maximum length, which leaves room for service and task names in front of the domain."""
+MIN_FREE_MAX_RATIO = 0.8
+"""Disk pressure ends at a margin above the threshold, which must still fit on the disk."""
 STATE_FORMAT = 3
 """The newest format of a state directory that this version can open.
 
@@ -138,6 +141,8 @@ class Settings:
 
     The default applies to nodes that are older than this setting.
     """
+    min_free_disk: str = "auto"
+    """A size or a percentage. With less free space, the node gets no new tasks."""
     cluster_domain: str = DOMAIN
     """The DNS suffix of service names. It must be the same on all nodes."""
     socket_path: Path = Path("/run/swarmpy/swarmpy.sock")
@@ -152,6 +157,8 @@ class Settings:
     """The host's own address if the advertised one is behind 1:1 NAT. The daemon records it."""
     detected_interface: str = ""
     """Where the advertised address was detected; empty if it was given, or that is unknown."""
+    underlay_mtu_bytes: int = 0
+    """The MTU of the interface that last had the data address; 0 if that is unknown."""
 
     @property
     def bind_address(self) -> str:
@@ -225,6 +232,23 @@ class Settings:
         """The TCP ports without which a manager cannot work."""
         return self.cluster_port, self.api_port, self.gossip_port
 
+    def disk_threshold(self) -> MinFreeDisk:
+        """Parse `min_free_disk`. Raises InvalidInput."""
+        if (text := self.min_free_disk) == "auto":
+            return DEFAULT_MIN_FREE
+        from swarmpy.manifest import units  # noqa: PLC0415  most nodes use the default
+
+        ratio, size = units.ratio(text), units.size_bytes(text)
+        if text.endswith("%") and ratio is not None and ratio <= MIN_FREE_MAX_RATIO:
+            return MinFreeDisk(ratio)
+        if size is not None and (size >= MIB or ratio == 0):
+            return MinFreeDisk(min_bytes=size)
+        raise InvalidInput(
+            f"invalid min_free_disk {text!r}: expected auto, 0, a size of at least 1m, or a "
+            f"percentage up to {MIN_FREE_MAX_RATIO:.0%}",
+            remedy="for example 10g or 5%",
+        )
+
     def is_shadowed(self, name: str) -> bool:
         """Return whether another port setting has this one's number, which a default may have."""
         ports = [getattr(self, other) for other in (*REQUIRED_PORTS, *OPTIONAL_PORTS)]
@@ -252,6 +276,7 @@ class Settings:
         AddressRanges(self.proxy_protocol_from)  # raises for an invalid range
         _check_generic(self.generic_resources)
         _check_reserve(self.system_reserved_memory_bytes)
+        self.disk_threshold()
         _check_domain(self.cluster_domain)
         socket_path = self.socket_path.absolute()
         if len(os.fsencode(socket_path)) > SOCKET_PATH_MAX_BYTES:

@@ -22,6 +22,7 @@ from swarmpy.daemon.roles.data_plane import remove_rules
 from swarmpy.daemon.roles.host_network import remove_host_rules
 from swarmpy.daemon.settings import Settings, load
 from swarmpy.dataplane.fence import support
+from swarmpy.dataplane.host import placeholders
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Runtime
 from swarmpy.observe.logging import LEVEL_VARIABLE, configure
@@ -52,6 +53,8 @@ async def wipe(state_dir: Path) -> None:
         await overlay.install([])
     finally:
         await runtime.close()
+        with suppress(OSError):  # without the permission, the node has created none
+            await asyncio.to_thread(placeholders.install, str(settings.state_dir), ())
         await asyncio.to_thread(remove_host_rules)
         await asyncio.to_thread(remove_rules, state_dir, disk)
 

@@ -135,6 +135,7 @@ class Daemon:
             rng=self._rng,
             address=host.address,
             missing_addresses=lambda: host.missing_addresses,
+            can_use_addresses=lambda: not host.missing_addresses,
             hostname=host.node_id,
             managers=lambda: self._known_managers,
             manager_status=host.manager_status,

@@ -15,17 +15,17 @@ from tests.core.scheduler.test_filters import run_filter
 @pytest.mark.parametrize(
     ("free_gib", "total_gib", "before", "message"),
     [
-        (50, 100, "", ""),
-        (10, 100, "", ""),
-        (9.9, 100, "", "9.9 GiB of 100.0 GiB are free at /d"),
+        (5, 4000, "", ""),
+        (4, 40, "", ""),
+        (3.9, 40, "", "3.9 GiB of 40.0 GiB are free at /d"),
         (0.9, 5, "", "0.9 GiB of 5.0 GiB are free at /d"),
         (1, 5, "", ""),
-        (11, 100, "full", "full"),
-        (12, 100, "full", ""),
-        (9, 100, "full", "full"),
+        (5.5, 100, "full", "full"),
+        (6, 100, "full", ""),
+        (4, 100, "full", "full"),
     ],
     ids=[
-        "half", "a tenth", "less", "less than a GiB", "a GiB", "a little more is not enough",
+        "large", "a tenth", "less", "less than a GiB", "a GiB", "a little more is not enough",
         "a fifth more is", "it stays full",
     ],
 )  # fmt: skip

@@ -192,3 +192,16 @@ def test_a_daemon_keeps_the_last_valid_settings_if_the_file_has_errors(settings,
     kept, [fault] = config.apply_or_keep(load(settings.state_dir, LocalDisk()), LocalDisk())
     assert (kept, fault.reason) == (valid, "InvalidConfiguration")
     assert "config.yaml" in fault.cause
+
+
+@pytest.mark.parametrize(("text", "gib"), [("auto", 5), ("20g", 20), ("2.5%", 25), ("0", 0)])
+def test_min_free_disk_is_a_size_or_a_percentage(settings, text, gib):
+    threshold = start_with(settings, f"min_free_disk: {text}").disk_threshold()
+    assert threshold.bytes_of(1000 << 30) == gib << 30
+
+
+@pytest.mark.parametrize("text", ["10", "0.1", "-1g", "-1%", "90%", "nan%", "%", "", "much"])
+def test_an_invalid_min_free_disk_is_refused(settings, text):
+    flags = NodeFlags(state_dir=settings.state_dir, advertise_addr="10.0.0.1", min_free_disk=text)
+    with pytest.raises(InvalidInput, match="invalid min_free_disk"):
+        flags.settings()

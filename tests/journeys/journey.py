@@ -51,6 +51,8 @@ class Journey:
     """The reason or object that `status` names in the end. With None, it must be quiet."""
     edits: Sequence[Edit] = ()
     """Changes to the project before its first deployment."""
+    prepare: Callable[[Site], None] = lambda _site: None
+    """Changes the running hosts before the first deployment."""
     other_nodes: Sequence[str] = ()
     """The roles of further nodes."""
     known_violations: set[Violation] = field(default_factory=set)
@@ -94,7 +96,7 @@ def _client(host: hosts.Host, port: int, expected: Outcome) -> Client:
 def _run_on(site: Site, journey: Journey, expected: Outcome, engine_data: Path) -> None:
     for edit in journey.edits:
         site.edit(*edit)
-    site.install(engine_data)
+    site.install(engine_data, journey.prepare)
     with site.client.running():
         initial = Outcome(Availability.RECOVERS)
         first = _wait_for(site, initial, time.monotonic())

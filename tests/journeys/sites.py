@@ -10,7 +10,7 @@ import signal
 import subprocess
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from swarmpy.core.model.binds import PROJECTS_DIRECTORY
@@ -41,6 +41,7 @@ class Site(ABC):
         self.hosts, self.directory, self.client = hosts, directory, client
         self.host, *self.other_hosts = hosts
         self.project = Path(shutil.copytree(PROJECT, directory / STACK))
+        self.advertised = {host: host.address for host in hosts}
         self.record = Record()
         self._notes: list[tuple[float, str]] = []
         self._environment = {
@@ -52,12 +53,13 @@ class Site(ABC):
             "NO_COLOR": "1",
         }
 
-    def install(self, engine_data: Path) -> None:
+    def install(self, engine_data: Path, prepare: Callable[[Site], None] = lambda _: None) -> None:
         """Start the hosts and deploy the project for the first time."""
         self.note("install")
         for host in self.hosts:
             copy_engine_data(engine_data, host)
             self._start_host(host)
+        prepare(self)
         self._first_deployment()
 
     def edit(self, file: str, old: str, new: str) -> None:
@@ -275,7 +277,7 @@ class SwarmSite(Site):
         super()._first_deployment()
         for host, role in zip(self.other_hosts, self._roles, strict=True):
             token = self._run("token", "create", "--role", role, "--quiet").stdout.strip()
-            self._add_node(host, "join", f"{self.host.address}:2377", "--token", token)
+            self._add_node(host, "join", f"{self.advertised[self.host]}:2377", "--token", token)
         if added := self._roles.count("manager"):
             until(lambda: self._voters() == 1 + added, WAIT_S, "every manager has a vote")
 
@@ -287,6 +289,7 @@ class SwarmSite(Site):
         """On a slow machine, the command stops waiting before the node is ready."""
         self.note(f"swarmpy {args[0]} on {host.name}")
         flags = (*self.cluster._flags(host), "--hostname", host.name)
+        flags += ("--advertise-addr", self.advertised[host])
         result = self.cluster.swarmpy(host, *args, *flags, check=False)
         assert result.returncode in {0, TimedOut.exit_code}, result.stdout + result.stderr
         self.cluster.members.append(host)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.journeys import events, failover, small_faults, without_leader
+from tests.journeys import events, failover, restarts, small_faults, without_leader
 from tests.journeys.daemon_faults import on_a_worker, prevent_start
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
@@ -245,6 +245,53 @@ JOURNEYS = [
         cause="NodeDown",
         edits=[failover.APP_ON_FIRST_HOST],
         other_nodes=["manager", "manager"],
+    ),
+    # Restarts
+    Journey(
+        "no-registry",
+        restarts.crash_and_reboot_without_registry,
+        Promise.SERVING,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        edits=[restarts.ALWAYS_PULL, restarts.STATELESS_NGINX],
+        prepare=restarts.start_registry,
+    ),
+    Journey(
+        "no-registry-on-two-hosts",
+        restarts.crash_and_reboot_without_registry,
+        Promise.SERVING,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        edits=[restarts.ALWAYS_PULL, restarts.STATELESS_NGINX],
+        prepare=restarts.start_registry,
+        other_nodes=["worker"],
+    ),
+    Journey(
+        "disk-pressure",
+        restarts.reboot_and_crash_under_disk_pressure,
+        Promise.SERVING,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        cause="DiskPressure",
+        edits=[restarts.STATELESS_NGINX],
+    ),
+    Journey(
+        "boot-without-vpn",
+        restarts.boot_without_vpn,
+        Promise.SERVING,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        prepare=restarts.start_vpn,
+        edits=[ROUTE],
+    ),
+    Journey(
+        "boot-without-vpn-or-quorum",
+        restarts.boot_without_vpn,
+        Promise.SERVING,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+        prepare=restarts.start_vpn,
+        other_nodes=["manager"],
     ),
     # Maintenance
     Journey(

@@ -25,6 +25,8 @@ RELEASED = {"0.1.0": RELEASE_0_1, "0.2.0": RELEASE_0_2, "0.3.0": RELEASE_0_3, "0
 SAFE_TO_IGNORE: dict[str, str] = {
     "ClusterSpec.store_secrets": "under such a leader, no node stores secrets",
     "Task.may_force_start": "it is set only in assignments",
+    "NodeDescription.has_placeholders": "the node gets no restarts until its address is back",
+    "Task.last_node_id": "the restart is placed like a new task",
 }
 """New fields and enum values that a manager of the latest release may ignore -> why.
 

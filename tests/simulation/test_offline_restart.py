@@ -313,3 +313,20 @@ def test_the_setting_and_autolock_decide_which_nodes_store_secrets():
             await after(settings={"store_secrets": True})
 
     simulate(scenario)
+
+
+def test_a_host_that_may_be_a_clone_starts_nothing_until_it_has_the_address():
+    async def scenario(swarm):
+        task_id, host = await deploy(swarm, web(on_a_worker()))
+        await swarm.stop("m1")
+        await swarm.crash(host.name)
+        host.runtime.crash()
+        host.missing_addresses = [host.address]
+        swarm.restart(host.name)
+        await swarm.run_for(OFFLINE_S)
+        assert not running(swarm)
+        host.missing_addresses = []
+        await swarm.run_for(OFFLINE_S)
+        assert task_id in running(swarm)
+
+    simulate(scenario)

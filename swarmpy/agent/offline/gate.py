@@ -32,6 +32,7 @@ class OfflineGate:
         """The leader and the other nodes have had their time to respond."""
         self.is_forced = False
         self.may_be_clone: Callable[[], bool] = bool
+        self.can_use_addresses: Callable[[], bool] = lambda: True
         self.running_ids: set[str] = set()
         """The tasks that this daemon has seen running before it had a leader."""
         self._dependencies = dependencies
@@ -67,6 +68,8 @@ class OfflineGate:
         cache = self._dependencies
         if self.lost_at_ms is None or self.may_be_clone():
             yield Hold("the managers do not accept this node")
+        if not self.can_use_addresses():
+            yield Hold("this host lacks the node's address, and may be a clone")
         if self.node_hold is not None:
             yield self.node_hold
         if task.id in self.record.replaced_task_ids:

@@ -155,6 +155,13 @@ class NodeFlags:
             help="Memory that tasks cannot reserve; auto is 10% (256m to 1g, at most a quarter).",
         ),
     ] = "auto"
+    min_free_disk: Annotated[
+        str,
+        typer.Option(
+            metavar="SIZE|PERCENT|auto",
+            help="Free disk space below which the node gets no new tasks; auto is 10% (1g to 5g).",
+        ),
+    ] = "auto"
     cluster_domain: Annotated[
         str,
         typer.Option(help="DNS domain of the swarm's services; must be the same on every node."),
@@ -216,6 +223,7 @@ class NodeFlags:
             hostname=self.hostname,
             generic_resources=counts(self.generic_resource),
             system_reserved_memory_bytes=_reserve_bytes(self.system_reserved_memory),
+            min_free_disk=self.min_free_disk,
             cluster_domain=self.cluster_domain,
             docker_host=os.environ.get("DOCKER_HOST"),
             socket_path=self.socket or socket_path_of(state_dir),

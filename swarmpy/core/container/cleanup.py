@@ -1,4 +1,4 @@
-"""Decides which images and containers a node removes, and when a disk is short of space."""
+"""Decides which images and containers a node removes."""
 
 from __future__ import annotations
 
@@ -13,22 +13,16 @@ from swarmpy.pb.objects_pb2 import CronJob, Revision, Service, StackRevision, Ta
 from swarmpy.pb.specs_pb2 import ImageCleanupPolicy, TaskSpec
 from swarmpy.pb.storage_pb2 import NodeStorage, StoredContainer, StoredImage
 
-PRESSURE_RATIO = 0.10
 PRESSURE_BYTES = 1 << 30
 
 DAY_S = 86400.0
 MAX_AGE_S = 7 * DAY_S
 DISK_THRESHOLD_PERCENT = 80
-"""Below the 90 % at which disk pressure stops new tasks."""
+"""Clean-up starts before disk pressure stops new tasks."""
 DISK_MARGIN_PERCENT = 10
 """Clean-up frees this much below the threshold, so that it does not run after every pull."""
 MIN_AGE_S = 120.0
 """A full disk does not remove an image that was used more recently than this."""
-
-
-def pressure_threshold_bytes(total_bytes: int) -> float:
-    """Return the free space below which a file system of this size is under disk pressure."""
-    return max(PRESSURE_RATIO * total_bytes, PRESSURE_BYTES)
 
 
 def check_cleanup_policy(policy: ImageCleanupPolicy, errors: ErrorList) -> None:

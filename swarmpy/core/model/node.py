@@ -8,6 +8,7 @@ from swarmpy.pb.objects_pb2 import Node, NodeFault
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,
     AVAILABILITY_PAUSE,
+    NODE_ROLE_MANAGER,
     NODE_STATE_DOWN,
     NODE_STATE_READY,
     Resources,
@@ -77,9 +78,22 @@ def needs_repair(node: Node) -> bool:
 
 def is_schedulable(node: Node) -> bool:
     """Return whether the node is ready, can start tasks, and is not paused or drained."""
-    is_paused = node.spec.availability == AVAILABILITY_PAUSE
-    is_healthy = is_ready(node) and task_obstacle(node) is None
-    return is_healthy and not is_paused and not is_drained(node)
+    return is_ready(node) and task_obstacle(node) is None and is_active(node)
+
+
+def is_active(node: Node) -> bool:
+    return node.spec.availability != AVAILABILITY_PAUSE and not is_drained(node)
+
+
+def can_restart_tasks(node: Node) -> bool:
+    """Return whether the node can start again what it ran, even if it gets no new tasks.
+
+    A worker that reaches the leader without its advertised address may be a clone.
+    """
+    missing = node.description.missing_addresses
+    may_be_clone = node.status.address in missing and node.role != NODE_ROLE_MANAGER
+    has_addresses = not missing or (node.description.has_placeholders and not may_be_clone)
+    return is_ready(node) and not node.status.engine_silence and has_addresses
 
 
 def keeps_quorum(

@@ -85,6 +85,11 @@ def may_have_started(task: Task) -> bool:
     )
 
 
+def last_node_id(task: Task) -> str:
+    """Return the node on which a task ran, or else the one that it restarts; "" if neither did."""
+    return task.node_id if may_have_started(task) else task.last_node_id
+
+
 def has_run_before(task: Task) -> bool:
     """Return whether a plain task replaces one whose container ran."""
     never_ran = {TASK_STATE_NEW, TASK_STATE_REJECTED}

@@ -41,6 +41,7 @@ from swarmpy.core.model.task import (
     is_being_stopped,
     is_live,
     is_serving,
+    last_node_id,
     occupies_slot,
     should_run,
 )
@@ -190,7 +191,8 @@ def eviction_steps(
         if cause.is_voluntary and is_serving(task):
             step = _evict_within_budget(service, slot, task, budget, now_ms)
         else:
-            step = (_stop(task), _create_replacement(slot, task))
+            is_lost = is_down(nodes.get(task.node_id))
+            step = (_stop(task), _create_replacement(slot, task, is_restart=is_lost))
         creates_task = any(isinstance(action, CreateTask) for action in step)
         if not creates_task or (cause.is_node_wide and task.node_id in reported):
             yield step
@@ -221,8 +223,10 @@ def _stop(task: Task) -> Action:
     return SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
 
 
-def _create_replacement(slot: Slot, task: Task) -> Action:
-    return CreateTask(hold_for_predecessors(successor(task), slot.tasks))
+def _create_replacement(slot: Slot, task: Task, *, is_restart: bool = False) -> Action:
+    replacement = successor(task)
+    replacement.last_node_id = last_node_id(task) if is_restart else ""
+    return CreateTask(hold_for_predecessors(replacement, slot.tasks))
 
 
 def _pending_evictions(

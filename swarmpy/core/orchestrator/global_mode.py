@@ -11,8 +11,9 @@ from itertools import chain
 
 from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
 from swarmpy.core.model.node import is_down
+from swarmpy.core.model.service import is_job
 from swarmpy.core.model.slots import Slot, slots_of
-from swarmpy.core.model.task import is_being_stopped, is_live, is_running
+from swarmpy.core.model.task import is_being_stopped, is_live, is_running, last_node_id
 from swarmpy.core.orchestrator.eviction import (
     eviction_reason,
     is_eligible_node,
@@ -70,6 +71,8 @@ def fill_node_slots(
         task = new_task(
             service, node_id=node.id, start_after_ms=start_after_ms, stop_first=bool(stopping)
         )
+        if slot and slot.tasks[-1].spec_version == task.spec_version and not is_job(service):
+            task.last_node_id = last_node_id(slot.tasks[-1])
         yield (CreateTask(task),)
 
 

@@ -5,7 +5,7 @@
                   0.25 s. The replacement is created and prepared at once, and starts after the
                   delay. A rejected task is only replaced after the delay; otherwise a missing
                   image would be pulled in a tight loop
-    backoff       the delay doubles with each consecutive failure, up to max_delay (300 s by
+    backoff       the delay doubles with each consecutive failure, up to max_delay (60 s by
                   default); it resets when a task stays up for 60 s
     max_attempts  restarts per slot, 0 for unlimited; with a window, only those within the window
                   before the latest termination count
@@ -38,6 +38,7 @@ from swarmpy.core.model.task import (
     has_failed,
     is_terminated,
     is_unstarted_pod,
+    last_node_id,
     ran_ms,
     should_run,
     since_ms,
@@ -55,7 +56,8 @@ from swarmpy.pb.types_pb2 import (
 
 DEFAULT_BASE_DELAY_S = 0.25
 """The default base delay. Longer costs availability; shorter puts more load on the node."""
-DEFAULT_MAX_DELAY_S = 300.0
+DEFAULT_MAX_DELAY_S = 60.0
+"""As in the Docker Engine."""
 BACKOFF_RESET_MS = 60_000
 """A task that runs this long resets the count of consecutive failures."""
 
@@ -160,6 +162,9 @@ def _decide_restart(
     waited = task.status.state == TASK_STATE_REJECTED
     wait_ms = 0 if waited else delay_ms(task.spec.restart, failures)
     replacement = successor(task, start_after_ms=now_ms + wait_ms)
+    replacement.last_node_id = node_id = last_node_id(task)
+    if task.slot and (failures == 1 or task.node_id != node_id):
+        replacement.predecessor_node_id = node_id  # that node has the images
     replacement.previous.CopyFrom(_as_previous_attempt(terminated, wait_ms))
     return (
         SetDesiredState(task.id, TASK_STATE_SHUTDOWN),

@@ -20,7 +20,14 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import MAX_ACTIONS_PER_DECISION, AssignTask, Decision
-from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot, since_ms
+from swarmpy.core.model.task import (
+    awaits_restart,
+    has_failed,
+    has_node,
+    is_terminated,
+    occupies_slot,
+    since_ms,
+)
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import (
     FAILURE_WINDOW_MS,
@@ -32,11 +39,14 @@ from swarmpy.core.scheduler.node_info import (
 from swarmpy.core.scheduler.place import FeasibilityCache, Placement, is_pending, place
 from swarmpy.core.scheduler.queue import Obstacle, SchedulingQueue
 from swarmpy.pb.objects_pb2 import Node, Task
+from swarmpy.pb.types_pb2 import TASK_STATE_NEW
 
 SPLIT_ANYWHERE = range(1, 2 * MAX_ACTIONS_PER_DECISION)
 """A scheduling decision may be split after any action, even with events prepended."""
 MAX_ABSENT_NODES = 1000
 """With more ids of removed nodes, the cache is rebuilt, which keeps only those that tasks name."""
+RESTART_WAIT_MS = 2000
+"""How long a restart that is not pending yet keeps unschedulable tasks from taking its place."""
 Occupancy: TypeAlias = tuple[str, bool]
 """What a task occupies: its node id, and whether it still occupies its slot."""
 
@@ -63,10 +73,12 @@ class SchedulerCache:
         self._failures = {
             task.id: _failure(task) for task in all_tasks if failed_recently(task, now_ms)
         }
+        self._restarts = {task.id: task.updated_at_ms for task in all_tasks if _is_restarting(task)}
         self._assumed: dict[str, tuple[Task, str]] = {}
         """Task id -> (task, node id) for placements that are decided but not yet committed."""
         self._assumed_reasons: dict[str, str] = {}
         """Task id -> a pending reason that is decided but not yet committed."""
+        self._retry_at_ms: int | None = None
         self._unfinished: Iterator[Placement] | None = None
         self._feasibility: FeasibilityCache | None = None
         """Reset to None when a node or a nomination changes."""
@@ -86,6 +98,10 @@ class SchedulerCache:
             self._count(new, after, 1)
         self._update_pending(old, new)
         self._update_failures(old, new)
+        if new is not None and _is_restarting(new):
+            self._restarts[new.id] = new.updated_at_ms
+        elif old is not None:
+            self._restarts.pop(old.id, None)
 
     def apply_node_change(self, old: Node, new: Node | None) -> None:
         """Apply a change to a known node."""
@@ -124,7 +140,7 @@ class SchedulerCache:
         if self._unfinished is None:
             self._feasibility = self._feasibility or FeasibilityCache(self.node_infos.values())
             self._unfinished = place(
-                self._queue.begin_decision(),
+                self._due_tasks(now_ms),
                 self.node_infos,
                 get_context(),
                 self._feasibility,
@@ -143,8 +159,20 @@ class SchedulerCache:
         self._queue.end_decision()
         # A continued decision does not include tasks that arrived in the meantime.
         return Decision(
-            tuple(actions), requeue_at_ms=None if is_new else 0, split_points=SPLIT_ANYWHERE
+            tuple(actions),
+            requeue_at_ms=self._retry_at_ms if is_new else 0,
+            split_points=SPLIT_ANYWHERE,
         )
+
+    def _due_tasks(self, now_ms: int) -> list[Task]:
+        """Begin a decision. What a crash has freed is kept for the restart."""
+        tasks, self._retry_at_ms = self._queue.begin_decision(), None
+        if not any(abs(now_ms - at_ms) < RESTART_WAIT_MS for at_ms in self._restarts.values()):
+            return tasks
+        deferred = {one.id: one for one in tasks if one.pending_reason and not one.last_node_id}
+        self._queue.park(deferred.values(), Obstacle.PLACEMENTS)
+        self._retry_at_ms = now_ms + RESTART_WAIT_MS if deferred else None
+        return [task for task in tasks if task.id not in deferred]
 
     def _roll_back_assumed(self) -> None:
         """Roll back the actions that are still unconfirmed: their transaction was dropped."""
@@ -219,6 +247,13 @@ class SchedulerCache:
             info.count_failure(failure.version, delta)
         else:
             self._absent_nodes.add(failure.node_id)
+
+
+def _is_restarting(task: Task) -> bool:
+    """Return whether a task's replacement has yet to be created, or is one without allocations."""
+    if task.status.state == TASK_STATE_NEW:
+        return bool(task.last_node_id) and not task.pending_reason and occupies_slot(task)
+    return awaits_restart(task) and bool(task.status.started_at_ms)
 
 
 def _occupancy(task: Task | None) -> Occupancy | None:

@@ -4,6 +4,9 @@ Tasks of one service version have the same requirements and are placed as a grou
 first. Usage filters are only rerun on the node that has just received a task. Node filters run
 once for all groups with the same requirements.
 
+Restarts come before new tasks of their priority. One that no node can take returns to its last
+node, where fewer filters apply.
+
 Groups with a required affinity are placed last, because their options depend on where the others
 went. They are retried as long as a round places any task, and each round has the cost of a group.
 """
@@ -16,7 +19,7 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
-from swarmpy.core.model.node import is_ready, task_obstacle
+from swarmpy.core.model.node import can_restart_tasks, is_active
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.loopback import node_conflict
 from swarmpy.core.scheduler.context import EMPTY_CONTEXT, SchedulingContext
@@ -24,6 +27,7 @@ from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import (
     FILTERS,
     NODE_FILTERS,
+    RESTART_FILTERS,
     USAGE_FILTERS,
     applicable_filters,
     pass_all,
@@ -35,7 +39,7 @@ from swarmpy.core.scheduler.score import Ranking
 from swarmpy.core.scheduler.spread import Branch, Layout, SelectionRules
 from swarmpy.core.scheduler.topology import TopologyIndex
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+from swarmpy.pb.types_pb2 import TASK_STATE_PENDING, TASK_STATE_REJECTED
 
 Placement: TypeAlias = AssignTask | SetPendingReason
 Group: TypeAlias = deque[Task]
@@ -68,7 +72,7 @@ def place(
         node_infos, context, feasibility or FeasibilityCache(node_infos.values()), on_unschedulable
     )
     with_affinity = []
-    for group in sorted(groups.values(), key=lambda group: -group[0].spec.priority):
+    for group in sorted(groups.values(), key=_group_order):
         if has_required_affinity(group[0]):
             with_affinity.append(group)
         else:
@@ -98,9 +102,20 @@ def _groups(tasks: Iterable[Task]) -> dict[tuple[object, ...], Group]:
     return groups
 
 
-def _accepts(info: NodeInfo, task: Task, requirements: TaskRequirements) -> bool:
-    is_running = is_ready(info.node) and task_obstacle(info.node) is None
-    filters = USAGE_FILTERS if task.resumes_on_node and task.bound_by and is_running else FILTERS
+def _group_order(group: Group) -> tuple[int, bool]:
+    return -group[0].spec.priority, not group[0].last_node_id
+
+
+def _accepts(
+    info: NodeInfo, task: Task, requirements: TaskRequirements, *, is_last_resort: bool
+) -> bool:
+    filters = FILTERS
+    if can_restart_tasks(info.node):
+        must_return = is_last_resort or task.previous.state == TASK_STATE_REJECTED
+        if task.resumes_on_node and task.bound_by:
+            filters = USAGE_FILTERS
+        elif must_return and info.id == task.last_node_id and is_active(info.node):
+            filters = RESTART_FILTERS
     return pass_all(applicable_filters(filters, requirements), requirements, info)
 
 
@@ -133,6 +148,7 @@ def _group_key(task: Task) -> tuple[object, ...]:
         bool(task.loopback_ports),
         bool(task.image_platforms),
         task.needs_snapshots,
+        bool(task.last_node_id),
     )
 
 
@@ -189,13 +205,18 @@ class _SchedulingPass:
         if not group:
             return
         requirements = self._requirements(group[0])
-        if group[0].node_id:
-            yield from self._assign_preselected(group, requirements, lambda task: task.node_id)
-            return
+        if not group[0].node_id:
+            yield from self._assign_anywhere(group, requirements)
+        if group and (group[0].node_id or group[0].last_node_id):
+            yield from self._assign_preselected(group, requirements, is_last_resort=True)
+
+    def _assign_anywhere(
+        self, group: Group, requirements: TaskRequirements
+    ) -> Iterator[AssignTask]:
         if self._reasons and _shared(requirements) in self._reasons:
             return
         if any(map(_preferred_node_id, group)):
-            yield from self._assign_preselected(group, requirements, _preferred_node_id)
+            yield from self._assign_preselected(group, requirements, is_last_resort=False)
             if not group:
                 return
         filters = applicable_filters(USAGE_FILTERS, requirements)
@@ -224,12 +245,15 @@ class _SchedulingPass:
             yield tier
 
     def _assign_preselected(
-        self, group: Group, requirements: TaskRequirements, node_of: Callable[[Task], str]
+        self, group: Group, requirements: TaskRequirements, *, is_last_resort: bool
     ) -> Iterator[AssignTask]:
         for _ in range(len(group)):
             task = group.popleft()
-            info = self._node_infos.get(node_of(task))
-            if info is not None and _accepts(info, task, requirements):
+            own = task.node_id or task.last_node_id
+            info = self._node_infos.get(own if is_last_resort else _preferred_node_id(task))
+            if info is not None and _accepts(
+                info, task, requirements, is_last_resort=is_last_resort
+            ):
                 yield self._assign(task, footprint_of(task), info, requirements)
             elif info is not None and _awaits_predecessor(info, task, requirements):
                 self._on_unschedulable((task,), Obstacle.CAPACITY)
@@ -277,7 +301,8 @@ class _SchedulingPass:
         return self._reasons[shared]
 
     def _obstacle(self, first: Task, requirements: TaskRequirements) -> Obstacle:
-        if not first.node_id and not self._feasibility.feasible_nodes(requirements):
+        has_own_node = first.node_id or first.last_node_id
+        if not has_own_node and not self._feasibility.feasible_nodes(requirements):
             return Obstacle.NODES
         if requirements.skews or has_required_affinity(first):
             return Obstacle.PLACEMENTS

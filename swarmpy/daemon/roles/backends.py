@@ -52,7 +52,9 @@ def create_runtime(
         return ProcessRuntime(node_id, address, directory, clock)
     from swarmpy.runtime.docker.runtime import DockerRuntime  # noqa: PLC0415
 
-    return DockerRuntime(node_id, address, settings.engine_host, directory, clock, dns_server)
+    runtime = DockerRuntime(node_id, address, settings.engine_host, directory, clock, dns_server)
+    runtime.min_free_disk = settings.disk_threshold()
+    return runtime
 
 
 def backup_engine_factory(settings: Settings, clock: Clock) -> BackupEngineFactory:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import grpc
 
 from swarmpy.agent.network.listeners import NodeListeners
-from swarmpy.daemon.addresses import is_on_host
+from swarmpy.daemon.addresses import can_bind
 from swarmpy.daemon.diagnostics.conditions import Reason, from_fault
 from swarmpy.daemon.diagnostics.local_faults import damaged_manager, disk_faults, full_disk
 from swarmpy.daemon.diagnostics.status import NodeStatus
@@ -142,9 +142,9 @@ class RoleRunner:
 
     async def _wait_for_listen_address(self) -> None:
         address = self.settings.listen_address
-        if not is_on_host(address):
+        if not can_bind(address):
             await self._refuse_until(
-                lambda: is_on_host(address),
+                lambda: can_bind(address),
                 f"this manager cannot listen on {address}, which is no longer on this host",
                 "restore the address, or change it: swarmpy doctor shows the command",
             )

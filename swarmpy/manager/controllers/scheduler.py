@@ -8,7 +8,7 @@ from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Decision
-from swarmpy.core.model.task import is_terminated, occupies_slot
+from swarmpy.core.model.task import awaits_restart, is_terminated, occupies_slot
 from swarmpy.core.scheduler.cache import SchedulerCache
 from swarmpy.core.scheduler.pending_reason import unschedulable_events
 from swarmpy.core.scheduler.place import is_pending
@@ -119,5 +119,6 @@ def _frees_resources(old: Task | None, new: Task | None) -> bool:
         new is None
         or is_terminated(new) != is_terminated(old)
         or occupies_slot(new) != occupies_slot(old)
+        or awaits_restart(new) != awaits_restart(old)
         or new.nominated_node_id != old.nominated_node_id
     )

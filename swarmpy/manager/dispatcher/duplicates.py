@@ -117,6 +117,8 @@ class Duplicates:
         had_address = address not in node.description.missing_addresses
         if host.address == address and host.has_address and not had_address:
             return True  # the original replaces a clone that connected before it
+        if host.source == address and self._ctx.consensus.members() == {node.id: raft_address}:
+            return True  # the only manager's own agent, whose address may be on a placeholder
         is_same = host.address == address and host.has_address == had_address
         if first is not None:
             return is_same and host.source == first.source

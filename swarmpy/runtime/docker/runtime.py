@@ -17,7 +17,7 @@ from typing import Any
 from docker.errors import APIError, NotFound
 
 from swarmpy import __version__
-from swarmpy.core.container.cleanup import pressure_threshold_bytes
+from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE
 from swarmpy.core.container.devices import plugin_name
 from swarmpy.core.container.port_readiness import NOT_PUBLISHED
 from swarmpy.core.container.state import Container, Exit, Listeners
@@ -97,6 +97,8 @@ class DockerRuntime:
         host has no tmpfs. `docker_host` is a URL as in DOCKER_HOST; None means that variable.
         `dns_server` serves the containers.
         """
+        self.min_free_disk = DEFAULT_MIN_FREE
+        """Decides which of the engine's file systems is closest to disk pressure."""
         self._node_id = node_id
         self._clock = clock
         self._engine = Engine(docker_host)
@@ -162,7 +164,7 @@ class DockerRuntime:
     async def disk(self) -> DiskSpace | None:
         return min(
             await self._storage.disks(),
-            key=lambda disk: disk.free_bytes / pressure_threshold_bytes(disk.total_bytes),
+            key=lambda disk: disk.free_bytes - self.min_free_disk.bytes_of(disk.total_bytes),
             default=None,
         )
 

@@ -198,9 +198,9 @@ def test_a_crashing_task_never_loops_without_back_off() -> None:
     cluster = ToyCluster(behaviors={"web:1": exits(10)})
     cluster.deploy(web(replicas=1))
     cluster.settle(3_600_000)
-    doubling, every_five_minutes = 12, 1 + (3600 - 511) // 300
-    assert cluster.event_reasons().count("TaskFailed") == doubling + every_five_minutes
-    assert len(cluster.tasks()) <= 15, "task history is bounded, with the first crash"
+    doubling, every_minute = 9, 1 + (3600 - 64) // 60
+    assert cluster.event_reasons().count("TaskFailed") == doubling + every_minute
+    assert len(cluster.tasks()) <= 12, "task history is bounded, with the first crash"
 
 
 EVENTS = st.lists(

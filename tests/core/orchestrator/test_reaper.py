@@ -63,7 +63,7 @@ def test_a_task_is_deleted_when_it_is_no_longer_needed(
     [
         (0, RestartPolicy(delay_s=300), 5),
         (2, RestartPolicy(delay_s=300), 2),
-        (0, RestartPolicy(), 13),
+        (0, RestartPolicy(), 10),
         (20, RestartPolicy(), 20),
         (1, RestartPolicy(condition=RESTART_CONDITION_NONE), 1),
     ],

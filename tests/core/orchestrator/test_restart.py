@@ -139,10 +139,10 @@ def test_a_removed_service_restarts_nothing() -> None:
     assert not restart(owner, history(owner, [NOW_MS]), NOW_MS).actions
 
 
-def test_the_default_delay_starts_at_zero_and_doubles_up_to_five_minutes() -> None:
+def test_the_default_delay_starts_at_zero_and_doubles_up_to_a_minute() -> None:
     delays = [delay_ms(RestartPolicy(), failures) for failures in range(1, 15)]
     assert delays[:5] == [0, 250, 500, 1000, 2000]
-    assert delays[11:] == [256_000, 300_000, 300_000]
+    assert delays[8:] == [32_000, *[60_000] * 5]
 
 
 @pytest.mark.parametrize(
@@ -164,7 +164,7 @@ def test_a_delay_is_never_above_its_limit_and_never_shrinks(
 ) -> None:
     policy = RestartPolicy(delay_s=delay_s, max_delay_s=limit_s)
     assert delay_ms(policy, failures) <= delay_ms(policy, failures + 1)
-    assert delay_ms(policy, failures) <= max(limit_s or 300, delay_s, 0.25) * 1000
+    assert delay_ms(policy, failures) <= max(limit_s or 60, delay_s, 0.25) * 1000
 
 
 def test_consecutive_failures_are_counted_from_the_slots_history() -> None:
@@ -224,7 +224,7 @@ def test_the_event_gives_the_cause_and_the_restart_delay() -> None:
 @pytest.mark.parametrize(
     ("policy", "kept"),
     [
-        (RestartPolicy(), 13),
+        (RestartPolicy(), 10),
         (RestartPolicy(delay_s=300), 1),
         (RestartPolicy(delay_s=300, max_attempts=20), 21),
         (RestartPolicy(delay_s=5, max_delay_s=5), 1),

@@ -137,6 +137,27 @@ async def test_the_pull_policy_decides_when_to_pull(
     assert found == [old, old, old, new]
 
 
+async def test_a_restart_and_a_present_digest_need_no_registry_except_in_kubernetes(
+    runtime: DockerRuntime, registry: Registry, host: str, saved: bytes, task: Callable[..., Task]
+) -> None:
+    digest, image = registry.put("app", "1", saved), f"{host}/app:1"
+    await runtime.prepare(task(image), NOTHING)
+    registry.login = LOGIN
+    registry.requests.clear()
+    pinned = task(image, 2, digest, pull_policy=PULL_POLICY_ALWAYS)
+    again, moved, pod = (task(image, n, pull_policy=PULL_POLICY_ALWAYS) for n in (3, 4, 5))
+    again.last_node_id = pod.last_node_id = again.node_id
+    moved.last_node_id = "another"
+    pod.spec.pod.SetInParent()
+    for one in (pinned, again):
+        await runtime.prepare(one, NOTHING)
+        assert await digests(runtime, one.id) == {image: digest}
+    assert registry.requests == []
+    for one in (moved, pod):
+        with pytest.raises(ImageMissing):
+            await runtime.ensure_images(one, NOTHING)
+
+
 async def test_a_private_registry_needs_a_login(
     runtime: DockerRuntime, registry: Registry, host: str, saved: bytes, task: Callable[..., Task]
 ) -> None:

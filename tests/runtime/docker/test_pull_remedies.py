@@ -12,7 +12,7 @@ from swarmpy.interfaces import Dependencies
 from swarmpy.kubernetes.encode.pods.pod_containers import creation_failure_reason
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
-from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER
+from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
 from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.images.ensure import Images
 from swarmpy.runtime.docker.images.pull import Puller
@@ -26,7 +26,7 @@ class EngineWithOneImage(Engine):
         return self
 
     def inspect_image(self, reference):
-        if reference not in {IMAGE, IMAGE_ID}:
+        if reference not in {IMAGE, IMAGE_ID, f"{IMAGE}@{IMAGE_ID}"}:
             raise ImageNotFound(reference)
         return {"Id": IMAGE_ID, "RepoTags": [IMAGE]}
 
@@ -74,3 +74,8 @@ async def test_each_task_of_a_failed_pull_is_told_its_own_namespace(failure):
     for error, namespace in zip(errors, ("blog", "default"), strict=True):
         assert f"login r.test --username USER --namespace {namespace}`" in error.remedy
         assert "docker pull" not in error.remedy
+
+
+async def test_another_namespaces_digest_is_still_pulled(failure):
+    error = await failure("blog", f"{IMAGE}@{IMAGE_ID}", pull_policy=PULL_POLICY_ALWAYS)
+    assert error.__cause__.message == "no basic auth credentials"

@@ -55,6 +55,10 @@ USAGE_FILTERS: tuple[Filter, ...] = (
 BALANCE_FILTERS: tuple[Filter, ...] = (TopologySpread(),)
 """Filters whose result can change in both directions during placement. spread.py enforces them."""
 FILTERS = NODE_FILTERS + USAGE_FILTERS + BALANCE_FILTERS
+RESTART_FILTERS = tuple(
+    check for check in NODE_FILTERS + USAGE_FILTERS if not isinstance(check, Ready | DiskPressure)
+)
+"""What an operator has set, or protects data or access. It also applies on a task's last node."""
 
 
 def applicable_filters(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from swarmpy.core.cluster.free_disk import STORAGE_RESERVE
 from swarmpy.pb.standby_pb2 import PoolUsage
 
 MIB: Final = 1 << 20
@@ -21,10 +22,7 @@ def initial_bytes(stated_bytes: int) -> int:
 
 def host_room_bytes(free_bytes: int, total_bytes: int) -> int:
     """Return how much of a host's file system pools may still take."""
-    # Listings load this module for quotas, and must not load the validation.
-    from swarmpy.core.container.cleanup import pressure_threshold_bytes  # noqa: PLC0415
-
-    return max(0, free_bytes - int(pressure_threshold_bytes(total_bytes)) - PRESSURE_MARGIN_BYTES)
+    return max(0, free_bytes - STORAGE_RESERVE.bytes_of(total_bytes) - PRESSURE_MARGIN_BYTES)
 
 
 def can_grow(stated_bytes: int, room_bytes: int) -> bool:

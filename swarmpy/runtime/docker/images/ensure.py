@@ -76,6 +76,12 @@ class _Backoff:
     until_s: float
 
 
+def _must_pull(task: Task, spec: ContainerSpec, reference: str) -> bool:
+    """A digest cannot change, and a restart keeps its image. In Kubernetes, Always covers both."""
+    is_settled = "@" in reference or (task.last_node_id and task.last_node_id == task.node_id)
+    return spec.pull_policy == PULL_POLICY_ALWAYS and (task.spec.HasField("pod") or not is_settled)
+
+
 class Images:
     """Pulls images, sharing one pull among all tasks that need the same image."""
 
@@ -132,7 +138,7 @@ class Images:
         if spec.image == PAUSE_IMAGE:
             await self._engine.change("create the pause image", ensure_pause_image)
         reference = pinned_reference(spec.image, task.image_digests)
-        if spec.pull_policy != PULL_POLICY_ALWAYS:
+        if not _must_pull(task, spec, reference):
             found = await self._find(reference, task)
             if found is not None:
                 return found

@@ -11,7 +11,7 @@ from pathlib import Path
 from threading import Event, Lock
 from typing import Final
 
-from swarmpy.core.container.cleanup import pressure_threshold_bytes
+from swarmpy.core.cluster.free_disk import STORAGE_RESERVE
 from swarmpy.errors import StorageFull, Unavailable
 from swarmpy.interfaces import Clock
 from swarmpy.interfaces.volume_data import Pause
@@ -85,12 +85,12 @@ class Mirror:
             )
 
     def _require_room(self, is_cancelled: Event) -> None:
-        """Refuse a new copy that would nearly fill the disk, or put it under disk pressure."""
+        """Refuse a new copy that would nearly fill the disk, or use its reserve."""
         tree = self._copy.tree
         present = _allocated_bytes(tree, is_cancelled.is_set) if tree.exists() else 0
         needed = max(0, _allocated_bytes(self._source, is_cancelled.is_set) - present)
         space = disk_space(str(tree.parent))
-        threshold = int(pressure_threshold_bytes(space.total_bytes))
+        threshold = STORAGE_RESERVE.bytes_of(space.total_bytes)
         reserve = threshold if space.free_bytes >= threshold else RESERVE_BYTES
         if space.free_bytes - needed < reserve:
             raise StorageFull(

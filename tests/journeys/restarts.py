@@ -1,0 +1,81 @@
+"""Crashes and reboots on a host that lacks its registry, disk space or its VPN."""
+
+from __future__ import annotations
+
+import os
+import signal
+
+from tests.e2e.cluster import until
+from tests.e2e.hosts import Host, run_detached
+from tests.journeys.events import reboot
+from tests.journeys.journey import Edit
+from tests.journeys.sites import WAIT_S, Site, SwarmSite
+
+NGINX = "localhost:5000/nginx:1"
+ALWAYS_PULL: Edit = ("compose.yaml", "nginx:1\n", "nginx:1\n    pull_policy: always\n")
+STATELESS_NGINX: Edit = ("compose.yaml", "/conf.d", "/conf.d:ro")
+
+
+def start_registry(site: Site) -> None:
+    config, host = site.directory / "registry.yaml", site.host
+    config.write_text("{version: 0.1, storage: {inmemory: {}}, http: {addr: '127.0.0.1:5000'}}")
+    script = f"echo $$ >{site.directory}/registry.pid; exec docker-registry serve {config}"
+    run_detached(host.inside("sh", "-c", script), site.directory / "registry.log")
+    until(lambda: "digest:" in host.docker("push", NGINX, check=False), WAIT_S, "nginx is pushed")
+    for other in site.other_hosts:
+        other.docker("rmi", NGINX)
+
+
+def crash_and_reboot_without_registry(site: Site) -> None:
+    site.note("kill the registry")
+    os.kill(int((site.directory / "registry.pid").read_text()), signal.SIGKILL)
+    site.kill_container("nginx")
+    _wait_until_serving(site)
+    reboot(site)
+
+
+def reboot_and_crash_under_disk_pressure(site: Site) -> None:
+    """The hosts share the machine's disk, so the threshold is raised above its free space."""
+    if isinstance(site, SwarmSite):
+        (site.cluster.state_dir(site.host) / "config.yaml").write_text("min_free_disk: 1p")
+    reboot(site)
+    _wait_until_serving(site)
+    site.expect_status("DiskPressure")
+    for service in ("nginx", "worker"):
+        site.kill_container(service)
+
+
+def start_vpn(site: Site) -> None:
+    for host in site.hosts:
+        site.advertised[host] = f"10.77.0.{host.number}"
+        _connect_vpn(site, host)
+
+
+def boot_without_vpn(site: Site) -> None:
+    """The site must serve before the VPN returns, and keep its containers when it does."""
+    reboot(site)
+    _wait_until_serving(site)
+    site.expect_status("AddressChanged")
+    site.kill_container("nginx")
+    _wait_until_serving(site)
+    before = set(site.host.docker("ps", "-q").split())
+    _connect_vpn(site, site.host)
+    site.expect_status(None)
+    assert set(site.host.docker("ps", "-q").split()) == before
+    if isinstance(site, SwarmSite):
+        until(lambda: not site.swarmpy("net", "doctor", code=None).returncode, 90, "all paths work")
+
+
+def _connect_vpn(site: Site, host: Host) -> None:
+    site.note(f"connect {host.name} to the VPN")
+    remote = "".join(f"remote {other.address}" for other in site.hosts if other != host)
+    for command in (
+        f"link add vpn0 mtu 1400 type vxlan id 77 dstport 4777 {remote}",
+        f"link set vpn0 address 02:00:00:00:77:{host.number:02x} up",
+        f"addr add {site.advertised[host]}/24 dev vpn0",
+    ):
+        host.exec("ip", *command.split())
+
+
+def _wait_until_serving(site: Site) -> None:
+    until(lambda: site.client.sample().serves, WAIT_S, "the site serves")
