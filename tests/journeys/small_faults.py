@@ -41,6 +41,18 @@ def damaged_log(site: Site) -> None:
     return None if site.other_hosts else _follow_remedy(site, "ManagerStateDamaged")
 
 
+def damaged_files(site: Site) -> None:
+    """Every file that the node rebuilds by itself is damaged at once."""
+    if not isinstance(site, SwarmSite):
+        return reboot(site)
+    with _powered_off(site) as state_dir:
+        for path in filter(Path.is_file, list(state_dir.rglob("*"))):
+            if not {"raft", "spare-copies", "daemon.log"} & set(path.relative_to(state_dir).parts):
+                site.note(f"damage {path.relative_to(state_dir)}")
+                DAMAGES["garbage"](path)
+    return None
+
+
 def full_disk(site: Site) -> None:
     """The state directory gets a disk of its own, because the database cannot use a full one."""
     if not isinstance(site, SwarmSite):
@@ -74,8 +86,8 @@ def _powered_off(site: SwarmSite) -> Iterator[Path]:
 
 
 def _serves_despite(site: SwarmSite, reason: str) -> None:
-    site.expect_status(reason)
     until(lambda: site.client.sample().serves, RECOVERY_S, f"the site serves despite {reason}")
+    site.expect_status(reason)
 
 
 def _follow_remedy(site: SwarmSite, reason: str) -> None:

@@ -219,6 +219,13 @@ JOURNEYS = [
         edits=[ROUTE],
     ),
     Journey(
+        "damaged-files",
+        small_faults.damaged_files,
+        Promise.SERVING | Promise.DATA,
+        swarmpy=RECOVERS,
+        compose=RECOVERS,
+    ),
+    Journey(
         "damaged-log",
         small_faults.damaged_log,
         Promise.SERVING | Promise.STATUS | Promise.DATA,

@@ -57,6 +57,7 @@ from swarmpy.runtime.process.logs import read_log
 from swarmpy.runtime.process.state import (
     SIGKILL_CODE,
     container_of,
+    recover_pids,
     session_usage,
     stop_signal_of,
     task_usages,
@@ -189,6 +190,7 @@ class ProcessRuntime:
         directories = PlainVolumeDirectories(self._volumes, directory / "staging", self._is_mounted)
         self.volume_data = LocalVolumeData(directories, clock)
         self.volume_snapshots = NoSnapshots(PROCESS_RUNTIME)
+        recover_pids(self._root, int(clock.now() * 1000))
 
     async def describe(self) -> NodeDescription:
         await self._hold.holder.resume_leftovers()

@@ -19,7 +19,12 @@ from swarmpy.linux import pidfd_open
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.runtime.health import Health, schedule_of
 from swarmpy.runtime.process import cgroup
-from swarmpy.runtime.process.task_directory import TaskDirectory, directories_of
+from swarmpy.runtime.process.task_directory import (
+    Started,
+    TaskDirectory,
+    directories_of,
+    task_directories,
+)
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -66,6 +71,17 @@ def is_supervisor_of(pid: int, directory: Path) -> bool:
     except OSError:
         return False
     return os.fsencode(directory) in argv and is_alive(pid)
+
+
+def recover_pids(root: Path, now_ms: int) -> None:
+    """Rebuild each lost `started.json` of a running task, which would otherwise run twice."""
+    for directory in task_directories(root):
+        if directory.started() is None and directory.log_files[1].exists():
+            for fields in _all():
+                parent, session = int(fields[1]), int(fields[3])
+                if is_supervisor_of(parent, directory.path):
+                    with contextlib.suppress(OSError):
+                        directory.set_started(Started(session, parent, now_ms))
 
 
 def _all() -> Iterator[list[str]]:

@@ -12,6 +12,8 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
+from google.protobuf.message import DecodeError
+
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import PortBinding
 
@@ -73,7 +75,7 @@ class TaskDirectory:
         """0 for the first of a pod's containers."""
         try:
             return int((self.path / "order").read_text())
-        except FileNotFoundError:
+        except (FileNotFoundError, ValueError):
             return 0
 
     def set_order(self, order: int) -> None:
@@ -107,7 +109,7 @@ class TaskDirectory:
     def ports(self) -> tuple[PortBinding, ...]:
         try:
             return tuple(Task.FromString((self.path / "ports.pb").read_bytes()).status.ports)
-        except FileNotFoundError:
+        except (FileNotFoundError, DecodeError):
             return ()
 
     def set_launch(self, launch: Launch) -> None:
@@ -118,12 +120,18 @@ class TaskDirectory:
 
     def started(self) -> Started | None:
         """Return the pids and start time, or None if the task was never started."""
-        found = self._read("started.json")
-        return Started(**found) if found else None
+        try:
+            return Started(**self._read("started.json"))
+        except TypeError:  # the file is missing or damaged
+            return None
+
+    def set_started(self, started: Started) -> None:
+        self._replace("started.json", json.dumps(asdict(started)).encode())
 
     def ended(self) -> dict[str, Any]:
         """Return the exit status that the supervisor wrote, or {} before the exit."""
-        return self._read("exit.json")
+        found = self._read("exit.json")
+        return found if "code" in found else {}
 
     def set_ended(self, code: int, error: str) -> None:
         """Write the exit status on behalf of a supervisor that could not."""
@@ -140,7 +148,7 @@ class TaskDirectory:
     def _read(self, name: str) -> dict[str, Any]:
         try:
             found: dict[str, Any] = json.loads((self.path / name).read_bytes())
-        except FileNotFoundError:
+        except (FileNotFoundError, ValueError):
             return {}
         return found
 

@@ -77,7 +77,8 @@ def damage_log(swarm, number=1):
 
 def files_by_kind(state_dir):
     """Return the newest file of each name, ignoring ids and numbers. Volumes are the user's."""
-    files = sorted(filter(os.path.isfile, state_dir.rglob("*")), key=os.path.getmtime)
+    regular = (x for x in state_dir.rglob("*") if x.is_file() and not x.is_symlink())
+    files = sorted(regular, key=os.path.getmtime)
     kinds = {re.sub(r"[a-z0-9]{16,}|\d+", "*", str(x.relative_to(state_dir))): x for x in files}
     return {k: x for k, x in kinds.items() if not k.startswith(("runtime/volumes", "raft.damaged"))}
 
@@ -92,7 +93,6 @@ def test_each_file_is_rebuilt_or_named_with_a_remedy_that_works(swarm, damage):
     while remaining := sorted((files := files_by_kind(swarm.dir(1))).keys() - done):
         done.add(kind := remaining[0])
         print(kind)
-        before = starts(swarm, "shop")
         DAMAGES[damage](files[kind])
         if not boot(swarm):
             named.add(kind)
@@ -100,8 +100,7 @@ def test_each_file_is_rebuilt_or_named_with_a_remedy_that_works(swarm, damage):
             assert str(files[kind].parent) in condition["message"]
             follow(swarm, reason)
         until(lambda: swarm.swarmpy(1, "status", code=None).returncode == 0, 60, "status is quiet")
-        # The files of the process runtime are the task itself, which may be replaced.
-        assert starts(swarm, "shop") == before or kind.startswith("runtime/tasks/")
+        assert starts(swarm, "shop") == 1
         assert swarm.stop(1) == 0, swarm.log_tail(1, 60)
     assert named == {"raft/log/log-*", "raft/snapshots/snapshot-*"}
     assert {"node.pem", "state-backup", "agent/tasks/*.task"} < done
