@@ -208,14 +208,16 @@ def _restore_file(file: Path, flags: NodeFlags) -> None:
 
 
 def _restore_local_backup(file: Path, state_dir: Path | None, flags: NodeFlags) -> None:
-    from swarmpy.cli.local.readiness import start_and_wait
+    from swarmpy.cli.local.readiness import wait_and_report
     from swarmpy.cli.local.unlock import prompt_for_key
     from swarmpy.daemon import bootstrap
     from swarmpy.daemon.keys.offline import open_manager
     from swarmpy.daemon.restore.local_backup import written_at
     from swarmpy.daemon.restore.local_restore import restore_in_place
+    from swarmpy.daemon.restore.recovery import is_running
 
     settings, written = bootstrap.stored_settings(settings_of(state_dir)), written_at(file)
+    was_running = is_running(settings)  # its socket closes briefly while it opens the new log
     other_nodes = restore_in_place(open_manager(settings, prompt_for_key), file)
     render.echo(f"✔ restored the swarm's state of {written}; no volume's data was changed")
     render.echo(f"The damaged log is kept in {settings.damaged_raft_dir}.")
@@ -226,9 +228,9 @@ def _restore_local_backup(file: Path, state_dir: Path | None, flags: NodeFlags) 
     )
     if other_nodes:
         warn_about_old_hosts("the other nodes")
-    if flags.foreground and not bootstrap.running_pid(settings.state_dir):
-        bootstrap.run_foreground(settings)
-    start_and_wait(settings, None)
+    if not was_running:
+        (bootstrap.run_foreground if flags.foreground else bootstrap.start)(settings)
+    wait_and_report(settings, None)
 
 
 def _restore_repository(source: RestoreSource, flags: NodeFlags) -> None:

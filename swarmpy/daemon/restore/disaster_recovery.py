@@ -185,7 +185,7 @@ def initial_snapshot(
                 forget_requested_restore(volume)
         check_volume_copies(tx, store.view, removed)
     for node in store.view.nodes:
-        if node.id not in removed:
+        if node.id not in {*removed, node_id}:
             with tx.nodes.edit(node.id) as kept:
                 kept.status.state = NODE_STATE_UNKNOWN
                 kept.status.message = "no heartbeat since the swarm was restored"

@@ -99,5 +99,6 @@ def _parses(path: Path, data: bytes, seal: FileCipher | None) -> bool:
             return bool([(ipaddress.ip_address(host_of(x)), split_address(x)) for x in addresses])
         case "gossip.pb":
             return seal is None or bool(seal.decrypt(data, path.name))
-    source_name(path)  # a key file, which has a checksum
-    return True
+        case _:
+            source_name(path)  # a key file, which has a checksum
+            return True

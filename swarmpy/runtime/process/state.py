@@ -76,10 +76,12 @@ def is_supervisor_of(pid: int, directory: Path) -> bool:
 def recover_pids(root: Path, now_ms: int) -> None:
     """Rebuild each lost `started.json` of a running task, which would otherwise run twice."""
     for directory in task_directories(root):
-        if directory.started() is None and directory.log_files[1].exists():
+        if directory.started() is None and (directory.path / "launch.json").exists():
             for fields in _all():
                 parent, session = int(fields[1]), int(fields[3])
-                if is_supervisor_of(parent, directory.path):
+                if is_supervisor_of(parent, directory.path) and not is_supervisor_of(
+                    session, directory.path
+                ):
                     with contextlib.suppress(OSError):
                         directory.set_started(Started(session, parent, now_ms))
 

@@ -72,9 +72,21 @@ def test_a_failover_states_what_is_lost(run, swarm, start_db):
     taken = format_utc_time(swarm.only("volumes").standby.snapshot.taken_at_ms)
     result = run("volume", "failover", "--force", "data")
     assert re.search(r"the copy on m1 is \d+s old", result.stderr)
+    assert "w1 must stay off" in result.stderr
     assert result.stdout == (
         f"data: failed over to m1 (what was written after {taken} stays on w1)\n"
     )
+
+
+@pytest.mark.parametrize("is_down", [True, False])
+def test_taking_a_volume_from_an_unreachable_host_says_that_it_must_stay_off(
+    run, swarm, start_db, is_down
+):
+    start_db()
+    if is_down:
+        swarm.call(swarm.simulation.crash, "w1")
+        swarm.run_for(30)
+    assert ("w1 must stay off" in run("volume", "rm", "--force", "data").stderr) == is_down
 
 
 def test_a_planned_failover_says_that_nothing_was_lost(run, start_db):

@@ -218,7 +218,9 @@ def test_a_daemon_starts_and_stops_on_a_full_disk_and_continues_when_it_has_room
         deploy_writer(swarm, "shop")
         swarm.stop(1)
         subprocess.run(["mount", "-o", "remount,size=16m", swarm.dir(1)], check=True)
-        for command in ("start", "restart"):  # a start frees the log's preallocated space
+        newest = max(swarm.dir(1).glob("raft/log/log-*"))  # a start would free its preallocated end
+        subprocess.run(["fallocate", "--dig-holes", newest], check=True)
+        for command in ("start", "restart"):
             with suppress(OSError), (swarm.dir(1) / "filler").open("ab") as filler:
                 filler.write(bytes(16 << 20))
             assert "DiskFull" in conditions(swarm)
