@@ -67,18 +67,21 @@ def test_an_outage_resets_only_the_connections_of_replaced_tasks(make_hosts, tmp
         service = cluster.json(host, "service", "inspect", f"s_{name}")
         tasks = cluster.json(host, "service", "ps", f"s_{name}")
         [task] = (one for one in tasks if one["desired_state"] == "running")
-        found = {
-            "VIP": connect(client, service["virtual_addresses"][0]["address"], 5000),
-            "task": connect(client, task["addresses"][0]["address"].partition("/")[0], 5000),
-            "published port": connect(FABRIC_FILE, host.address, PUBLISHED[name]),
+        paths = {
+            "VIP": (client, service["virtual_addresses"][0]["address"], 5000),
+            "task": (client, task["addresses"][0]["address"].partition("/")[0], 5000),
+            "published port": (FABRIC_FILE, host.address, PUBLISHED[name]),
         }
-        assert all(map(answers, found.values()))
+        found = {}
+        for path, target in paths.items():  # one at a time, because nc has a short backlog
+            found[path] = connect(*target)
+            assert answers(found[path]), path
         return found
 
     with ExitStack() as stack:
+        web, db = clients_of("web"), clients_of("db")
         request = connect(FABRIC_FILE, host.address, 80)
         request.sendall(b"POST / HTTP/1.1\r\nHost: web.example\r\nContent-Length: 1\r\n\r\n.")
-        web, db = clients_of("web"), clients_of("db")
 
         lost.unplug()
         until(lambda: cluster.node_states(host)[lost.address] == "down", WAIT_S, "the node is down")
