@@ -14,6 +14,8 @@ from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.memory_transport import MemoryTransport
 from swarmpy.testing.simulated_daemon import API_PORT
 from swarmpy.testing.simulated_host import SimulatedHost
+from swarmpy.testing.simulation import Swarm
+from swarmpy.testing.virtual_loop import run
 from tests.simulation.test_anonymous_volumes import deploy
 from tests.simulation.test_auto_failover import (
     DELAY_S,
@@ -140,6 +142,23 @@ def test_every_call_of_a_refused_host_is_refused():
                 await call.read()
 
     simulate(scenario)
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("seed", range(1, 9))
+def test_a_replica_does_not_start_empty_on_a_node_that_returns_without_its_volume(seed):
+    async def main(_rng):
+        async with Swarm(seed, managers=1, workers=2) as swarm:
+            await deploy(swarm, 1)
+            copy = clone(swarm, "w1")
+            await swarm.crash("w1")
+            await swarm.run_for(10)
+            copy.boot()
+            await swarm.run_for(10)
+            assert not copy.running()
+            assert "VolumeMissing" in problems(swarm)
+
+    run(main, seed)
 
 
 def test_the_remedy_leads_back_to_the_data_of_a_refused_original():

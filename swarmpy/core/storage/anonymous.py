@@ -245,6 +245,12 @@ def _superseded(rows: Iterable[Volume], find_task: TaskById) -> Iterator[str]:
             yield newer.id
 
 
+def is_needed_again(row: Volume, service: Service) -> bool:
+    """Return whether a volume whose node has just returned was optional only for that outage."""
+    one = row.anonymous
+    return one.stranded and concurrency(service) == 1 and not (one.superseded or one.disposable)
+
+
 def is_left_behind(row: Volume) -> bool:
     """Return whether a slot has started without its data, because the node was unavailable."""
     one = row.anonymous

@@ -90,7 +90,7 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.fallback_port import set_fallback_port
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
-from swarmpy.core.storage.anonymous import assign_volumes, give_to
+from swarmpy.core.storage.anonymous import assign_volumes, give_to, is_needed_again
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.hold import replacement_of
 from swarmpy.ids import IdSource
@@ -126,11 +126,7 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
     `task` is the object being written, and the ids of its volumes are recorded in it.
     """
     used = volume_uses(task, volume_finder(tx.view)) if tx.view.volumes else []
-    used = [
-        use
-        for use in used
-        if not use.is_optional or (node_id in use.declared.node_ids and not use.declared.missing)
-    ]
+    used = [use for use in used if not _starts_without(tx, task, use, node_id)]
     if any(map(_must_wait, used)):
         return False
     if not set(node_affinity_of(used)) <= set(task.volume_constraints):
@@ -165,6 +161,16 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
                 give_to(volume, task)
                 volume.stack_id = tx.view.services.get(task.service_id).stack_id
     return True
+
+
+def _starts_without(tx: Transaction, task: Task, use: VolumeUse, node_id: str) -> bool:
+    """Return whether a task does without an optional anonymous volume that the node lacks."""
+    row = use.declared
+    if not use.is_optional or (node_id in row.node_ids and not row.missing):
+        return False
+    tx.volumes.check(row.id)
+    service = None if task.workload else tx.view.services.find(task.service_id)
+    return not (service and node_id in row.node_ids and is_needed_again(row, service))
 
 
 def _must_wait(use: VolumeUse) -> bool:
