@@ -14,16 +14,23 @@ The agent cannot tell lost quorum from a partition behind which the task has bee
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model.binds import sources_only_on
-from swarmpy.core.model.service import is_bare, is_job
-from swarmpy.core.model.volumes import has_external_storage, is_bound, mounted_volumes
+from swarmpy.core.model.service import is_bare, is_job, runs_to_completion
+from swarmpy.core.model.volumes import bound_path, has_external_storage, is_bound, mounted_volumes
 from swarmpy.core.orchestrator.restart import count_failure, delay_ms, policy_refusal
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.scheduler.constraint import HOSTNAME, parse
-from swarmpy.core.storage.model import data_of
-from swarmpy.pb.objects_pb2 import OfflineRestarts, Service, Task, TaskStatus, Volume
+from swarmpy.core.storage.model import data_of, overlaps
+from swarmpy.pb.objects_pb2 import (
+    VOLUME_BINDING_PER_NODE,
+    OfflineRestarts,
+    Service,
+    Task,
+    TaskStatus,
+    Volume,
+)
 from swarmpy.pb.types_pb2 import (
     RESTART_CONDITION_ANY,
     TASK_STATE_COMPLETE,
@@ -43,26 +50,27 @@ def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume])
 
     `volumes` are those that the task mounts. The leader sends the result with the task.
     """
-    if runs_to_completion(service):
+    if runs_once(service):
         return "it runs to completion"
     mounted = list(volumes)
     if any(map(_may_be_shared, mounted)) or _has_unknown_volume(task):
         return "other nodes may share its volume"
     is_unique = is_at_most_one(task)
-    if not (is_unique or _writes_to_host_path(task)) or not _may_fail_over(task, mounted):
+    if not (is_unique or _may_share_host_path(task, mounted)) or not _may_fail_over(task, mounted):
         return ""
     if is_unique:
         return "it must not run twice, and may be replaced on another node"
     return "other nodes may share its host path, and it may be replaced on one of them"
 
 
-def runs_to_completion(service: Service) -> bool:
-    return is_job(service) or is_bare(service)
+def runs_once(service: Service) -> bool:
+    """Return whether this is a job, a bare task or a migration."""
+    return is_job(service) or is_bare(service) or runs_to_completion(service)
 
 
 def _may_be_shared(volume: Volume) -> bool:
     is_local = volume.HasField("host_path") or volume.spec.options.get("type") == "tmpfs"
-    return has_external_storage(volume) and not is_local
+    return has_external_storage(volume) and not (is_local or bound_path(volume.spec))
 
 
 def _has_unknown_volume(task: Task) -> bool:
@@ -70,9 +78,13 @@ def _has_unknown_volume(task: Task) -> bool:
     return any(source not in task.volumes for source in mounted_volumes(task.spec))
 
 
-def _writes_to_host_path(task: Task) -> bool:
-    """A host path can be a network file system that every node has mounted."""
-    return any(data.path and data.is_written for data in data_of(task.spec))
+def _may_share_host_path(task: Task, volumes: Sequence[Volume]) -> bool:
+    """A host path can be a network file system, unless the nodes have reported separate copies."""
+    rows = (row.host_path for row in volumes if row.binding == VOLUME_BINDING_PER_NODE)
+    separate = [row.path for row in rows if row.path and not row.unverified]
+    written = [data.path for data in data_of(task.spec) if data.path and data.is_written]
+    written += filter(None, (bound_path(row.spec) for row in volumes if not row.host_path.path))
+    return not all(any(overlaps(path, other) for other in separate) for path in written)
 
 
 def _may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from swarmpy.core.container.logins import logins_of_task
-from swarmpy.core.container.offline_restart import offline_restart_ban, runs_to_completion
+from swarmpy.core.container.offline_restart import offline_restart_ban, runs_once
 from swarmpy.core.model.file_versions import (
     config_references,
     is_live,
@@ -139,7 +139,7 @@ def _as_assigned(task: Task, view: View) -> Task:
     banned = Task()
     banned.CopyFrom(assigned)
     banned.offline_restart_ban = ban
-    banned.may_force_start = service is not None and not runs_to_completion(service)
+    banned.may_force_start = service is not None and not runs_once(service)
     return banned
 
 

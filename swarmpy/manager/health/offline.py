@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from swarmpy.core.container.offline_restart import runs_to_completion
+from swarmpy.core.container.offline_restart import runs_once
 from swarmpy.core.container.offline_start import stores_secrets
 from swarmpy.core.model.file_versions import secret_references
 from swarmpy.core.model.task import should_run
@@ -27,7 +27,7 @@ def unstored_secrets_note(
     names = sorted(
         service.spec.name
         for service in filter(None, map(view.services.find, ids))
-        if _needs_secrets(service) and not runs_to_completion(service) and may_read(service)
+        if _needs_secrets(service) and not runs_once(service) and may_read(service)
     )
     if len(names) > MAX_NAMES:
         names[MAX_NAMES:] = [f"{len(names) - MAX_NAMES} more services"]

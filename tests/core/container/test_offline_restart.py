@@ -16,6 +16,9 @@ PER_NODE = Volume(node_ids=["n1"])
 NFS = Volume(spec=VolumeSpec(options={"type": "nfs", "device": ":/data"}))
 DRIVER = Volume(spec=VolumeSpec(driver="rexray"))
 TMPFS = Volume(spec=VolumeSpec(options={"type": "tmpfs", "device": "tmpfs"}))
+DIRECTORY = Volume(spec={"name": "disk", "options": {"type": "none", "o": "bind", "device": "/d"}})
+SEPARATE = Volume(binding="VOLUME_BINDING_PER_NODE", host_path={"path": "/mnt/data"})
+UNVERIFIED = Volume(binding=SEPARATE.binding, host_path={"path": "/mnt/data", "unverified": True})
 HOST_PATH = Mount(type=MOUNT_TYPE_BIND, source="/mnt/data")
 
 
@@ -24,6 +27,7 @@ def ban(mode="replicated", volumes=(), mounts=(), constraints=()):
     task.node_id = "n1"
     task.name = "db-0" if mode == "stateful" else ""
     task.spec.containers[0].mounts.extend(mounts)
+    task.volumes.update({row.spec.name: row.id for row in volumes})
     service = Service()
     getattr(service.spec, mode).SetInParent()
     return offline_restart_ban(task, service, volumes)
@@ -34,6 +38,9 @@ def ban(mode="replicated", volumes=(), mounts=(), constraints=()):
     [
         {},
         {"volumes": [BOUND]},
+        {"volumes": [DIRECTORY, BOUND], "mounts": [Mount(source="disk")]},
+        {"mounts": [HOST_PATH], "volumes": [SEPARATE]},
+        {"mounts": [Mount(type=MOUNT_TYPE_BIND, source="/etc/localtime")]},
         {"volumes": [PER_NODE, TMPFS]},
         {"mode": "stateful", "volumes": [BOUND]},
         {"mode": "stateful", "constraints": ["node.hostname == a"]},
@@ -58,6 +65,8 @@ def test_tasks_that_may_be_restarted(case):
         ({"volumes": [BOUND, NFS]}, "share its volume"),
         ({"mode": "global", "volumes": [DRIVER]}, "share its volume"),
         ({"mounts": [Mount(source="undeclared")]}, "share its volume"),
+        ({"volumes": [DIRECTORY], "mounts": [Mount(source="disk")]}, "share its host path"),
+        ({"mounts": [HOST_PATH], "volumes": [UNVERIFIED]}, "share its host path"),
         ({"mode": "stateful"}, "must not run twice"),
         ({"mode": "stateful", "volumes": [PER_NODE]}, "must not run twice"),
         ({"mounts": [HOST_PATH]}, "share its host path"),
@@ -68,6 +77,12 @@ def test_tasks_that_may_be_restarted(case):
 )
 def test_tasks_that_are_not_restarted(case, reason):
     assert reason in ban(**case)
+
+
+def test_a_migration_that_is_retried_on_failure_is_not_restarted():
+    service = Service(awaited_to_completion=True)
+    service.spec.task.restart.condition = "RESTART_CONDITION_ON_FAILURE"
+    assert "completion" in offline_restart_ban(Task(spec=service.spec.task), service, ())
 
 
 def test_a_leader_that_does_not_know_the_rule_allows_nothing():
