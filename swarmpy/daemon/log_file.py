@@ -7,14 +7,11 @@ file is therefore copied and truncated instead of renamed. All writers have it o
 from __future__ import annotations
 
 import contextlib
-import json
 import os
-import shutil
 import signal
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
-from datetime import datetime
 from pathlib import Path
 from typing import BinaryIO
 
@@ -43,6 +40,8 @@ def rotate(log: Path, max_bytes: int = MAX_BYTES) -> None:
     size = log.stat().st_size
     if size < max_bytes:
         return
+    import shutil  # noqa: PLC0415  keeps the supervisor small
+
     old, copy = rotated_files(log), log.with_name(f"{log.name}.new")
     old[-1].unlink(missing_ok=True)  # first, to make room on a full disk
     try:
@@ -161,6 +160,9 @@ def since(at_s: float) -> Callable[[Iterable[bytes]], Iterator[bytes]]:
 
 def _time_s(line: bytes) -> float:
     """Return the time of an entry, or -1 for other output, such as a traceback."""
+    import json  # noqa: PLC0415  keeps the supervisor small
+    from datetime import datetime  # noqa: PLC0415
+
     try:
         return datetime.fromisoformat(json.loads(line)["timestamp"]).timestamp()
     except (ValueError, KeyError, TypeError):

@@ -42,7 +42,6 @@ from swarmpy.daemon.roles.host_network import HostNetwork
 from swarmpy.daemon.roles.listeners import node_listeners
 from swarmpy.daemon.roles.runner import RoleRunner
 from swarmpy.daemon.settings import Settings
-from swarmpy.dataplane.api_relay import TcpApiRelay
 from swarmpy.dataplane.connections import server_sockets
 from swarmpy.dataplane.container_prober import ContainerProber
 from swarmpy.dataplane.resets import reset_connections
@@ -54,7 +53,7 @@ from swarmpy.rpc.grpc_transport import GrpcTransport, is_listening
 from swarmpy.security.node_identity import NodeIdentity
 from swarmpy.security.sealed import FileCipher
 from swarmpy.task_group import TaskGroup, cancel_and_wait
-from swarmpy.traffic.clients import DnsClient, IngressClient, ProxyClient
+from swarmpy.traffic.clients import ApiRelayClient, DnsClient, IngressClient, ProxyClient
 from swarmpy.traffic.link import TrafficLink
 from swarmpy.traffic.protocol import KeepGossip
 
@@ -226,7 +225,9 @@ class Node:
             on_gossip=gossip.configure,
             on_ca=self._renewal.on_ca_update,
             dns_server=dns_server,
-            api_relay=None if dns_server is None else TcpApiRelay(host.allow_api_relay),
+            api_relay=None
+            if dns_server is None
+            else ApiRelayClient(self._traffic, host.allow_api_relay),
             ingress=ingress,
             dashboard_relay=TlsDashboardRelay(lambda: self._identity, self._known.hosts),
             cluster_domain=settings.cluster_domain,

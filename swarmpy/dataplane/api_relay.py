@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -30,9 +30,7 @@ KEEPALIVE: Final = (
 class TcpApiRelay:
     """Implements `ApiRelay`."""
 
-    def __init__(self, on_listen: Callable[[str, int], None] = lambda _host, _port: None) -> None:
-        """`on_listen` is called with the address and port of each new listener."""
-        self._on_listen = on_listen
+    def __init__(self) -> None:
         self._managers: Sequence[str] = ()
         self._subnet = ""
         self._server: asyncio.Server | None = None
@@ -42,18 +40,18 @@ class TcpApiRelay:
     def set_managers(self, addresses: Sequence[str]) -> None:
         self._managers = tuple(addresses)
 
-    async def listen(self, subnet: str) -> int:
+    async def listen(self, subnet: str, port: int = 0) -> int:
         if self._server is None or subnet != self._subnet:
             self.close()
             listener = socket.socket()
             try:
                 listener.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
-                listener.bind((gateway_of(subnet), 0))
+                listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                listener.bind((gateway_of(subnet), port))
             except OSError:
                 listener.close()
                 raise
             self._subnet = subnet
-            self._on_listen(*listener.getsockname())
             self._server = await asyncio.start_server(self._serve, sock=listener)
         return int(self._server.sockets[0].getsockname()[1])
 

@@ -1,4 +1,4 @@
-"""Implements the agent's `NameServer`, `Ingress` and `DataPlane` with the traffic process.
+"""Implements the agent's network interfaces with the traffic process.
 
 A client changes nothing before its first table, and closes nothing when the agent ends.
 """
@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import fields
 from typing import Final, Generic, TypeVar
 
 from swarmpy.core.dns.zone import Zone
 from swarmpy.core.network.endpoints import member_of
+from swarmpy.core.network.overlay import gateway_of
 from swarmpy.core.network.routing import RoutingTable
 from swarmpy.core.routes.table import IngressTable
 from swarmpy.ingress.table_diff import diff_tables
@@ -138,8 +139,7 @@ class IngressClient:
         return report
 
     async def close(self) -> None:
-        """Close the ports, unless the caller is cleaning up after a cancellation or an error."""
-        if sys.exception() is None:
+        if not _is_agent_ending():
             self._table = None
             await self._link.call(self._order)
 
@@ -198,3 +198,50 @@ class ProxyClient:
             if old is not new and old != new:
                 changed[field.name] = changes(old, new) if isinstance(new, Mapping) else new
         return protocol.SetProxy(self._kind, changed)
+
+
+class ApiRelayClient:
+    """Implements `ApiRelay`."""
+
+    def __init__(self, link: TrafficLink, on_listen: Callable[[str, int], None]) -> None:
+        """`on_listen` is called with the address and port of each new listener."""
+        self._link = link
+        self._on_listen = on_listen
+        self._managers: tuple[str, ...] | None = None
+        self._subnet: str | None = None
+        self._port = 0
+        link.restorers.append(self._restore)
+
+    def set_managers(self, addresses: Sequence[str]) -> None:
+        self._managers = tuple(addresses)
+        self._resend()
+
+    async def listen(self, subnet: str) -> int:
+        if subnet != self._subnet or not self._port:
+            self._subnet, self._port = subnet, 0
+            result = await self._link.call(self._order)
+            if isinstance(result, str):
+                raise OSError(result)
+            self._port = result
+            self._on_listen(gateway_of(subnet), self._port)
+        return self._port
+
+    def close(self) -> None:
+        if self._subnet != "" and not _is_agent_ending():
+            self._subnet = ""
+            self._link.notify(self._order)
+
+    def _order(self) -> protocol.SetApiRelay:
+        return protocol.SetApiRelay(self._subnet or "", self._port, self._managers)
+
+    def _resend(self) -> None:
+        if self._subnet:
+            self._link.notify(self._order)
+
+    async def _restore(self) -> None:
+        self._resend()
+
+
+def _is_agent_ending() -> bool:
+    """Return whether the caller is cleaning up after a cancellation or an error."""
+    return sys.exception() is not None

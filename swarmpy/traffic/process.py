@@ -75,6 +75,7 @@ class TrafficProcess:
         self._routers: tuple[servers.Ingress | servers.Proxy, ...]
         self._routers = self._ingress, self._published, self._loopback
         self._gossip, self._gossip_orders = GossipKeeper(), servers.Server(*parts)
+        self._relay = servers.ApiRelay(*parts)
         self._watchdog = Watchdog()
         self._session: _Session | None = None
         self._established = asyncio.Event()
@@ -84,7 +85,7 @@ class TrafficProcess:
 
     async def run(self, channel: Channel, pid: int) -> None:
         """Serve until stopped or replaced. The first daemon's `Hello` has been read already."""
-        every = self._dns, self._gossip_orders, *self._routers
+        every = self._dns, self._relay, self._gossip_orders, *self._routers
         async with TaskGroup() as group:
             for server in every:
                 group.create_task(server.run())
@@ -104,6 +105,9 @@ class TrafficProcess:
                 self._predecessor.close()
             elif not self._has_successor:
                 self._published.jobs.put_nowait(self._published.end_holds)  # kernel rules stay
+                for name in (protocol.SOCKET_NAME, handover.SOCKET_NAME):
+                    with contextlib.suppress(OSError):
+                        (self._state_dir / name).unlink()
             if self._ingress.router is not None:
                 self._ingress.router.has_successor = self._has_successor or bool(self._predecessor)
             for server in every:
@@ -207,7 +211,7 @@ class TrafficProcess:
 
             server.jobs.put_nowait(run)
 
-    def _job_for(  # noqa: PLR0911  one for each order
+    def _job_for(  # noqa: C901, PLR0911  one for each order
         self, session: _Session, order: protocol.Order
     ) -> tuple[servers.Server, Callable[[], Awaitable[object]]]:
         match order:
@@ -236,6 +240,9 @@ class TrafficProcess:
                 return proxy, partial(proxy.install, kind, session.proxies[proxy])
             case protocol.GetDraining(kind):
                 return self._proxy(kind), self._proxy(kind).draining
+            case protocol.SetApiRelay(subnet, port, managers):
+                install = partial(self._relay.install, subnet, port, managers)
+                return self._relay, install if subnet else self._relay.close
             case _:
                 raise ValueError(f"unexpected order {type(order).__name__}")
 

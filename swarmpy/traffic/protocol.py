@@ -104,6 +104,16 @@ class GetDraining(NamedTuple):
     kind: ProxyKind
 
 
+class SetApiRelay(NamedTuple):
+    """An empty `subnet` closes the relay. The result is its port, or an error message."""
+
+    subnet: str
+    port: int
+    """The port that the routes lead to already, or 0."""
+    managers: tuple[str, ...] | None
+    """None until a leader has sent them; the relay then keeps those that it has."""
+
+
 class Reply(NamedTuple):
     number: int
     result: Any
@@ -113,11 +123,12 @@ class Reply(NamedTuple):
 
 Order: TypeAlias = (
     Hello | Heartbeat | Serving | KeepGossip | SetZone | ServeDns | KeepDns | SetIngress
-    | GetIngressReport | SetProxy | GetDraining
+    | GetIngressReport | SetProxy | GetDraining | SetApiRelay
 )  # fmt: skip
 RECORDS: Final = (
     Hello, Heartbeat, Serving, KeepGossip, SetZone, ServeDns, KeepDns, SetIngress, GetIngressReport,
-    SetProxy, GetDraining, Reply, DualStack, Endpoint, Listener, Port, Vip, VirtualPort,
+    SetProxy, GetDraining, SetApiRelay, Reply, DualStack, Endpoint, Listener, Port, Vip,
+    VirtualPort,
 )  # fmt: skip
 COLLECTIONS: Final = (tuple, frozenset, dict, AffinityTable)
 MESSAGES: Final = (Guard, IngressChange, IngressReport, ServiceEndpoints, Task, TaskTraffic)

@@ -25,6 +25,7 @@ from swarmpy.traffic import tables
 from swarmpy.traffic.protocol import Hello, ProxyKind
 
 if TYPE_CHECKING:
+    from swarmpy.dataplane.api_relay import TcpApiRelay
     from swarmpy.dataplane.dns import DnsServer
     from swarmpy.dataplane.mesh import MeshRouter
     from swarmpy.ingress.http_router import HttpRouter
@@ -173,6 +174,27 @@ class Proxy(Server):
     async def close(self) -> None:
         await super().close()
         self._router, self.table, self._has_errors = None, RoutingTable(), False
+
+
+class ApiRelay(Server):
+    _relay: TcpApiRelay | None = None
+
+    async def install(self, subnet: str, port: int, managers: Sequence[str] | None) -> int | str:
+        """Return the port, or why it cannot be opened."""
+        if self._relay is None:
+            from swarmpy.dataplane.api_relay import TcpApiRelay  # noqa: PLC0415
+
+            self._relay = TcpApiRelay()
+        if managers is not None:
+            self._relay.set_managers(managers)
+        try:
+            return await self._relay.listen(subnet, port)
+        except OSError as error:
+            return str(error)
+
+    async def close(self) -> None:
+        if self._relay is not None:
+            self._relay.close()
 
 
 def create_proxy(

@@ -19,7 +19,7 @@ from swarmpy.observe.mesh_counts import COUNTS
 from swarmpy.pb.http_pb2 import HttpMatch, HttpRoute, PoolShare, ServerCertificate, UpstreamPool
 from swarmpy.traffic import protocol
 from swarmpy.traffic.channel import Channel
-from swarmpy.traffic.clients import IngressClient, ProxyClient
+from swarmpy.traffic.clients import ApiRelayClient, IngressClient, ProxyClient
 from swarmpy.traffic.link import TrafficLink
 from swarmpy.traffic.process import TrafficProcess
 from tests.dataplane.dns.harness import free_port
@@ -60,9 +60,9 @@ class Node:
     def pids(self):
         return traffic_pids(self.state_dir)
 
-    def status(self, port=0, path=HEALTH_PATH):
+    def status(self, port=0, path=HEALTH_PATH, host=HOST):
         """Return 0 if the connection fails."""
-        address = HOST, port or self.port
+        address = host, port or self.port
         with contextlib.suppress(ConnectionError), socket.create_connection(address, 30) as sock:
             sock.sendall(b"GET %b HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n" % path)
             return int(sock.recv(1000)[9:12] or 0)
@@ -108,9 +108,13 @@ async def test_the_next_daemon_changes_nothing_until_it_serves(node):
 async def test_a_failed_process_is_replaced_and_gets_the_tables_again(node, fault):
     async with node.daemon() as link:
         await node.serve(link)
+        relay = ApiRelayClient(link, lambda *_: None)
+        port = await relay.listen("127.0.0.0/24")
+        relay.set_managers([f"{HOST}:{node.http}"])
         [pid] = node.pids()
         os.kill(pid, fault)
         await until(lambda: link.generation == 2 and node.status() == 200)
+        await until(lambda: node.status(port, host="127.0.0.254") == 200)
         assert pid not in node.pids()
 
 
