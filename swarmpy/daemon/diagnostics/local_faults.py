@@ -17,7 +17,8 @@ from swarmpy.raft.storage.disk import LocalDisk
 
 LOW_BYTES: Final = 16 << 20
 """With less than this available, a probe decides: root may be able to use reserved blocks."""
-PROBE_BYTES: Final = 256 << 10
+PROBE_BYTES: Final = 4 << 20
+"""More than the preallocated end of the Raft log, which a start frees on a full disk."""
 
 
 def full_disk(state_dir: Path) -> NodeFault:
