@@ -43,5 +43,5 @@ class ProcessHandle:
 @asynccontextmanager
 async def spawn_gossip_process() -> AsyncIterator[ProcessHandle]:
     """Run a gossip process for the duration of the block. If it exits early, its pipe closes."""
-    async with child_process("swarmpy.gossip") as (_, reader, writer):
+    async with child_process("swarmpy.gossip") as (_, reader, writer, _):
         yield ProcessHandle(reader, writer)

@@ -1,4 +1,4 @@
-"""Supervises one worker: restarts it when it exits and sends each new worker the full state."""
+"""Supervises one worker: replaces it if it exits or freezes, and sends each the full state."""
 
 from __future__ import annotations
 
@@ -26,6 +26,8 @@ from swarmpy.pb.ingress_local_pb2 import (
     IngressRequests,
     IngressTell,
 )
+from swarmpy.task_group import raising_first_error
+from swarmpy.watchdog import Cause, Watchdog
 
 log = structlog.get_logger()
 
@@ -60,6 +62,7 @@ class WorkerSupervisor:
         """Sum of the reports of earlier workers."""
         self._reports = 0
         self._is_draining = False
+        self._watchdog = Watchdog()
 
     # --- commands
 
@@ -123,7 +126,8 @@ class WorkerSupervisor:
         while not self._is_draining:
             started_at = self._clock.monotonic()
             try:
-                async with spawn_worker() as worker:
+                async with spawn_worker() as worker, raising_first_error() as group:
+                    group.create_task(self._watchdog.watch(worker.pid, _log_frozen))
                     await self._serve(worker)
             except (OSError, InvalidInput, asyncio.IncompleteReadError) as error:
                 if not self._is_draining:
@@ -158,6 +162,7 @@ class WorkerSupervisor:
                 self._changed.notify_all()
 
     async def _handle_message(self, message: IngressNews) -> None:
+        self._watchdog.beat()
         match message.WhichOneof("news"):
             case "followed":
                 self._version = message.followed.version
@@ -175,6 +180,10 @@ class WorkerSupervisor:
                 return
         async with self._changed:
             self._changed.notify_all()
+
+
+def _log_frozen(cause: Cause) -> None:
+    log.error("ingress_worker_frozen", cause=cause)
 
 
 def _log(batch: IngressRequests) -> None:

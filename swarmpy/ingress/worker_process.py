@@ -32,7 +32,9 @@ class WorkerProcess:
         control_socket: socket.socket,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
+        pid: int,
     ) -> None:
+        self.pid = pid
         self._socket = control_socket
         self._reader = reader
         self._writer = writer
@@ -71,5 +73,5 @@ class WorkerProcess:
 @asynccontextmanager
 async def spawn_worker() -> AsyncIterator[WorkerProcess]:
     """Run a worker for the duration of the block. If it exits early, its pipe is closed."""
-    async with child_process("swarmpy.ingress.worker") as (control_socket, reader, writer):
-        yield WorkerProcess(control_socket, reader, writer)
+    async with child_process("swarmpy.ingress.worker") as child:
+        yield WorkerProcess(*child)

@@ -22,11 +22,11 @@ EXIT_TIMEOUT_S: Final = 3.0
 @asynccontextmanager
 async def child_process(
     module: str,
-) -> AsyncIterator[tuple[socket.socket, asyncio.StreamReader, asyncio.StreamWriter]]:
+) -> AsyncIterator[tuple[socket.socket, asyncio.StreamReader, asyncio.StreamWriter, int]]:
     """Run a module for the duration of a block, with one end of a socket pair as its stdin.
 
-    Yields the parent's socket and streams over it. If the child exits early, the streams reach EOF.
-    Keys and certificates are passed over the socket.
+    Yields the parent's socket, streams over it and the child's pid. If the child exits early, the
+    streams reach EOF. Keys and certificates are passed over the socket.
 
     The daemon does not fork: with closed descriptors and no preexec hook, subprocess uses vfork and
     exec, so gRPC's threads and fork handlers are not affected.
@@ -41,7 +41,7 @@ async def child_process(
     try:
         reader, writer = await asyncio.open_connection(sock=parent_end)
         try:
-            yield parent_end, reader, writer
+            yield parent_end, reader, writer, process.pid
         finally:
             writer.transport.abort()
     finally:

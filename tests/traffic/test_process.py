@@ -6,6 +6,7 @@ import os
 import signal
 import socket
 
+import psutil
 import pytest
 
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
@@ -116,6 +117,15 @@ async def test_a_failed_process_is_replaced_and_gets_the_tables_again(node, faul
         await until(lambda: link.generation == 2 and node.status() == 200)
         await until(lambda: node.status(port, host="127.0.0.254") == 200)
         assert pid not in node.pids()
+
+
+@pytest.mark.long
+async def test_a_frozen_ingress_worker_is_replaced_without_a_daemon(node):
+    async with node.daemon() as link:
+        await node.serve(link)
+    [worker] = psutil.Process(*node.pids()).children()
+    worker.suspend()
+    await until(lambda: not worker.is_running() and node.status(node.http) == 200)
 
 
 async def test_another_version_takes_over_once_it_has_the_keys_and_refuses_nothing(node):

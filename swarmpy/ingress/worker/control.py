@@ -152,7 +152,7 @@ class ControlConnection(Connection):
             self._report_draining()
         self._router.config.release_held()
         requests = self._router.log.flush()
-        if requests is not None and not self.has_unsent:
+        if not self.has_unsent:  # an empty message is a heartbeat
             self._send_message(IngressNews(requests=requests))
         self._drain_clients_if_due()
         if self._router.is_draining and self._drain_at == NEVER and not self._clients():

@@ -105,7 +105,7 @@ async def dns_provider(
     """Run the provider's process for the duration of a block. Raises Unavailable."""
     async with AsyncExitStack() as stack:
         try:
-            _, reader, writer = await stack.enter_async_context(child_process(WORKER))
+            _, reader, writer, _ = await stack.enter_async_context(child_process(WORKER))
         except OSError as error:
             raise Unavailable(f"cannot start the DNS provider's process: {error}") from error
         yield _Worker(settings, reader, writer, timeout_s)
