@@ -58,22 +58,22 @@ def test_the_file_overrides_the_initial_settings(settings):
 
 
 def test_a_removed_key_goes_back_to_its_initial_value(settings):
-    start_with(settings, "http_port: 81\nmetrics_port: 9323")
+    start_with(settings, "http_port: 28081\nmetrics_port: 9323")
     start_with(settings, "http_port: 82\nmetrics_port: 9323")
     assert start_with(settings, "metrics_port: 9323").http_port == 8000
     assert start_with(settings, "# nothing\n") == settings
 
 
 def test_a_removed_file_goes_back_to_the_initial_settings(settings):
-    changed = start_with(settings, "http_port: 81")
+    changed = start_with(settings, "http_port: 28081")
     config.config_file(settings.state_dir).unlink()
     assert config.apply(changed, LocalDisk()) == settings
 
 
 def test_node_json_keeps_the_keys_of_the_first_release(settings):
-    start_with(settings, "http_port: 81")
+    start_with(settings, "http_port: 28081")
     stored = json.loads((settings.state_dir / "node.json").read_text())
-    assert (stored["http_port"], stored["overridden"]) == (81, {"http_port": 8000})
+    assert (stored["http_port"], stored["overridden"]) == (28081, {"http_port": 8000})
 
 
 def test_an_override_that_a_newer_version_recorded_is_dropped(settings):
