@@ -61,5 +61,5 @@ def reboot_with_standby(site: Site) -> None:
     site.note(site.cluster.swarmpy(site.host, "status", *state_dir, check=False).stdout)
     assert "shop_db" in condition["message"]
     assert not site.host.docker("ps", "-qf", "label=swarmpy.service=shop_db")
-    command = condition["remedy"].rpartition("swarmpy ")[2].split()
-    return site.note(site.cluster.swarmpy(site.host, *command, *state_dir).stdout)
+    command = condition["remedy"].partition("run: swarmpy ")[2].split()
+    return site.note(site.cluster.swarmpy(site.host, *command).stdout)

@@ -149,10 +149,8 @@ def _local_node(socket_path: Path, state_dir: Path | None) -> LocalNode:
         from swarmpy.rpc.grpc_transport import is_listening  # noqa: PLC0415  slow to import
 
         if not isinstance(error, DaemonUnreachable) or is_listening(socket_path):
-            message = "the daemon does not respond"
-            node.set_state(
-                "unresponsive", condition(Reason.UNRESPONSIVE, message, "swarmpy restart")
-            )
+            message, remedy = "the daemon does not respond", command_for(state_dir, "restart")
+            node.set_state("unresponsive", condition(Reason.UNRESPONSIVE, message, remedy))
         elif node.id:
             from swarmpy.daemon.diagnostics.stopped import stopped_conditions  # noqa: PLC0415
 

@@ -108,6 +108,10 @@ class NodeStatus:
         causes = [from_fault(fault) for fault in faults if fault.reason in reasons]
         return [*causes, *found, *held_conditions(self.agent.held_tasks())]
 
+    def held_tasks(self) -> Iterator[NodeCondition]:
+        if self.agent is not None and (held := self.agent.held_tasks()):
+            yield from held_conditions(held, self.agent.directory.parent)
+
     async def _engine(self) -> list[NodeCondition]:
         try:
             if self._runtime is not None:

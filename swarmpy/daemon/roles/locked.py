@@ -16,7 +16,6 @@ import grpc
 import structlog
 
 from swarmpy.daemon.diagnostics.conditions import Reason, condition
-from swarmpy.daemon.diagnostics.held_tasks import held_conditions
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.errors import Locked, PermissionDenied, SwarmPyError, WrongState
 from swarmpy.pb import control_pb2
@@ -118,7 +117,7 @@ class _Service(LocalServicer):
             raise WrongState("this node's agent is not running", remedy="see swarmpy status")
         await agent.runtime.check()
         names = sorted(await agent.start_held_tasks())
-        return StartHeldTasksResponse(service_names=names, held=held_conditions(agent.held_tasks()))
+        return StartHeldTasksResponse(service_names=names, held=self._status.held_tasks())
 
     async def Unlock(  # noqa: N802  gRPC names it
         self, request: UnlockRequest, context: grpc.aio.ServicerContext[Any, Any]
