@@ -106,7 +106,7 @@ class NodeStatus:
         reasons = set(Reason).difference(item.reason for item in found)
         faults = (fault for source in self.agent.fault_sources for fault in source())
         causes = [from_fault(fault) for fault in faults if fault.reason in reasons]
-        return [*causes, *found, *held_conditions(self.agent.held_tasks())]
+        return [*causes, *found, *self.held_tasks()]
 
     def held_tasks(self) -> Iterator[NodeCondition]:
         if self.agent is not None and (held := self.agent.held_tasks()):
