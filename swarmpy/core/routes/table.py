@@ -6,11 +6,10 @@ from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
 
 from swarmpy.core.model.diff import changed_keys
 from swarmpy.core.routes.auth_address import auth_backends
-from swarmpy.core.routes.entry import TableEntry, table_entries
-from swarmpy.core.routes.matcher import Rank
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.http_pb2 import (
     PATH_MATCH_EXACT,
@@ -21,6 +20,10 @@ from swarmpy.pb.http_pb2 import (
     UpstreamPool,
 )
 from swarmpy.pb.objects_pb2 import Route
+
+if TYPE_CHECKING:
+    from swarmpy.core.routes.entry import TableEntry
+    from swarmpy.core.routes.matcher import Rank
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +85,8 @@ class TableBuilder:
         self, routes: Mapping[str, Route], services: Mapping[str, ServiceEndpoints]
     ) -> None:
         """Rebuild the entries of the routes that changed or whose services changed."""
+        from swarmpy.core.routes.entry import table_entries  # noqa: PLC0415  loads RE2
+
         stale = set(changed_keys(self._stored_routes, routes))
         for name in changed_keys(self._services, services):
             stale |= self._routes_by_service.pop(name, set())
