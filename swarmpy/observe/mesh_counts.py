@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import threading
+import time
 from typing import Final
 
 CARRIED, REFUSED, OPEN = "carried", "no endpoint answered", "open"
-COUNTS: Final = dict.fromkeys((CARRIED, REFUSED, OPEN), 0)
+CREATED_AT_S = "created"
+COUNTS: Final = {CARRIED: 0, REFUSED: 0, OPEN: 0, CREATED_AT_S: int(time.time())}
 _LOCK: Final = threading.Lock()
 
 

@@ -10,7 +10,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram, generate_la
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from swarmpy.observe.mesh_counts import CARRIED, COUNTS, OPEN, REFUSED
+from swarmpy.observe.mesh_counts import CARRIED, COUNTS, CREATED_AT_S, OPEN, REFUSED
 
 REGISTRY: Final = CollectorRegistry()
 """A separate registry, so that programs that embed SwarmPy keep the default one for themselves."""
@@ -44,7 +44,7 @@ class _MeshCollector(Collector):
         text = "Connections to published ports, by outcome."
         total = CounterMetricFamily("swarmpy_mesh_connections", text, labels=["outcome"])
         for outcome in (CARRIED, REFUSED):
-            total.add_metric([outcome], COUNTS[outcome])
+            total.add_metric([outcome], COUNTS[outcome], created=COUNTS[CREATED_AT_S])
         yield total
         text = "Connections that the mesh router currently has open."
         yield GaugeMetricFamily("swarmpy_mesh_connections_open", text, COUNTS[OPEN])

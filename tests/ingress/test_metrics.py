@@ -48,6 +48,7 @@ async def test_prometheus_sees_requests_by_service_and_status() -> None:
         assert seen["swarmpy_ingress_ejected_endpoints", name] == 0
         assert seen["swarmpy_ingress_retries_total", name] == 0
         assert seen["swarmpy_ingress_connections_open",] == 0
-        assert "swarmpy_mesh_connections_open" in {key[0] for key in seen}
+        for suffix in ("open", "total", "created"):
+            assert f"swarmpy_mesh_connections_{suffix}" in {key[0] for key in seen}
         serving.cancel()
         await asyncio.wait([serving])
