@@ -153,7 +153,8 @@ def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
     if len(lost) != 1 or not period.command.exit_code or not state.file or not state.is_certain:
         return
     faults = history.faults(period.started_s, period.command.ended_s)
-    if any(one.kind == "power-cut" and one.ended_s > period.started_s for one in faults):
+    outages = (one for one in faults if one.kind in {"power-cut", "unplug"})
+    if any(one.ended_s > period.started_s for one in outages):
         return  # a second node has failed, which no standby is promised to survive
     volume = state.file.volume(period.step.name)
     row = volume_row(last_result(history.run, lost[0].started_s), name)
