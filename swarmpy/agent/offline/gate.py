@@ -75,7 +75,7 @@ class OfflineGate:
         if task.id in self.record.replaced_task_ids:
             yield Hold("another node knows that the swarm has replaced or removed the task")
         if task.id not in self.record.task_ids:
-            yield Hold("this node has not stored the task's assignments")
+            yield Hold("this node's file agent/assignments was damaged, or does not list the task")
         if not self.record.policy.stores_secrets and any(secret_references(task.spec)):
             yield Hold("this node does not store secrets and project files")
         for name in cache.missing(task):

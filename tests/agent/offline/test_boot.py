@@ -226,7 +226,7 @@ async def test_a_record_that_cannot_be_brought_up_to_date_is_not_used(harness):
     await harness.clock.sleep(0.1)
     harness.disk.free()
     await reboot(harness)
-    await assert_held(harness, "has not stored", may_force=False)
+    await assert_held(harness, "does not list", may_force=False)
 
 
 @agent_test
