@@ -8,7 +8,7 @@ from typing import Final
 
 CARRIED, REFUSED, OPEN = "carried", "no endpoint answered", "open"
 CREATED_AT_S = "created"
-COUNTS: Final = {CARRIED: 0, REFUSED: 0, OPEN: 0, CREATED_AT_S: int(time.time())}
+COUNTS: Final = {CARRIED: 0, REFUSED: 0, OPEN: 0, CREATED_AT_S: int(time.time())}  # noqa: TID251
 _LOCK: Final = threading.Lock()
 
 

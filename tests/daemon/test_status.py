@@ -14,6 +14,7 @@ from swarmpy.daemon.diagnostics.conditions import Reason, condition
 from swarmpy.daemon.diagnostics.status import NodeStatus
 from swarmpy.errors import NotLeader, SwarmPyError, Unavailable, WrongState
 from swarmpy.testing.fake_runtime import FakeRuntime
+from swarmpy.testing.virtual_loop import run
 from tests.manager.stopped_clock import StoppedClock
 
 REFUSAL = WrongState("no common dispatcher version", remedy="upgrade this node")
@@ -84,3 +85,12 @@ async def test_conditions_are_logged_as_warnings_at_a_bounded_rate(error, warnin
             counts.append(sum(line["log_level"] == "warning" for line in lines))
         running.cancel()
     assert counts == warnings
+
+
+def test_an_engine_that_never_responds_is_named():
+    async def main(_rng):
+        status = NodeStatus(StoppedClock(), [])
+        status.watch_agent(SessionState(), SimpleNamespace(check=asyncio.Event().wait))
+        assert await reasons(status) == ["EngineUnavailable"]
+
+    run(main, 1)

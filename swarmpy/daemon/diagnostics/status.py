@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 
@@ -23,6 +24,7 @@ from swarmpy.pb.local_pb2 import (
 log = structlog.get_logger()
 
 CHECK_S = 2.0
+ENGINE_TIMEOUT_S = 12.0
 WARN_AFTER_S = 60.0
 """A condition that may clear by itself is logged once it has lasted this long."""
 WARN_EVERY_S = 300.0
@@ -115,7 +117,11 @@ class NodeStatus:
     async def _engine(self) -> list[NodeCondition]:
         try:
             if self._runtime is not None:
-                await self._runtime.check()
+                async with asyncio.timeout(ENGINE_TIMEOUT_S):
+                    await self._runtime.check()
+        except TimeoutError:  # a new daemon's first connection to a frozen engine takes longer
+            message = "the Docker Engine does not respond"
+            return [condition(Reason.ENGINE_UNAVAILABLE, message, "systemctl restart docker")]
         except SwarmPyError as error:
             return [condition(Reason.ENGINE_UNAVAILABLE, error.message, error.remedy)]
         return []

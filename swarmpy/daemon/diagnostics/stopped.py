@@ -25,4 +25,6 @@ def stopped_conditions(state_dir: Path) -> Iterator[NodeCondition]:
     try:
         config.configured(load(state_dir, LocalDisk()))
     except SwarmPyError as error:
-        yield from_fault(invalid_configuration(state_dir, error))
+        fault = invalid_configuration(state_dir, error)
+        fault.cause = error.message  # a stopped node runs with no settings
+        yield from_fault(fault)

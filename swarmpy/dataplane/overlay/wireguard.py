@@ -18,6 +18,8 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+import psutil
+
 from swarmpy.core.network.reserved_ports import WIREGUARD_PORT
 from swarmpy.dataplane.overlay.namespace import inside
 from swarmpy.dataplane.overlay.probe import link_error
@@ -166,9 +168,12 @@ class UserspaceWireGuard:
         return os.access("/dev/net/tun", os.R_OK | os.W_OK)
 
     def create(self, interface: str, address: str, netns: str | None) -> None:
-        with contextlib.suppress(OSError):
-            _uapi_set(interface, "stop=true")  # a process left over from a deleted namespace
         argv = [sys.executable, "-m", "swarmpy.dataplane.wireguard"]
+        with contextlib.suppress(OSError):
+            try:
+                _uapi_set(interface, "stop=true")  # a process left over from a deleted namespace
+            except (TimeoutError, BlockingIOError):
+                _kill_frozen([*argv[1:], interface])
         try:
             with inside(netns):  # a child process inherits the namespace of its parent thread
                 result = subprocess.run(
@@ -243,6 +248,14 @@ def first_available(
 ) -> WireGuardBackend | None:
     """Return the first backend that this host supports."""
     return next((candidate for candidate in backends if candidate.is_available(netns)), None)
+
+
+def _kill_frozen(arguments: list[str]) -> None:
+    """Free the port of a process that does not respond. It has forked, so its pid is unknown."""
+    for process in psutil.process_iter(["cmdline"]):
+        if (process.info["cmdline"] or [])[1 : 1 + len(arguments)] == arguments:
+            with contextlib.suppress(psutil.Error):
+                process.kill()
 
 
 def _socket_path(interface: str) -> Path:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 
+import psutil
 import pytest
 
 from swarmpy.dataplane.overlay.wireguard import UserspaceWireGuard
@@ -58,6 +59,17 @@ def test_a_deleted_tunnel_fails_closed_and_is_repaired(
         assert not other.receives_from(one, CANARY)
     assert not [frame for frame in frames if CANARY in frame]
     one.install(other, preshared=b"")  # it is remembered
+    assert any(other.receives_from(one, CANARY) for _ in range(20))
+
+
+@pytest.mark.long
+def test_a_frozen_process_is_replaced(ends: tuple[OverlayHost, OverlayHost]) -> None:
+    one, other = ends
+    name, processes = one.overlay.tunnel.interface, psutil.process_iter(["cmdline"])
+    [frozen] = (process for process in processes if name in (process.info["cmdline"] or ()))
+    frozen.suspend()
+    assert not other.receives_from(one, CANARY)
+    one.install(other)
     assert any(other.receives_from(one, CANARY) for _ in range(20))
 
 
