@@ -88,7 +88,7 @@ async def real_environment() -> AsyncIterator[RealEnvironment]:
 def workers(daemon_pid: int | None = None) -> list[psutil.Process]:
     """Return the running workers of a daemon, by default of this process."""
     found = []
-    for one in psutil.Process(daemon_pid).children():
+    for one in psutil.Process(daemon_pid).children(recursive=True):
         with contextlib.suppress(psutil.Error):  # it has just ended
             if "swarmpy.ingress.worker" in one.cmdline():
                 found.append(one)
