@@ -1527,8 +1527,11 @@ class OfflinePolicy(_message.Message):
 
     STORES_SECRETS_FIELD_NUMBER: _builtins.int
     ABSENT_NODES_FIELD_NUMBER: _builtins.int
+    IS_NEEDED_FOR_QUORUM_FIELD_NUMBER: _builtins.int
     stores_secrets: _builtins.bool
     """also TLS keys, registry logins and project files"""
+    is_needed_for_quorum: _builtins.bool
+    """nothing is decided while this node is off"""
     @_builtins.property
     def absent_nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AbsentNode]: ...
     def __init__(
@@ -1536,10 +1539,11 @@ class OfflinePolicy(_message.Message):
         *,
         stores_secrets: _builtins.bool = ...,
         absent_nodes: _abc.Iterable[Global___AbsentNode] | None = ...,
+        is_needed_for_quorum: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_nodes", b"absent_nodes", "stores_secrets", b"stores_secrets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_nodes", b"absent_nodes", "is_needed_for_quorum", b"is_needed_for_quorum", "stores_secrets", b"stores_secrets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

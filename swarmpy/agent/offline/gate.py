@@ -80,4 +80,6 @@ class OfflineGate:
             yield Hold("this node does not store secrets and project files")
         for name in cache.missing(task):
             yield Hold(f"this node has not received {name}")
-        yield from task_holds(task, filter(None, map(cache.volumes.get, task.volumes.values())))
+        volumes = list(filter(None, map(cache.volumes.get, task.volumes.values())))
+        is_needed = self.record.policy.is_needed_for_quorum
+        yield from task_holds(task, volumes, is_needed_for_quorum=is_needed)

@@ -107,6 +107,10 @@ class AssignmentKeeper:
                 return
             if not stored.has_peers or self._has_peers():
                 break
+        while gate.may_be_clone():  # its packets could draw the original's traffic to it
+            await clock.sleep(POLL_S)
+            if gate.had_leader or gate.lost_at_ms is None:
+                return
         log.info("stored_assignments_applied", tasks=len(stored.task_ids))
         self._worker.apply_stored(stored.items)
         self._has_assignments = True
@@ -168,4 +172,5 @@ class AssignmentKeeper:
     def _limits(self, volumes: Iterable[Volume], guards: Iterable[Guard]) -> object:
         """Return the part of the assignments that must never be outdated on disk."""
         holds = {one.id: hold for one in volumes if (hold := volume_hold(one, self._node_id))}
-        return holds, {one.id: one for one in guards}, self._gate.record.policy.stores_secrets
+        rules, policy = {one.id: one for one in guards}, self._gate.record.policy
+        return holds, rules, policy.stores_secrets, policy.is_needed_for_quorum

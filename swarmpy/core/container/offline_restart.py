@@ -56,7 +56,7 @@ def offline_restart_ban(task: Task, service: Service, volumes: Iterable[Volume])
     if any(map(_may_be_shared, mounted)) or _has_unknown_volume(task):
         return "other nodes may share its volume"
     is_unique = is_at_most_one(task)
-    if not (is_unique or _may_share_host_path(task, mounted)) or not _may_fail_over(task, mounted):
+    if not (is_unique or _may_share_host_path(task, mounted)) or not may_fail_over(task, mounted):
         return ""
     if is_unique:
         return "it must not run twice, and may be replaced on another node"
@@ -87,7 +87,7 @@ def _may_share_host_path(task: Task, volumes: Sequence[Volume]) -> bool:
     return not all(any(overlaps(path, other) for other in separate) for path in written)
 
 
-def _may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:
+def may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:
     is_global = not task.slot
     is_constrained = any(
         rule.key in {"node.id", HOSTNAME} and rule.operator == "==" and not rule.alternatives

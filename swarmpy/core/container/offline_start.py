@@ -6,11 +6,11 @@ swarm may have replaced the task or failed its volumes over, so more conditions 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from swarmpy.core.container.offline_restart import may_restart_offline
-from swarmpy.core.model.volumes import is_before_switch, is_held
+from swarmpy.core.container.offline_restart import may_fail_over, may_restart_offline
+from swarmpy.core.model.volumes import is_before_switch, is_dispensable, is_held
 from swarmpy.pb.dispatcher_pb2 import AbsentNode
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import ClusterSpec
@@ -56,12 +56,17 @@ def volume_hold(volume: Volume, node_id: str) -> Hold | None:
     return None
 
 
-def task_holds(task: Task, volumes: Iterable[Volume]) -> list[Hold]:
+def task_holds(task: Task, volumes: Sequence[Volume], *, is_needed_for_quorum: bool) -> list[Hold]:
     """Return the holds that follow from a task's own assignment and the volumes that it mounts."""
     if not may_ever_start(task):
         return [Hold(task.offline_restart_ban or "it runs only once")]
     ban = Hold(task.offline_restart_ban, may_force=True) if task.offline_restart_ban else None
-    return list(filter(None, [*(volume_hold(one, task.node_id) for one in volumes), ban]))
+    holds = [*(volume_hold(one, task.node_id) for one in volumes), ban]
+    has_data = any(one.HasField("anonymous") and not is_dispensable(one) for one in volumes)
+    if has_data and not is_needed_for_quorum and may_fail_over(task, volumes):
+        cause = "it may have continued on another node, with a new anonymous volume"
+        holds.append(Hold(cause, may_force=True))
+    return list(filter(None, holds))
 
 
 def is_replaced(task_id: str, task_version: int, node: AbsentNode) -> bool:

@@ -32,4 +32,8 @@ def absent_nodes(view: View, node_ids: Iterable[str]) -> list[AbsentNode]:
 def offline_policy(view: View, node_id: str, absent: Sequence[AbsentNode]) -> OfflinePolicy:
     node = view.nodes.find(node_id)
     may_store = node is not None and stores_secrets(cluster_settings(view), node)
-    return OfflinePolicy(stores_secrets=may_store, absent_nodes=absent)
+    managers = [one.id for one in view.nodes.by("manager", "yes")]
+    is_needed = node_id in managers and len(managers) <= 2
+    return OfflinePolicy(
+        stores_secrets=may_store, absent_nodes=absent, is_needed_for_quorum=is_needed
+    )

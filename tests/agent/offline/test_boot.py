@@ -236,3 +236,17 @@ async def test_on_a_full_disk_a_crashed_container_is_restarted_in_place(harness)
     harness.runtime.kill("t1")
     await harness.until(lambda: harness.manager.statuses["t1"].offline_restarts.count)
     assert harness.runtime.running() == {"t1"}
+
+
+@pytest.mark.parametrize("is_needed", [True, False])
+def test_an_anonymous_volume_holds_a_task_that_the_swarm_can_have_replaced(is_needed):
+    async def scenario(harness):
+        harness.manager.set_policy(OfflinePolicy(is_needed_for_quorum=is_needed))
+        await deploy(harness, web(volumes={"data": "v1"}), volume(anonymous={"target": "/data"}))
+        await reboot(harness)
+        if is_needed:
+            assert harness.runtime.running()
+        else:
+            await assert_held(harness, "anonymous volume", may_force=True)
+
+    agent_test(scenario)()

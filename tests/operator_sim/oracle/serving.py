@@ -56,7 +56,10 @@ def _not_started(history: History, cut: Fault, started: list[Task]) -> Iterator[
 
 
 def _may_wait(history: History, task: Task) -> bool:
-    """A standby may have taken over."""
+    """A standby may have taken over, or a replacement with a new anonymous volume."""
+    may_be_replaced = history.run.scenario.managers > 2 or not task.node.startswith("m")
+    if may_be_replaced and any(data.kind == "anonymous" for _, data in history.mounts_of(task)):
+        return True
     volumes = (volume for file in history.files for volume in file.volumes if volume.standby)
     names = {f"{STACK}_{volume.name}" for volume in volumes}
     return any(data.name in names for _, data in history.mounts_of(task))
