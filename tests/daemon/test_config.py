@@ -59,7 +59,7 @@ def test_the_file_overrides_the_initial_settings(settings):
 
 def test_a_removed_key_goes_back_to_its_initial_value(settings):
     start_with(settings, "http_port: 28081\nmetrics_port: 9323")
-    start_with(settings, "http_port: 82\nmetrics_port: 9323")
+    start_with(settings, "http_port: 28082\nmetrics_port: 9323")
     assert start_with(settings, "metrics_port: 9323").http_port == 8000
     assert start_with(settings, "# nothing\n") == settings
 
