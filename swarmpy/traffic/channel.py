@@ -65,7 +65,7 @@ class Channel:
     def __init__(self, sock: socket.socket) -> None:
         sock.setblocking(False)
         self.descriptors: deque[int] = deque()
-        """Received with the messages, in order. Whoever takes one has to close it."""
+        """Received with the messages, in order. The caller closes those that it takes."""
         self._socket = sock
         self._loop = asyncio.get_running_loop()
         self._unsent: deque[tuple[memoryview, list[int]]] = deque()

@@ -41,7 +41,7 @@ class Server:
 
     def __init__(self, hello: Hello, clock: Clock, sockets: ListeningSockets) -> None:
         self.jobs: asyncio.Queue[Callable[[], Awaitable[object]] | None] = asyncio.Queue()
-        """None closes the server for good."""
+        """None closes the server permanently."""
         self._hello = hello
         self._clock = clock
         self._sockets = sockets
