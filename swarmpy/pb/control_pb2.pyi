@@ -13,6 +13,7 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
 from swarmpy.pb import binds_pb2 as _binds_pb2
 from swarmpy.pb import dispatcher_pb2 as _dispatcher_pb2
+from swarmpy.pb import findings_pb2 as _findings_pb2
 from swarmpy.pb import git_pb2 as _git_pb2
 from swarmpy.pb import gossip_pb2 as _gossip_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
@@ -2509,6 +2510,8 @@ class DeployStackRequest(_message.Message):
     WAITING_SINCE_MS_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
     READS_OUTCOME_FIELD_NUMBER: _builtins.int
+    READS_FINDINGS_FIELD_NUMBER: _builtins.int
+    FAIL_ON_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """recorded with each revision"""
     revision: _builtins.int
@@ -2529,6 +2532,10 @@ class DeployStackRequest(_message.Message):
     """The client takes the result from the revision's outcome. Without this, it is warned if it
     creates a service, whose tasks can run and still fail their monitor period.
     """
+    reads_findings: _builtins.bool
+    """The client shows the response's findings, so it gets no trailers and no *_notes for them."""
+    fail_on: _findings_pb2.FindingSeverity.ValueType
+    """change nothing if a finding is at least this severe"""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec: ...
     @_builtins.property
@@ -2566,10 +2573,12 @@ class DeployStackRequest(_message.Message):
         waiting_since_ms: _builtins.int = ...,
         services: _abc.Iterable[_builtins.str] | None = ...,
         reads_outcome: _builtins.bool = ...,
+        reads_findings: _builtins.bool = ...,
+        fail_on: _findings_pb2.FindingSeverity.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "image_digests", b"image_digests", "keep_content", b"keep_content", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "image_digests", b"image_digests", "keep_content", b"keep_content", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2769,6 +2778,8 @@ class DeployStackResponse(_message.Message):
     DEPLOYED_AT_MS_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     AWAITED_VOLUMES_FIELD_NUMBER: _builtins.int
+    FINDINGS_FIELD_NUMBER: _builtins.int
+    HAS_FINDINGS_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """identifies the stack's state after the call; a dry run leaves it unchanged"""
     kept_content: _builtins.bool
@@ -2779,6 +2790,8 @@ class DeployStackResponse(_message.Message):
     """the leader's time; 0 for a dry run and from an older leader"""
     revision: _builtins.int
     """the stack revision that it added or repeated; 0 from an older leader"""
+    has_findings: _builtins.bool
+    """findings is complete and fail_on was applied; not by an older leader"""
     @_builtins.property
     def stack(self) -> _objects_pb2.Stack: ...
     @_builtins.property
@@ -2805,6 +2818,10 @@ class DeployStackResponse(_message.Message):
     def awaited_volumes(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """id -> version; the outcome awaits their conversions"""
 
+    @_builtins.property
+    def findings(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
+        """most severe first"""
+
     def __init__(
         self,
         *,
@@ -2821,10 +2838,12 @@ class DeployStackResponse(_message.Message):
         deployed_at_ms: _builtins.int = ...,
         revision: _builtins.int = ...,
         awaited_volumes: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        findings: _abc.Iterable[_findings_pb2.Finding] | None = ...,
+        has_findings: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["stack", b"stack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "forecasts", b"forecasts", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "revision", b"revision", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volumes", b"awaited_volumes", "bind_notes", b"bind_notes", "changes", b"changes", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "forecasts", b"forecasts", "has_findings", b"has_findings", "image_digests", b"image_digests", "index", b"index", "kept_content", b"kept_content", "planned_binds", b"planned_binds", "revision", b"revision", "services", b"services", "stack", b"stack", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,9 +9,12 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, TypeVar
+
+from swarmpy.core.findings.finding import is_risk, sentence, uncoded
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_RISK, Finding
 
 if TYPE_CHECKING:
     import grpc
@@ -23,7 +26,7 @@ WARNINGS_MAX = 8
 TEXT_MAX_BYTES = 600
 """Together these keep the trailers below gRPC's default limit of 8 KiB."""
 
-_HANDLER: ContextVar[Callable[[str], None] | None] = ContextVar("warning_handler", default=None)
+_HANDLER: ContextVar[Callable[[Finding], None] | None] = ContextVar("findings", default=None)
 
 
 class Risk(str):
@@ -32,15 +35,26 @@ class Risk(str):
     __slots__ = ()
 
 
-def warn(text: str) -> None:
-    """Report a warning. Without a handler it is logged to the standard logger "swarmpy"."""
-    handler = _HANDLER.get() or logging.getLogger("swarmpy").warning
-    handler(text)
+def warn(finding: Finding | str) -> None:
+    """Report a finding. Without a handler it is logged to the standard logger "swarmpy"."""
+    if isinstance(finding, Risk):
+        finding = Finding(severity=FINDING_SEVERITY_RISK, message=finding)
+    elif isinstance(finding, str):
+        finding = uncoded(finding)
+    if handler := _HANDLER.get():
+        handler(finding)
+    else:
+        logging.getLogger("swarmpy").warning(sentence(finding))
+
+
+def handled_by(handler: Callable[[str], None]) -> AbstractContextManager[None]:
+    """Pass the warnings of all calls made in the block to `handler`, as sentences."""
+    return reported_to(lambda one: handler((Risk if is_risk(one) else str)(sentence(one))))
 
 
 @contextmanager
-def handled_by(handler: Callable[[str], None]) -> Iterator[None]:
-    """Pass the warnings of all calls made in the block to `handler`."""
+def reported_to(handler: Callable[[Finding], None]) -> Iterator[None]:
+    """Pass the findings of all calls made in the block to `handler`."""
     token = _HANDLER.set(handler)
     try:
         yield

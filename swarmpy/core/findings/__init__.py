@@ -1,0 +1,1 @@
+"""Findings: the risks, warnings and notes of a command, as data."""

@@ -1,0 +1,1 @@
+"""Every code with its severity and its sentences, in one module for each topic."""
