@@ -13,7 +13,7 @@ from swarmpy.core.storage.model import Location, data_of
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.manager.auth.admission import COMMIT_GUARD, RPC
-from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST

@@ -27,7 +27,7 @@ from swarmpy.manager.api.lookup import find_target, service_of
 from swarmpy.manager.brokers.exec import ExecBroker
 from swarmpy.manager.cancel_scope import run_until_first_done
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.server import Send
 from swarmpy.pb.control_pb2 import RunTaskRequest, RunTaskResponse
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest

@@ -26,11 +26,11 @@ from swarmpy.core.scheduler.place import is_pending
 from swarmpy.core.stack.retirement import wait_reason
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
-from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.retirement import handovers
 from swarmpy.manager.queries.deleted_files import deleted_file_reason, deletes_or_restores_file
 from swarmpy.manager.queries.selectors import reserved_ports
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.locator import awaits_location
 from swarmpy.manager.storage.users import workloads_mounting
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, NodeSubnet, Service, Task, Volume

@@ -52,7 +52,6 @@ from swarmpy.core.update.update import Update
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
 from swarmpy.manager.auth.quotas import ScheduledRuns
-from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.controllers.retirement import awaits_successor
 from swarmpy.manager.controllers.service_base import (
@@ -64,6 +63,7 @@ from swarmpy.manager.controllers.service_base import (
 from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.manager.queries.service_status import service_lookup
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import volumes_of
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.store.store import Store

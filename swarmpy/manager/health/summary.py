@@ -35,7 +35,6 @@ from swarmpy.core.storage.protection import (
 )
 from swarmpy.core.storage.standby.quota import is_unlimited
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
-from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.health.causes import mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
 from swarmpy.manager.health.gateway import gateway_problems
@@ -44,6 +43,7 @@ from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
 from swarmpy.manager.queries.selectors import cluster_settings
 from swarmpy.manager.queries.service_status import service_statuses
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.recovery.migrations import undone_migration
 from swarmpy.manager.storage.users import all_workloads, services_mounting, workloads_mounting
 from swarmpy.pb.access_pb2 import AccessQuestion

@@ -13,7 +13,8 @@ from swarmpy.core.storage.volumes.binding import undeclared_volume
 from swarmpy.core.storage.volumes.reattach import check_reattach, owner_id, reattach
 from swarmpy.errors import InUse, WrongState
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import apply_actions, volume_finder
+from swarmpy.manager.controllers.apply_actions import apply_actions
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import tasks_of
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Volume
 from swarmpy.store.transaction import Transaction

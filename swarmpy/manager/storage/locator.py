@@ -31,9 +31,9 @@ from swarmpy.core.storage.volumes.identity import discarded_keys
 from swarmpy.core.storage.volumes.reattach import stop_waiting
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock
-from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.base import Controller, wait_for_either
 from swarmpy.manager.queries.selectors import cluster_settings
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import (
     as_service,
     is_workload,

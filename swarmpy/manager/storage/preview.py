@@ -29,7 +29,7 @@ from swarmpy.core.storage.volumes.binding import VolumeUsers
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.relocation import delays_update
 from swarmpy.errors import WrongState
-from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.locator import binding_state, path_state, ties_host_paths, workload
 from swarmpy.manager.storage.users import (
     as_service,

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarmpy.manager.controllers.apply_actions import TaskIds
+from swarmpy.manager.controllers.task_preparation import TaskIds
 from swarmpy.manager.dispatcher.balancers import Balancers
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, LoadBalancerSpec

@@ -23,8 +23,8 @@ from swarmpy.core.stack.route_succession import match_set, previous_backends, re
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source, written_by
 from swarmpy.ids import IdSource
-from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.controllers.retirement import handovers
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import Retirement, Route, Service
 from swarmpy.pb.specs_pb2 import StackSpec

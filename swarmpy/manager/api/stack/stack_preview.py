@@ -19,9 +19,9 @@ from swarmpy.core.validation.stack import validate_stack
 from swarmpy.manager.api.stack.partial_deployment import whole_stack
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.queries import stack_revisions
 from swarmpy.manager.queries.selectors import reserved_ports, scheduling_context, served_routes
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.binds import (
     deployed_sources,
     inspect_and_plan,

@@ -18,7 +18,7 @@ from swarmpy.errors import AlreadyExists, Conflict, InUse
 from swarmpy.manager.api.lookup import assign_namespace
 from swarmpy.manager.api.workloads.services import names_for
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.control_pb2 import (
     CreateCronJobRequest,
     CronJobSummary,

@@ -12,7 +12,7 @@ from swarmpy.core.storage.policy_changes import Expiry, expiry, keeps_less
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import StackSpec
 

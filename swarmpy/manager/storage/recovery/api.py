@@ -18,8 +18,8 @@ from swarmpy.manager.api.lookup import assign_namespace, find_node
 from swarmpy.manager.api.volumes import find_volume
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import volume_finder
 from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.server import Send
 from swarmpy.manager.storage.backups.api import not_retried, snapshot_source
 from swarmpy.manager.storage.volumes.archives import stall_timeout

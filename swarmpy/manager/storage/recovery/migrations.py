@@ -10,7 +10,7 @@ from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.recovery.rewinds import migrated_at_ms, undoing
-from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Service, Volume
 from swarmpy.store.view import View

@@ -13,7 +13,7 @@ from swarmpy.errors import SwarmPyError
 from swarmpy.manager.auth.namespaces import Namespaces
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.controllers.apply_actions import volume_finder
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import Risk, warn
