@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from functools import cached_property
 
 from swarmpy.client.cron_jobs import CronJobCalls
@@ -60,35 +61,16 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
         With `only_changed`, an image that the deployed stack already runs keeps its digest. The
         images in `skip` are not looked up.
         """
-        from swarmpy.core.container.images import (  # noqa: PLC0415
-            common_digests,
-            resolvable_cron_images,
-            resolvable_images,
-            unpinned_images,
-        )
+        from swarmpy.core.stack.builds import lookup_request  # noqa: PLC0415
 
-        images = {image for service in spec.services for image in resolvable_images(service)}
-        images.update(*map(resolvable_cron_images, spec.cron_jobs))
-        request = ResolveImagesRequest(
-            images=sorted(images.difference(skip)),
-            namespace=spec.name,
-            pushed_only=sorted(unpinned_images(spec).difference(skip)),
-        )
-        if not only_changed:
-            return await self._resolve(request)
-        try:
-            deployed = list((await self.services(stack=spec.name)).services)
-            cron_jobs = await self.cron_jobs(stack=spec.name) if spec.cron_jobs else []
-        except NotFound:
-            deployed, cron_jobs = [], []
-        known = {image for service in deployed for image in resolvable_images(service.spec)}
-        known.update(*(resolvable_cron_images(one.cron_job.spec) for one in cron_jobs))
-        request.images[:] = sorted(images.difference(known, skip))
-        request.pushed_only.extend(sorted(images & known))
+        deployed, jobs = [], []
+        if only_changed:
+            with suppress(NotFound):
+                deployed = list((await self.services(stack=spec.name)).services)
+                jobs = await self.cron_jobs(stack=spec.name) if spec.cron_jobs else []
+        request, kept = lookup_request(spec, skip, deployed, [one.cron_job for one in jobs])
         response = await self._resolve(request)
-        kept = {name: pin for one in cron_jobs for name, pin in one.cron_job.image_digests.items()}
-        kept |= common_digests(deployed)
-        response.digests.update({image: kept[image] for image in images & known & kept.keys()})
+        response.digests.update(kept)
         return response
 
     @cached_property

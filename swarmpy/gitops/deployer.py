@@ -1,22 +1,23 @@
-"""Loads the files of a commit, and deploys them with the SDK code that the CLI uses."""
+"""Loads the files of a commit, and turns them into a deployment."""
 
 from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import AsyncGenerator, Callable, Collection, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Protocol, TypeVar, cast
+from typing import Final, Protocol, TypeVar
 
-from swarmpy.client.client import Client
-from swarmpy.client.connection import Connection
+from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
+from swarmpy.core.findings.finding import uncoded
+from swarmpy.core.stack.builds import BuiltImages, apply_lookups, lookup_request
 from swarmpy.core.stack.git_source import short_id, title
-from swarmpy.errors import InvalidInput, InvalidManifest
-from swarmpy.gitops.manifests import load_manifests
+from swarmpy.errors import InvalidInput, InvalidManifest, NotFound
+from swarmpy.gitops.manifests import LeaderObjects, load_manifests
 from swarmpy.kubernetes.update.resource import fetch_kinds
 from swarmpy.manager.context import Executor
 from swarmpy.manager.git.interface import ControlCalls, LoadedCommit
@@ -29,7 +30,15 @@ from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.manifest.problems import REMEDY, Problems
 from swarmpy.manifest.text_file import name_of, system_path
 from swarmpy.manifest.traefik.routers import deployed_labels
-from swarmpy.pb.control_pb2 import DeployStackResponse
+from swarmpy.pb.control_pb2 import (
+    DeployStackRequest,
+    DeployStackResponse,
+    ListCronJobsRequest,
+    ListServicesRequest,
+    ListStacksRequest,
+    ResolveImagesResponse,
+)
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 
 T = TypeVar("T")
@@ -65,7 +74,6 @@ class GitDeployer:
         managers: Collection[str] | None,
         calls: ControlCalls,
     ) -> LoadedCommit:
-        client = Client(cast("Connection", _LocalConnection(calls)))
         async with self._repositories.checkout(source, commit, managers) as (root, submodules):
             checkout = Checkout(
                 root,
@@ -77,12 +85,13 @@ class GitDeployer:
             paths = await confined(partial(_prepare, source, checkout))
             variables = await confined(partial(_variables, source, commit))
             if not await confined(partial(is_file, paths[0])):
-                kinds = await fetch_kinds(client)
+                kinds = await fetch_kinds(LeaderObjects(calls))
                 return await confined(
-                    partial(load_manifests, client, source, commit, paths[0], variables, kinds)
+                    partial(load_manifests, calls, source, commit, paths[0], variables, kinds)
                 )
-            stacks = [row.stack for row in await client.stacks()]
-            labels = partial(deployed_labels, (await client.services()).services, stacks)
+            stacks = (await calls.call("ListStacks", ListStacksRequest())).stacks
+            services = (await calls.call("ListServices", ListServicesRequest())).services
+            labels = partial(deployed_labels, services, [row.stack for row in stacks])
             loaded = await confined(
                 partial(
                     load_stack, paths, name=source.name, environment=variables,
@@ -90,7 +99,11 @@ class GitDeployer:
                 )
             )  # fmt: skip
             ignored = await confined(lambda: list(_ignored_overrides(paths)))
-        return _ComposeCommit(client, loaded, title(commit), [*ignored, *loaded.important_warnings])
+        findings = list(map(uncoded, loaded.important_warnings))
+        for one in (one for one in findings if one.message in loaded.unset_variables):
+            one.code = "UnsetVariable"
+            one.objects.extend(re.findall(r"variable (\S+) is not set", one.message))
+        return _ComposeCommit(calls, loaded, title(commit), [*ignored, *findings])
 
     async def _confined(self, checkout: Checkout, work: Callable[[], T]) -> T:
         context = copy_context()
@@ -141,59 +154,49 @@ def _variables(source: GitSource, commit: GitCommit) -> dict[str, str]:
     return values | fixed
 
 
-def _ignored_overrides(paths: Sequence[Path]) -> Iterator[str]:
+def _ignored_overrides(paths: Sequence[Path]) -> Iterator[Finding]:
     override = paths[0].with_suffix(f".override{paths[0].suffix}")
     if len(paths) == 1 and is_file(override):
-        yield f"{name_of(override)} is not read, unlike in Compose; pass each file with --path"
+        yield OVERRIDE_NOT_READ(name_of(override))
 
 
 @dataclass(frozen=True, slots=True)
 class _ComposeCommit:
     """Implements LoadedCommit. An image that the stack already runs keeps its digest."""
 
-    client: Client
+    calls: ControlCalls
     loaded: LoadedStack
     reason: str
-    warnings: Sequence[str]
+    findings: Sequence[Finding]
 
-    @property
-    def risks(self) -> list[str]:
-        """Without their positions, so that moving a line does not make a risk a new one."""
-        unset = self.loaded.unset_variables - self.loaded.harmless
-        return sorted({re.sub(r"^.*?:\d+:\d+ ", "", text) for text in unset})
+    async def _look_up_images(self) -> ResolveImagesResponse:
+        spec, call = self.loaded.spec, self.calls.call
+        deployed, jobs = [], []
+        with suppress(NotFound):
+            deployed = (await call("ListServices", ListServicesRequest(stack=spec.name))).services
+            if spec.cron_jobs:
+                jobs = (await call("ListCronJobs", ListCronJobsRequest(stack=spec.name))).cron_jobs
+        request, kept = lookup_request(spec, (), deployed, [one.cron_job for one in jobs])
+        found: ResolveImagesResponse = await call("ResolveImages", request)
+        found.digests.update(kept)
+        return found
 
     async def missing_images(self) -> list[str]:
-        found = await self.client.resolve_stack_images(self.loaded.spec, only_changed=True)
+        found = await self._look_up_images()
         return [f"image {name}: {error}" for name, error in sorted(found.errors.items())]
 
     async def deploy(self, *, dry_run: bool) -> DeployStackResponse:
-        return await self.client.deploy_loaded(
-            self.loaded,
-            dry_run=dry_run,
+        found = await self._look_up_images()
+        request = DeployStackRequest(
+            spec=self.loaded.spec,
             reason=self.reason,
-            resolve_image="changed",
-            allow_empty_secrets=True,  # the warning holds the commit
-            migration_timeout_s=0,
+            dry_run=dry_run,
+            image_digests=found.digests,
+            bind_sources=self.loaded.bind_sources,
+            reads_outcome=True,
+            reads_findings=True,
         )
-
-
-class _LocalConnection:
-    """The part of `Connection` that deployments use, served in this process."""
-
-    def __init__(self, calls: ControlCalls) -> None:
-        self._calls = calls
-
-    async def read(self, pick: Callable[[Any], str], request: Any, **_options: Any) -> Any:
-        return await self._calls.call(pick(_MethodNames()), request)
-
-    write = read
-
-    def stream(self, pick: Callable[[Any], str], request: Any) -> AsyncGenerator[Any, None]:
-        return self._calls.first_response(pick(_MethodNames()), request)
-
-
-class _MethodNames:
-    """Takes the place of a gRPC stub."""
-
-    def __getattr__(self, name: str) -> str:
-        return name
+        apply_lookups(request.spec, found, BuiltImages(), mode="changed", dry_run=dry_run)
+        response: DeployStackResponse = await self.calls.call("DeployStack", request)
+        response.image_digests.update(found.digests)
+        return response

@@ -24,6 +24,7 @@ from subprocess import DEVNULL, PIPE
 from typing import Final
 
 from swarmpy.core.auth.audit import printable
+from swarmpy.core.findings.catalogue.git import DELETED_TAG
 from swarmpy.core.stack.git_source import (
     PATH_MAX_BYTES,
     Remote,
@@ -33,6 +34,7 @@ from swarmpy.core.stack.git_source import (
     parse_url,
 )
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.rpc.address import join_address, source_address
 from swarmpy.task_group import TaskGroup
@@ -94,7 +96,7 @@ class GitProgram:
         for ref, commit_id in ids.items():
             if fnmatchcase(ref, pattern) and not ref.endswith("^{}"):
                 head = GitCommit(id=ids.get(ref + "^{}", commit_id), ref=ref)
-                head.risks.extend(_deleted_tag(source, pattern, ids))
+                head.holds.extend(_deleted_tag(source, pattern, ids))
                 return head
         raise WrongState(
             f"{spec.url} has no commit on {followed_ref(spec)}",
@@ -130,14 +132,11 @@ class GitProgram:
             raise WrongState(f"cannot run git: {error.strerror}", remedy=remedy) from None
 
 
-def _deleted_tag(source: GitSource, pattern: str, refs: Collection[str]) -> list[str]:
+def _deleted_tag(source: GitSource, pattern: str, refs: Collection[str]) -> list[Finding]:
     """Return a warning if the deployed tag is gone, because the highest one may now be older."""
     ref = (last_deployed(source) or GitCommit()).ref
     is_deleted = source.spec.tag and fnmatchcase(ref, pattern) and ref not in refs
-    name = ref.removeprefix("refs/tags/")
-    return (
-        [f"the deployed tag {name} was deleted, so this may be a downgrade"] if is_deleted else []
-    )
+    return [DELETED_TAG(ref.removeprefix("refs/tags/"))] if is_deleted else []
 
 
 async def _fetch(git: _Session, commit: GitCommit) -> list[str]:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from swarmpy.client.client import Client
+from swarmpy.client.streams import Changes, _to_changes
+from swarmpy.core.findings.catalogue.git import EMPTY_SECRET_KEY, UNREPLACED_VARIABLE
+from swarmpy.core.findings.finding import uncoded
+from swarmpy.core.model.kubernetes.kubernetes_object import TABLE as KUBERNETES_TABLE
 from swarmpy.core.stack.git_source import is_named_in, title
 from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.load import MANIFEST_EXTENSIONS
@@ -17,19 +20,29 @@ from swarmpy.kubernetes.encode.kind import ResourceType
 from swarmpy.kubernetes.update.batch import apply_documents
 from swarmpy.kubernetes.update.manifest import Document, read_manifests
 from swarmpy.kubernetes.update.prepare import WriteOptions
+from swarmpy.manager.git.interface import ControlCalls
 from swarmpy.manifest.checkout import is_refused
 from swarmpy.manifest.limits import INPUT_MAX_BYTES, ExpansionBudget
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.sops import plaintext
 from swarmpy.manifest.text_file import decode_text, name_of, read_bytes
 from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, Value
-from swarmpy.pb.control_pb2 import APPLY_MODE_ANY, DeployStackResponse
+from swarmpy.pb.control_pb2 import (
+    APPLY_MODE_ANY,
+    ConvertKubernetesObjectsRequest,
+    DeployStackResponse,
+    GetStackRequest,
+    ResolveImagesRequest,
+    WatchRequest,
+    WriteKubernetesObjectsRequest,
+)
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.rpc.call_warnings import warn
 
 
 def load_manifests(
-    client: Client,
+    calls: ControlCalls,
     source: GitSource,
     commit: GitCommit,
     directory: Path,
@@ -51,14 +64,16 @@ def load_manifests(
             what = f"belongs to namespace {namespace}, but the stack is {source.name}"
             problems.add(one.tree.place, one.name, what, remedy="follow each namespace separately")
     problems.raise_if_any()
-    return KubernetesCommit(
-        client,
-        source.name,
-        commit,
-        loaded.documents,
-        [*loaded.warnings, *values.unset],
-        list(values.unset),
+    empty = (
+        EMPTY_SECRET_KEY(one.name, key=key)
+        for one in loaded.documents
+        if one.kind.name == "Secret"
+        for key, value in (one.object.get("data") or {}).items()
+        if not value
     )
+    unset = (UNREPLACED_VARIABLE(name, file=file) for name, file in sorted(values.unset))
+    findings = [*map(uncoded, loaded.warnings), *unset, *empty]
+    return KubernetesCommit(calls, source.name, commit, loaded.documents, findings)
 
 
 class _Variables:
@@ -67,8 +82,8 @@ class _Variables:
     def __init__(self, values: Mapping[str, str]) -> None:
         self._values = values
         self._budget = ExpansionBudget()
-        self.unset: dict[str, None] = {}
-        """A warning for each name that is left as it is. It may belong to a shell script."""
+        self.unset: set[tuple[str, str]] = set()
+        """Each name that is left as it is, with its file. It may belong to a shell script."""
 
     def substitute(self, tree: Value) -> Value:
         self._budget.charge(tree.place, values=1)
@@ -82,9 +97,7 @@ class _Variables:
 
         def value_of(match: re.Match[str]) -> str:
             if match[1] not in self._values:
-                self.unset[
-                    f"{tree.place.file}: variable {match[1]} is not set, so {match[0]} stays"
-                ] = None
+                self.unset.add((match[1], tree.place.file))
             self._budget.charge(tree.place, characters=len(self._values.get(match[1], "")))
             return self._values.get(match[1], match[0])
 
@@ -112,45 +125,53 @@ def _texts(directory: Path) -> Iterator[tuple[str, str]]:
 class KubernetesCommit:
     """Implements LoadedCommit."""
 
-    client: Client
+    calls: ControlCalls
     stack: str
     commit: GitCommit
     documents: Sequence[Document]
-    warnings: Sequence[str]
-    unset: Sequence[str]
-
-    @property
-    def risks(self) -> list[str]:
-        secrets = (one for one in self.documents if one.kind.name == "Secret")
-        return [*self.unset] + [
-            f"key {key} of {one.name} is empty"
-            for one in secrets
-            for key, value in (one.object.get("data") or {}).items()
-            if not value
-        ]
+    findings: Sequence[Finding]
 
     async def missing_images(self) -> list[str]:
         """Only images that are named after the commit count. Others are pulled until they exist."""
         images = {image for one in self.documents for image in _images(one.object)}
         wanted = [image for image in images if is_named_in(self.commit, image)]
-        found = await self.client.resolve_images(wanted, namespace=self.stack)
+        request = ResolveImagesRequest(images=wanted, namespace=self.stack)
+        found = await self.calls.call("ResolveImages", request)
         return [f"image {name}: {error}" for name, error in sorted(found.errors.items())]
 
     async def deploy(self, *, dry_run: bool) -> DeployStackResponse:
         options = WriteOptions(dry_run, reason=title(self.commit), lenient=True)
-        now_s = self.commit.seen_at_ms / 1000
-        applied = await apply_documents(self.client, self.documents, APPLY_MODE_ANY, options, now_s)
+        api, now_s = LeaderObjects(self.calls), self.commit.seen_at_ms / 1000
+        applied = await apply_documents(api, self.documents, APPLY_MODE_ANY, options, now_s)
         for text in applied.warnings:
             warn(text)
-        if dry_run:
+        if dry_run or not applied.services:
             return DeployStackResponse(changes=applied.changes)
-        stack = await self.client.stack(self.stack) if applied.services else None
-        services = (
-            [row for row in stack.services if row.spec.name in applied.services] if stack else []
+        stack = await self.calls.call("GetStack", GetStackRequest(stack=self.stack))
+        services = [row for row in stack.services if row.spec.name in applied.services]
+        return DeployStackResponse(stack=stack.stack, changes=applied.changes, services=services)
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderObjects:
+    """Implements ObjectApi inside the leader."""
+
+    calls: ControlCalls
+
+    async def watch(self, tables: Sequence[str], **fields: Any) -> AsyncGenerator[Changes, None]:
+        """Yield only the current state."""
+        native = [table for table in tables if table != KUBERNETES_TABLE]
+        yield _to_changes(
+            await self.calls.first_response("Watch", WatchRequest(tables=native, **fields))
         )
-        return DeployStackResponse(
-            stack=stack and stack.stack, changes=applied.changes, services=services
-        )
+
+    async def write_kubernetes_objects(self, writes: Iterable[Any], **fields: Any) -> Any:
+        request = WriteKubernetesObjectsRequest(writes=writes, **fields)
+        return await self.calls.call("WriteKubernetesObjects", request)
+
+    async def convert_kubernetes_objects(self, kind: str, version: str, objects: Any) -> Any:
+        request = ConvertKubernetesObjectsRequest(kind=kind, api_version=version, objects=objects)
+        return (await self.calls.call("ConvertKubernetesObjects", request)).objects
 
 
 def _images(value: Any) -> Iterator[str]:

@@ -10,14 +10,14 @@ import random
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from swarmpy.errors import Conflict, InvalidInput, NotLeader, WrongState
 from swarmpy.ids import IdSource
 from swarmpy.interfaces import Clock, Consensus, GossipMembership, ImageResolver
 from swarmpy.interfaces.backups import BackupEngineFactory, no_backup_engine
 from swarmpy.interfaces.notifications import NotificationSender
-from swarmpy.manager.auth.admission import COMMIT_GUARD, admit
+from swarmpy.manager.auth.admission import admit
 from swarmpy.manager.git.interface import GitBackend, no_git_backend
 from swarmpy.manager.ignored_fields import warn_of_ignored_fields
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
@@ -43,13 +43,25 @@ from swarmpy.task_group import shielded
 T = TypeVar("T")
 
 
-def _guarded(decide: Callable[[Transaction], T]) -> Callable[[Transaction], T]:
-    if (guard := COMMIT_GUARD.get()) is None:
+class WriteGuard(Protocol):
+    """Takes part in a write or a dry run. Both methods refuse it by raising."""
+
+    def record(self, tx: Transaction, result: Any) -> None:
+        """Add to the transaction, before admission control."""
+
+    def confirm(self) -> None:
+        """Accept the transaction, once all its findings are reported."""
+
+
+def _guarded(
+    decide: Callable[[Transaction], T], guard: WriteGuard | None
+) -> Callable[[Transaction], T]:
+    if guard is None:
         return decide
 
     def guarded(tx: Transaction) -> T:
         result = decide(tx)
-        guard(tx, result)
+        guard.record(tx, result)
         return result
 
     return guarded
@@ -260,10 +272,12 @@ class ManagerContext:
         await self.consensus.read_barrier()
         return self.store.view
 
-    async def dry_run(self, decide: Callable[[Transaction], T]) -> T:
+    async def dry_run(
+        self, decide: Callable[[Transaction], T], guard: WriteGuard | None = None
+    ) -> T:
         """Return or raise what `write` would, without committing anything."""
         tx = Transaction(await self.read())
-        result = admit(tx, _guarded(decide), self.kubernetes)
+        result = admit(tx, _guarded(decide, guard), self.kubernetes)
         self.store.check(tx)
         warn_of_ignored_fields(tx, self.store.view.nodes)
         warn_of_service_changes(tx)
@@ -273,9 +287,11 @@ class ManagerContext:
             with suppress(Conflict):
                 review.check(tx, reflect_native_changes(self.kubernetes, tx))
             await review.call_webhooks(self.store.view)
+        if guard is not None:
+            guard.confirm()
         return result
 
-    async def write(self, decide: Callable[[Transaction], T]) -> T:
+    async def write(self, decide: Callable[[Transaction], T], guard: WriteGuard | None = None) -> T:
         """Commit what `decide` writes and return its result.
 
         Writes are serializable: a name that `decide` found unused is still unused when the object
@@ -290,7 +306,7 @@ class ManagerContext:
         """
         review = None if self.kubernetes is None else NativeReview(self.kubernetes)
 
-        guarded = _guarded(decide)
+        guarded = _guarded(decide, guard)
 
         def decide_as_leader(tx: Transaction) -> T:
             self.require_leader()
@@ -300,6 +316,8 @@ class ManagerContext:
             if review is not None:
                 review.check(tx, reflect_native_changes(review.backend, tx))
             self.store.check(tx)
+            if guard is not None:
+                guard.confirm()
             return result
 
         for attempt in range(WRITE_ATTEMPTS - 1):

@@ -12,7 +12,7 @@ from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.storage.model import Location, data_of
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
-from swarmpy.manager.auth.admission import COMMIT_GUARD, RPC
+from swarmpy.manager.auth.admission import RPC
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
@@ -78,13 +78,14 @@ def _unheld_traffic(service: Service, serving: Sequence[Task]) -> Iterator[str]:
 
 def _warn_of_next_commit(tx: Transaction) -> None:
     """Warn a user who changes a service that the next commit sets again."""
-    for source in () if COMMIT_GUARD.get() else tx.view.git_sources:
+    for source in tx.view.git_sources:
         changed = [
             (old, new)
             for old, new in tx.services.written()
             if old and old.stack_id == source.stack_id and old.spec != new.spec
         ]
-        if changed and not source.paused:
+        is_commit = any(tx.git_sources.written())
+        if changed and not (source.paused or is_commit):
             scaled = [
                 new.spec.name
                 for old, new in changed

@@ -22,9 +22,10 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from swarmpy.pb import findings_pb2 as swarmpy_dot_pb_dot_findings__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14swarmpy/pb/git.proto\x12\nswarmpy.v1\"n\n\rGitSourceSpec\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12\x0b\n\x03tag\x18\x03 \x01(\t\x12\r\n\x05paths\x18\x04 \x03(\t\x12\x10\n\x08profiles\x18\x05 \x03(\t\x12\x12\n\ninterval_s\x18\x06 \x01(\r\"\xc0\x02\n\nGitSecrets\x12\x12\n\x05token\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x15\n\x08username\x18\x02 \x01(\tH\x01\x88\x01\x01\x12\x14\n\x07ssh_key\x18\x03 \x01(\tH\x02\x88\x01\x01\x12\x16\n\thost_keys\x18\x04 \x01(\tH\x03\x88\x01\x01\x12\x16\n\tvariables\x18\x05 \x01(\tH\x04\x88\x01\x01\x12\x15\n\x08sops_key\x18\x06 \x01(\tH\x05\x88\x01\x01\x12\x30\n\x05\x66iles\x18\x07 \x03(\x0b\x32!.swarmpy.v1.GitSecrets.FilesEntry\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x42\x08\n\x06_tokenB\x0b\n\t_usernameB\n\n\x08_ssh_keyB\x0c\n\n_host_keysB\x0c\n\n_variablesB\x0b\n\t_sops_key\"\xe7\x02\n\tGitCommit\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0b\n\x03ref\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x12\n\nseen_at_ms\x18\x04 \x01(\x03\x12&\n\x05state\x18\x05 \x01(\x0e\x32\x17.swarmpy.v1.CommitState\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x0e\n\x06remedy\x18\x07 \x01(\t\x12\r\n\x05risks\x18\x08 \x03(\t\x12\x0c\n\x04plan\x18\t \x03(\t\x12\x16\n\x0e\x64\x65ployed_at_ms\x18\n \x01(\x03\x12\x10\n\x08revision\x18\x0b \x01(\x04\x12>\n\rspec_versions\x18\x0c \x03(\x0b\x32\'.swarmpy.v1.GitCommit.SpecVersionsEntry\x12\x17\n\x0fwaits_for_image\x18\r \x01(\x08\x1a\x33\n\x11SpecVersionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"~\n\x08GitOwner\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x10is_administrator\x18\x02 \x01(\x08\x12\x12\n\naccount_id\x18\x03 \x01(\t\x12\x19\n\x11impersonated_user\x18\x04 \x01(\t\x12\x1b\n\x13impersonated_groups\x18\x05 \x03(\t\"\xa7\x04\n\tGitSource\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x04 \x01(\x03\x12\x0e\n\x06\x66ormat\x18\x05 \x01(\r\x12\x10\n\x08stack_id\x18\x06 \x01(\t\x12\x0c\n\x04name\x18\x07 \x01(\t\x12\'\n\x04spec\x18\x08 \x01(\x0b\x32\x19.swarmpy.v1.GitSourceSpec\x12\'\n\x07secrets\x18\t \x01(\x0b\x32\x16.swarmpy.v1.GitSecrets\x12#\n\x05owner\x18\n \x01(\x0b\x32\x14.swarmpy.v1.GitOwner\x12\x12\n\ngeneration\x18\x0b \x01(\x04\x12\x0e\n\x06paused\x18\x0c \x01(\x08\x12&\n\x07\x63ommits\x18\r \x03(\x0b\x32\x15.swarmpy.v1.GitCommit\x12\r\n\x05\x65rror\x18\x0e \x01(\t\x12\x0e\n\x06remedy\x18\x0f \x01(\t\x12\x18\n\x10\x66\x61iling_since_ms\x18\x10 \x01(\x03\x12\x16\n\x0e\x61\x63\x63\x65pted_risks\x18\x11 \x03(\t\x12\x33\n\x07objects\x18\x12 \x03(\x0b\x32\".swarmpy.v1.GitSource.ObjectsEntry\x12\x17\n\x0f\x64ropped_objects\x18\x13 \x03(\t\x12\r\n\x05\x64rift\x18\x14 \x01(\t\x1a.\n\x0cObjectsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"&\n\x15ListGitSourcesRequest\x12\r\n\x05stack\x18\x01 \x01(\t\"@\n\x16ListGitSourcesResponse\x12&\n\x07sources\x18\x01 \x03(\x0b\x32\x15.swarmpy.v1.GitSource*\xe3\x01\n\x0b\x43ommitState\x12\x18\n\x14\x43OMMIT_STATE_UNKNOWN\x10\x00\x12\x18\n\x14\x43OMMIT_STATE_WAITING\x10\x01\x12\x15\n\x11\x43OMMIT_STATE_HELD\x10\x02\x12\x19\n\x15\x43OMMIT_STATE_REJECTED\x10\x03\x12\x1c\n\x18\x43OMMIT_STATE_IN_PROGRESS\x10\x04\x12\x1a\n\x16\x43OMMIT_STATE_SUCCEEDED\x10\x05\x12\x17\n\x13\x43OMMIT_STATE_FAILED\x10\x06\x12\x1b\n\x17\x43OMMIT_STATE_SUPERSEDED\x10\x07\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14swarmpy/pb/git.proto\x12\nswarmpy.v1\x1a\x19swarmpy/pb/findings.proto\"n\n\rGitSourceSpec\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x0e\n\x06\x62ranch\x18\x02 \x01(\t\x12\x0b\n\x03tag\x18\x03 \x01(\t\x12\r\n\x05paths\x18\x04 \x03(\t\x12\x10\n\x08profiles\x18\x05 \x03(\t\x12\x12\n\ninterval_s\x18\x06 \x01(\r\"\xc0\x02\n\nGitSecrets\x12\x12\n\x05token\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x15\n\x08username\x18\x02 \x01(\tH\x01\x88\x01\x01\x12\x14\n\x07ssh_key\x18\x03 \x01(\tH\x02\x88\x01\x01\x12\x16\n\thost_keys\x18\x04 \x01(\tH\x03\x88\x01\x01\x12\x16\n\tvariables\x18\x05 \x01(\tH\x04\x88\x01\x01\x12\x15\n\x08sops_key\x18\x06 \x01(\tH\x05\x88\x01\x01\x12\x30\n\x05\x66iles\x18\x07 \x03(\x0b\x32!.swarmpy.v1.GitSecrets.FilesEntry\x1a,\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x42\x08\n\x06_tokenB\x0b\n\t_usernameB\n\n\x08_ssh_keyB\x0c\n\n_host_keysB\x0c\n\n_variablesB\x0b\n\t_sops_key\"\x8c\x03\n\tGitCommit\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0b\n\x03ref\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x12\n\nseen_at_ms\x18\x04 \x01(\x03\x12&\n\x05state\x18\x05 \x01(\x0e\x32\x17.swarmpy.v1.CommitState\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x0e\n\x06remedy\x18\x07 \x01(\t\x12#\n\x05holds\x18\xb0\t \x03(\x0b\x32\x13.swarmpy.v1.Finding\x12\r\n\x05risks\x18\x08 \x03(\t\x12\x0c\n\x04plan\x18\t \x03(\t\x12\x16\n\x0e\x64\x65ployed_at_ms\x18\n \x01(\x03\x12\x10\n\x08revision\x18\x0b \x01(\x04\x12>\n\rspec_versions\x18\x0c \x03(\x0b\x32\'.swarmpy.v1.GitCommit.SpecVersionsEntry\x12\x17\n\x0fwaits_for_image\x18\r \x01(\x08\x1a\x33\n\x11SpecVersionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"~\n\x08GitOwner\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x10is_administrator\x18\x02 \x01(\x08\x12\x12\n\naccount_id\x18\x03 \x01(\t\x12\x19\n\x11impersonated_user\x18\x04 \x01(\t\x12\x1b\n\x13impersonated_groups\x18\x05 \x03(\t\"\xcf\x04\n\tGitSource\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x04 \x01(\x03\x12\x0e\n\x06\x66ormat\x18\x05 \x01(\r\x12\x10\n\x08stack_id\x18\x06 \x01(\t\x12\x0c\n\x04name\x18\x07 \x01(\t\x12\'\n\x04spec\x18\x08 \x01(\x0b\x32\x19.swarmpy.v1.GitSourceSpec\x12\'\n\x07secrets\x18\t \x01(\x0b\x32\x16.swarmpy.v1.GitSecrets\x12#\n\x05owner\x18\n \x01(\x0b\x32\x14.swarmpy.v1.GitOwner\x12\x12\n\ngeneration\x18\x0b \x01(\x04\x12\x0e\n\x06paused\x18\x0c \x01(\x08\x12&\n\x07\x63ommits\x18\r \x03(\x0b\x32\x15.swarmpy.v1.GitCommit\x12\r\n\x05\x65rror\x18\x0e \x01(\t\x12\x0e\n\x06remedy\x18\x0f \x01(\t\x12\x18\n\x10\x66\x61iling_since_ms\x18\x10 \x01(\x03\x12&\n\x08\x61\x63\x63\x65pted\x18\xb0\t \x03(\x0b\x32\x13.swarmpy.v1.Finding\x12\x16\n\x0e\x61\x63\x63\x65pted_risks\x18\x11 \x03(\t\x12\x33\n\x07objects\x18\x12 \x03(\x0b\x32\".swarmpy.v1.GitSource.ObjectsEntry\x12\x17\n\x0f\x64ropped_objects\x18\x13 \x03(\t\x12\r\n\x05\x64rift\x18\x14 \x01(\t\x1a.\n\x0cObjectsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"&\n\x15ListGitSourcesRequest\x12\r\n\x05stack\x18\x01 \x01(\t\"@\n\x16ListGitSourcesResponse\x12&\n\x07sources\x18\x01 \x03(\x0b\x32\x15.swarmpy.v1.GitSource*\xe3\x01\n\x0b\x43ommitState\x12\x18\n\x14\x43OMMIT_STATE_UNKNOWN\x10\x00\x12\x18\n\x14\x43OMMIT_STATE_WAITING\x10\x01\x12\x15\n\x11\x43OMMIT_STATE_HELD\x10\x02\x12\x19\n\x15\x43OMMIT_STATE_REJECTED\x10\x03\x12\x1c\n\x18\x43OMMIT_STATE_IN_PROGRESS\x10\x04\x12\x1a\n\x16\x43OMMIT_STATE_SUCCEEDED\x10\x05\x12\x17\n\x13\x43OMMIT_STATE_FAILED\x10\x06\x12\x1b\n\x17\x43OMMIT_STATE_SUPERSEDED\x10\x07\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,26 +38,26 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GITCOMMIT_SPECVERSIONSENTRY']._serialized_options = b'8\001'
   _globals['_GITSOURCE_OBJECTSENTRY']._loaded_options = None
   _globals['_GITSOURCE_OBJECTSENTRY']._serialized_options = b'8\001'
-  _globals['_COMMITSTATE']._serialized_start=1622
-  _globals['_COMMITSTATE']._serialized_end=1849
-  _globals['_GITSOURCESPEC']._serialized_start=36
-  _globals['_GITSOURCESPEC']._serialized_end=146
-  _globals['_GITSECRETS']._serialized_start=149
-  _globals['_GITSECRETS']._serialized_end=469
-  _globals['_GITSECRETS_FILESENTRY']._serialized_start=349
-  _globals['_GITSECRETS_FILESENTRY']._serialized_end=393
-  _globals['_GITCOMMIT']._serialized_start=472
-  _globals['_GITCOMMIT']._serialized_end=831
-  _globals['_GITCOMMIT_SPECVERSIONSENTRY']._serialized_start=780
-  _globals['_GITCOMMIT_SPECVERSIONSENTRY']._serialized_end=831
-  _globals['_GITOWNER']._serialized_start=833
-  _globals['_GITOWNER']._serialized_end=959
-  _globals['_GITSOURCE']._serialized_start=962
-  _globals['_GITSOURCE']._serialized_end=1513
-  _globals['_GITSOURCE_OBJECTSENTRY']._serialized_start=1467
-  _globals['_GITSOURCE_OBJECTSENTRY']._serialized_end=1513
-  _globals['_LISTGITSOURCESREQUEST']._serialized_start=1515
-  _globals['_LISTGITSOURCESREQUEST']._serialized_end=1553
-  _globals['_LISTGITSOURCESRESPONSE']._serialized_start=1555
-  _globals['_LISTGITSOURCESRESPONSE']._serialized_end=1619
+  _globals['_COMMITSTATE']._serialized_start=1726
+  _globals['_COMMITSTATE']._serialized_end=1953
+  _globals['_GITSOURCESPEC']._serialized_start=63
+  _globals['_GITSOURCESPEC']._serialized_end=173
+  _globals['_GITSECRETS']._serialized_start=176
+  _globals['_GITSECRETS']._serialized_end=496
+  _globals['_GITSECRETS_FILESENTRY']._serialized_start=376
+  _globals['_GITSECRETS_FILESENTRY']._serialized_end=420
+  _globals['_GITCOMMIT']._serialized_start=499
+  _globals['_GITCOMMIT']._serialized_end=895
+  _globals['_GITCOMMIT_SPECVERSIONSENTRY']._serialized_start=844
+  _globals['_GITCOMMIT_SPECVERSIONSENTRY']._serialized_end=895
+  _globals['_GITOWNER']._serialized_start=897
+  _globals['_GITOWNER']._serialized_end=1023
+  _globals['_GITSOURCE']._serialized_start=1026
+  _globals['_GITSOURCE']._serialized_end=1617
+  _globals['_GITSOURCE_OBJECTSENTRY']._serialized_start=1571
+  _globals['_GITSOURCE_OBJECTSENTRY']._serialized_end=1617
+  _globals['_LISTGITSOURCESREQUEST']._serialized_start=1619
+  _globals['_LISTGITSOURCESREQUEST']._serialized_end=1657
+  _globals['_LISTGITSOURCESRESPONSE']._serialized_start=1659
+  _globals['_LISTGITSOURCESRESPONSE']._serialized_end=1723
 # @@protoc_insertion_point(module_scope)

@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarmpy.pb import findings_pb2 as _findings_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -222,6 +223,7 @@ class GitCommit(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
+    HOLDS_FIELD_NUMBER: _builtins.int
     RISKS_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
     DEPLOYED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -243,8 +245,12 @@ class GitCommit(_message.Message):
     """the stack revision that it added or repeated; 0 for Kubernetes manifests"""
     waits_for_image: _builtins.bool
     @_builtins.property
+    def holds(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
+        """what holds it; while it waits, what was accepted"""
+
+    @_builtins.property
     def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """the warnings that hold it; while it waits, those that were accepted"""
+        """the same as sentences"""
 
     @_builtins.property
     def plan(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -264,6 +270,7 @@ class GitCommit(_message.Message):
         state: Global___CommitState.ValueType = ...,
         message: _builtins.str = ...,
         remedy: _builtins.str = ...,
+        holds: _abc.Iterable[_findings_pb2.Finding] | None = ...,
         risks: _abc.Iterable[_builtins.str] | None = ...,
         plan: _abc.Iterable[_builtins.str] | None = ...,
         deployed_at_ms: _builtins.int = ...,
@@ -273,7 +280,7 @@ class GitCommit(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deployed_at_ms", b"deployed_at_ms", "id", b"id", "message", b"message", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "waits_for_image", b"waits_for_image"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deployed_at_ms", b"deployed_at_ms", "holds", b"holds", "id", b"id", "message", b"message", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "waits_for_image", b"waits_for_image"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -357,6 +364,7 @@ class GitSource(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     FAILING_SINCE_MS_FIELD_NUMBER: _builtins.int
+    ACCEPTED_FIELD_NUMBER: _builtins.int
     ACCEPTED_RISKS_FIELD_NUMBER: _builtins.int
     OBJECTS_FIELD_NUMBER: _builtins.int
     DROPPED_OBJECTS_FIELD_NUMBER: _builtins.int
@@ -390,8 +398,12 @@ class GitSource(_message.Message):
         """the latest ones, oldest first"""
 
     @_builtins.property
+    def accepted(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
+        """The findings of the deployed commit's files. They hold no further commit."""
+
+    @_builtins.property
     def accepted_risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Warnings that also apply to what is deployed. They hold no further commit."""
+        """the same as sentences"""
 
     @_builtins.property
     def objects(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
@@ -420,6 +432,7 @@ class GitSource(_message.Message):
         error: _builtins.str = ...,
         remedy: _builtins.str = ...,
         failing_since_ms: _builtins.int = ...,
+        accepted: _abc.Iterable[_findings_pb2.Finding] | None = ...,
         accepted_risks: _abc.Iterable[_builtins.str] | None = ...,
         objects: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         dropped_objects: _abc.Iterable[_builtins.str] | None = ...,
@@ -427,7 +440,7 @@ class GitSource(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner", "secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_risks", b"accepted_risks", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "accepted_risks", b"accepted_risks", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from swarmpy.core.findings.catalogue.git import DELETED_TAG
 from swarmpy.errors import ImageMissing
 from swarmpy.interfaces.registry import RegistryImage
 from tests.gitops.team import FOLLOW, URL, simulated
@@ -130,14 +131,14 @@ async def test_a_risk_that_the_poll_finds_holds_a_commit(team):
 
     async def after_a_deleted_tag(*arguments):
         commit = await head(*arguments)
-        commit.risks.append("the deployed tag was deleted")
+        commit.holds.append(DELETED_TAG("v2"))
         return commit
 
     team.git.head = after_a_deleted_tag
     older = team.push("Release 1", WEB % 1)
     await team.sleep(40)
     [problem] = await team.problems()
-    assert ("tag was deleted" in problem["cause"], team.images()) == (True, ["web:2"])
+    assert ("tag v2 was deleted" in problem["cause"], team.images()) == (True, ["web:2"])
     await team.run(f"stack follow shop --approve {older}")
     assert team.images() == ["web:1"]
 

@@ -88,10 +88,10 @@ async def test_the_highest_version_among_the_matching_tags_is_followed(git, repo
     assert (head.id, head.ref) == (commits["v1.10.0"], "refs/tags/v1.10.0")
     source = source_of(repository.path, tag="v1.*")
     source.commits.add(id=head.id, ref=head.ref, deployed_at_ms=1)
-    assert (await git.head(source, None)).risks == []
+    assert (await git.head(source, None)).holds == []
     repository.git("tag", "-d", "v1.10.0")
-    [risk] = (await git.head(source, None)).risks
-    assert "v1.10.0 was deleted" in risk
+    [risk] = (await git.head(source, None)).holds
+    assert (risk.code, risk.objects) == ("DeletedTag", ["v1.10.0"])
     with pytest.raises(WrongState, match=r"has no commit on branch mai$"):
         await git.head(source_of(repository.path, branch="mai"), None)
 

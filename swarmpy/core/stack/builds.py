@@ -10,10 +10,14 @@ from dataclasses import dataclass, field, replace
 from swarmpy.core.container.images import (
     ImageBuild,
     bind_pushed_images,
+    common_digests,
     has_registry,
     images_of,
     repository_of,
+    resolvable_cron_images,
+    resolvable_images,
     stack_tasks,
+    unpinned_images,
 )
 from swarmpy.core.container.platforms import (
     can_run,
@@ -27,9 +31,9 @@ from swarmpy.core.container.pushed_images import resolved_image
 from swarmpy.core.model.node import is_down, is_drained
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.errors import CannotBePlaced, ImageMissing
-from swarmpy.pb.control_pb2 import ResolveImagesResponse
+from swarmpy.pb.control_pb2 import ResolveImagesRequest, ResolveImagesResponse
 from swarmpy.pb.images_pb2 import PushedImage
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import CronJob, Node, Service
 from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import Platform
 
@@ -290,6 +294,27 @@ def disable_pinning(spec: StackSpec) -> None:
     """Let each node resolve the tags of the stack's services and cron jobs."""
     for service in (*spec.services, *(cron_job.job for cron_job in spec.cron_jobs)):
         service.no_resolve_image = True
+
+
+def lookup_request(
+    spec: StackSpec,
+    skip: Collection[str],
+    deployed: Sequence[Service],
+    cron_jobs: Sequence[CronJob],
+) -> tuple[ResolveImagesRequest, dict[str, str]]:
+    """Return the lookup for a stack's images, and the digests that these workloads keep."""
+    images = {image for service in spec.services for image in resolvable_images(service)}
+    images.update(*map(resolvable_cron_images, spec.cron_jobs))
+    known = {image for service in deployed for image in resolvable_images(service.spec)}
+    known.update(*(resolvable_cron_images(one.spec) for one in cron_jobs))
+    request = ResolveImagesRequest(
+        images=sorted(images.difference(known, skip)),
+        namespace=spec.name,
+        pushed_only=sorted(unpinned_images(spec).difference(skip)) + sorted(images & known),
+    )
+    kept = {name: pin for one in cron_jobs for name, pin in one.image_digests.items()}
+    kept |= common_digests(deployed)
+    return request, {image: kept[image] for image in images & known & kept.keys()}
 
 
 def apply_lookups(

@@ -20,7 +20,7 @@ from swarmpy.kubernetes.machinery.errors import InvalidObject
 from swarmpy.kubernetes.update.conversion import convert_entry
 from swarmpy.kubernetes.update.manifest import Document
 from swarmpy.kubernetes.update.prepare import Preparation, WriteOptions, explained
-from swarmpy.kubernetes.update.resource import read_tables, stored_filter
+from swarmpy.kubernetes.update.resource import ObjectApi, read_tables, stored_filter
 from swarmpy.kubernetes.update.writer import commit, retrying
 from swarmpy.manifest.problems import Problems
 from swarmpy.pb.control_pb2 import (
@@ -48,7 +48,7 @@ class Applied:
 
 
 async def apply_documents(
-    client: Client,
+    client: ObjectApi,
     documents: Sequence[Document],
     mode: ApplyMode.ValueType,
     options: WriteOptions,
@@ -143,7 +143,7 @@ async def delete_documents(
 
 
 async def _snapshot(
-    client: Client, documents: Sequence[Document], *, with_secrets: bool
+    client: ObjectApi, documents: Sequence[Document], *, with_secrets: bool
 ) -> ObjectCache:
     """Return what the caller may read of the objects. Without `get`, Secrets are redacted."""
     tables = {"stacks", *(table for document in documents for table in document.kind.tables)}

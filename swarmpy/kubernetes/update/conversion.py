@@ -13,13 +13,12 @@ import copy
 import json
 from collections.abc import Iterator, Sequence
 
-from swarmpy.client.client import Client
 from swarmpy.core.model.kubernetes.kubernetes_object import encode_object
 from swarmpy.kubernetes.encode.cluster import Object
 from swarmpy.kubernetes.encode.event import EVENTS_VERSION, convert_event
 from swarmpy.kubernetes.encode.kind import Entry
 from swarmpy.kubernetes.machinery.schema import get_path
-from swarmpy.kubernetes.update.resource import ResourcePath
+from swarmpy.kubernetes.update.resource import ObjectApi, ResourcePath
 from swarmpy.pb.objects_pb2 import KubernetesObject
 
 _WORKLOADS = frozenset({"DaemonSet", "Deployment", "ReplicaSet", "StatefulSet"})
@@ -37,7 +36,7 @@ CONVERSION_BATCH_BYTES = 1 << 20
 
 
 async def convert(
-    client: Client, resource: ResourcePath, objects: Sequence[Object]
+    client: ObjectApi, resource: ResourcePath, objects: Sequence[Object]
 ) -> list[Object]:
     """Return objects, as their kind lists them, in the version that a request asks for.
 
@@ -54,7 +53,7 @@ async def convert(
     return [obj if obj["apiVersion"] == version else next(converted) for obj in objects]
 
 
-async def convert_entry(client: Client, resource: ResourcePath, entry: Entry) -> Entry:
+async def convert_entry(client: ObjectApi, resource: ResourcePath, entry: Entry) -> Entry:
     """Return an entry as if it were stored in the request's version, if a webhook converts it."""
     if not resource.kind.has_conversion_webhook or entry.row is None:
         return entry

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
+from typing import Any, Protocol
 
 from swarmpy.client.cache import ObjectCache
 from swarmpy.client.client import Client
+from swarmpy.client.streams import Changes
 from swarmpy.core.model.kubernetes.kubernetes_events import EVENT
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, commit_of
 from swarmpy.errors import Conflict, PermissionDenied
@@ -101,8 +103,29 @@ def stored_filter(kinds: Iterable[ResourceType], namespace: str | None = None) -
     return KubernetesFilter(kinds=sorted(names), namespace=namespace or "")
 
 
+class ObjectApi(Protocol):
+    """The methods of `Client` that applying manifests needs."""
+
+    def watch(
+        self,
+        tables: Sequence[str],
+        /,
+        *,
+        reads: Sequence[AccessQuestion],
+        kubernetes: KubernetesFilter,
+    ) -> AsyncGenerator[Changes, None]: ...
+
+    async def write_kubernetes_objects(
+        self, writes: Iterable[KubernetesWrite], /, *, dry_run: bool, reason: str
+    ) -> Any: ...
+
+    async def convert_kubernetes_objects(
+        self, kind: str, version: str, objects: Iterable[bytes], /
+    ) -> Sequence[bytes]: ...
+
+
 async def read_tables(
-    client: Client,
+    client: ObjectApi,
     tables: Iterable[str],
     stored: KubernetesFilter,
     reads: Iterable[AccessQuestion] = (),
@@ -153,7 +176,7 @@ async def fetch_for_write(client: Client, resource: ResourcePath, verb: str) -> 
     return await read_tables(client, ["stacks"], stored, [resource.permission("update")])
 
 
-async def fetch_kinds(client: Client) -> list[ResourceType]:
+async def fetch_kinds(client: ObjectApi) -> list[ResourceType]:
     """Return the built-in types, followed by those of the stored CustomResourceDefinitions."""
     cache = await read_tables(client, ["stacks"], KubernetesFilter(kinds=[DEFINITION]))
     return [*KINDS, *custom_kinds(ClusterView(cache))]

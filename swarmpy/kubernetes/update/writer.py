@@ -38,6 +38,7 @@ from swarmpy.kubernetes.update import native, pod_metadata
 from swarmpy.kubernetes.update.conversion import convert, convert_entry, from_current
 from swarmpy.kubernetes.update.prepare import Preparation, WriteOptions, explained, last_applied
 from swarmpy.kubernetes.update.resource import (
+    ObjectApi,
     Preconditions,
     ResourcePath,
     fetch_for_write,
@@ -79,7 +80,7 @@ async def retrying(attempt: Callable[[], Awaitable[T]]) -> T:
 
 
 async def commit(
-    client: Client, writes: Iterable[KubernetesWrite], options: WriteOptions, **more: Any
+    client: ObjectApi, writes: Iterable[KubernetesWrite], options: WriteOptions, **more: Any
 ) -> Any:
     """Send writes to the leader and return its response. Raises ConcurrentWrite."""
     try:

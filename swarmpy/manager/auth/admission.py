@@ -77,12 +77,6 @@ ACTOR: ContextVar[str] = ContextVar("actor", default="")
 """The user whose call is being served, for revision histories. Empty in controllers."""
 RPC: ContextVar[str] = ContextVar("rpc", default="")
 """The name of the control API call that is being served. Empty in controllers."""
-COMMIT_GUARD: ContextVar[Callable[[Transaction, Any], None] | None] = ContextVar(
-    "commit_guard", default=None
-)
-"""Set while a Git commit is deployed. It gets each write or dry run with its result, and may add to
-it or refuse it.
-"""
 
 
 def admit(

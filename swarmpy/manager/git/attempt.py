@@ -6,10 +6,13 @@ and one that was being loaded cannot undo `--pause`, `--stop` or `stack rm`.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Collection
+from collections.abc import Iterable, Sequence
 from copy import deepcopy
 from typing import Any, Final
 
+from swarmpy.core.findings.approvals import Approval, holds, stored_sentence, unapproved
+from swarmpy.core.findings.catalogue.git import DELETED_AT_ONCE, POD_MOUNT_DROPPED
+from swarmpy.core.findings.finding import merged
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.git_source import approval, last_deployed
@@ -25,17 +28,17 @@ from swarmpy.errors import (
     SwarmPyError,
 )
 from swarmpy.manager.api.stack.stack_changes import StackChanges
-from swarmpy.manager.auth.admission import COMMIT_GUARD
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.git.owner import OwnerCalls
 from swarmpy.manager.git.status import DATA_KINDS, services_of, stored_objects, with_outcomes
 from swarmpy.pb.control_pb2 import (
+    DeployStackRequest,
     DeployStackResponse,
     KubernetesWrite,
     WriteKubernetesObjectsRequest,
-    WriteKubernetesObjectsResponse,
 )
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_HELD,
     COMMIT_STATE_IN_PROGRESS,
@@ -46,7 +49,7 @@ from swarmpy.pb.git_pb2 import (
     GitSource,
 )
 from swarmpy.pb.objects_pb2 import KubernetesObject, Service
-from swarmpy.rpc.call_warnings import Risk, handled_by, warn
+from swarmpy.rpc.call_warnings import reported_to
 from swarmpy.store.transaction import Transaction
 
 COMMITS_KEPT: Final = 10
@@ -90,42 +93,55 @@ def _data_places(service: Service) -> set[tuple[str, str, str]]:
     return {(one.key, one.mount.target, one.mount.sub_path) for one in written}
 
 
+def _dropped_mounts(tx: Transaction) -> Iterable[Finding]:
+    """Unlike a Compose file, Kubernetes objects get no findings about data when applied."""
+    for old, new in tx.services.written():
+        for key, target, _ in sorted(_data_places(old) - _data_places(new)) if old else ():
+            yield POD_MOUNT_DROPPED(new.spec.name, source=key, target=target)
+
+
 class Attempt:
-    """`source` is a copy, which may have settings that are not stored yet."""
+    """Implements Origin and ControlCalls. `source` is a copy, whose settings may be new."""
+
+    starts_stopped_services = False
 
     def __init__(self, ctx: ManagerContext, source: GitSource, commit: GitCommit) -> None:
         self._ctx = ctx
         self._source = source
         self._commit = commit
-        self._head_risks = list(commit.risks)
-        commit.ClearField("risks")
+        self._head_findings = deepcopy([*commit.holds])
+        self._set_holds(())
         self._owner = OwnerCalls(ctx, source)
-        self._accepted: Collection[str] | None = ()
+        self._lasting = Approval(source.accepted, source.accepted_risks)
+        self._approvals: Sequence[Approval] | None = ()
+        self._is_plan = True
         self._objects: list[str] = []
-        self._risks: list[str] = []
-        self.warnings: list[str] = []
+        self._file_findings: Sequence[Finding] = ()
+        self.findings: list[Finding] = []
         self.deployment: DeployStackResponse | None = None
         self.error: SwarmPyError | None = None
         """What `stack deploy` would have failed with."""
 
-    async def run(self, accepted: Collection[str] | None, *, needs_images: bool) -> None:
-        """Deploy and record the commit, or else set its state; `record` then stores that.
+    async def run(self, approved: GitCommit | None, *, needs_images: bool) -> None:
+        """Deploy and record the commit, or else set its state; `store` then stores that.
 
-        It is held if it has a risk that is not in `accepted`. None accepts all.
+        It is held if it has a risk that is not among the holds of `approved`. None accepts all.
 
         Raises:
             WrongState, PermissionDenied: as GitBackend.
             SourceChanged, NotLeader, OutcomeUnknown: the result could not be recorded.
         """
         commit, hosts = self._commit, self._owner.excluded_hosts()
-        self._accepted, expected_id = accepted, commit.id
+        expected_id = commit.id
         try:
             loaded = await self._ctx.git_backend().load(self._source, commit, hosts, self)
         except InvalidInput as error:
             self._refuse(error)
             return
         if commit.id != expected_id:  # the branch has moved, and an approval is for one commit
-            self._accepted, needs_images = accepted and self._source.accepted_risks, True
+            approved, needs_images = approved and GitCommit(), True
+        self._approvals = approved and [self._lasting, Approval(approved.holds, approved.risks)]
+        self._file_findings = loaded.findings
         try:
             plan = await self._deploy(loaded, dry_run=True)
             changes = [
@@ -138,24 +154,20 @@ class Attempt:
                 commit.message = "; ".join(missing)[:MESSAGE_MAX_CHARS]
                 command = approval(GitSource(name=self._source.name, commits=[commit]))
                 commit.remedy = f"push the image, or deploy without waiting for it: {command}"
-                commit.risks[:] = self._risks
+                self._set_holds(filter(holds, self.findings))
                 return
             self.deployment = await self._deploy(loaded, dry_run=False)
         except _Held:
             commit.state, commit.waits_for_image = COMMIT_STATE_HELD, not needs_images
-            commit.risks[:] = [
-                text for text in self._risks if text not in self._source.accepted_risks
-            ]
+            self._set_holds(unapproved(self.findings, [self._lasting]))
         except (SourceChanged, NotLeader, OutcomeUnknown):
             raise
         except SwarmPyError as error:
             self._refuse(error)
-            if commit.state == COMMIT_STATE_WAITING:
-                commit.risks[:] = self._accepted or ()
-        else:
-            await self._accept_lasting_risks(loaded)
+            if commit.state == COMMIT_STATE_WAITING and approved:
+                commit.MergeFrom(GitCommit(holds=approved.holds, risks=approved.risks))
 
-    async def record(self) -> None:
+    async def store(self) -> None:
         """Store a commit that was not deployed. Raises SourceChanged."""
         await self._ctx.write(lambda tx: save(self._ctx, tx, self._with_commit(tx, self._commit)))
 
@@ -167,44 +179,33 @@ class Attempt:
         self._commit.message, self._commit.remedy = error.message[:MESSAGE_MAX_CHARS], error.remedy
 
     async def _deploy(self, loaded: LoadedCommit, *, dry_run: bool) -> DeployStackResponse:
-        self._risks = [*self._head_risks, *loaded.risks]
-        self.warnings = list(loaded.warnings)
-        token = COMMIT_GUARD.set(self._check if dry_run else self._guard)
-        try:
-            with handled_by(self._add_warning):
-                return await loaded.deploy(dry_run=dry_run)
-        finally:
-            COMMIT_GUARD.reset(token)
+        self.findings, self._is_plan = [*self._head_findings, *loaded.findings], dry_run
+        with reported_to(self.findings.append):
+            return await loaded.deploy(dry_run=dry_run)
 
-    def _add_warning(self, text: str) -> None:
-        if text not in self.warnings:
-            self.warnings.append(str(text))
-            self._risks += [str(text)] if isinstance(text, Risk) else []
+    def _set_holds(self, findings: Iterable[Finding]) -> None:
+        del self._commit.holds[:]
+        self._commit.holds.extend(merged(findings))
+        self._commit.risks[:] = map(stored_sentence, self._commit.holds)
 
     def _require_accepted(self) -> None:
-        if self._accepted is not None and not set(self._risks) <= set(self._accepted):
+        if self._approvals is not None and unapproved(self.findings, self._approvals):
             raise _Held("the commit needs an approval")
 
-    def _check(self, tx: Transaction, result: Any) -> None:
-        """Unlike a Compose file, Kubernetes objects get no warnings about data when applied."""
-        if isinstance(result, WriteKubernetesObjectsResponse):
-            for old, new in tx.services.written():
-                lost = _data_places(old) - _data_places(new) if old else set()
-                for key, target, _ in sorted(lost):
-                    warn(Risk(f"{new.spec.name} no longer writes to {key} at {target}"))
+    def confirm(self) -> None:
+        """Check the risks again, now that the state is certain."""
+        if not self._is_plan:
+            self._require_accepted()
 
-    def _guard(self, tx: Transaction, result: Any) -> None:
-        """Check the risks again, now that the state is certain, and add the commit's record."""
-        if not isinstance(result, DeployStackResponse | WriteKubernetesObjectsResponse):
-            return
-        self._check(tx, result)
-        self._require_accepted()
+    def record(self, tx: Transaction, result: Any) -> None:
+        """Add the commit's record to its deployment."""
         commit = deepcopy(self._commit)
         commit.state, commit.deployed_at_ms = COMMIT_STATE_IN_PROGRESS, self._ctx.now_ms
         commit.ClearField("plan")
         if isinstance(result, DeployStackResponse):
             commit.revision = result.revision
         else:
+            self.findings += _dropped_mounts(tx)
             rows = (row for _, row in tx.services.written() if not row.removing)
             commit.spec_versions.update({row.spec.name: row.spec_version for row in rows})
         source = self._with_commit(tx, commit)
@@ -212,7 +213,9 @@ class Attempt:
         source.objects.clear()
         for one in getattr(result, "results", [])[: len(self._objects)]:
             source.objects[key_of(one.object)] = one.object.generation
-        source.accepted_risks[:] = [text for text in source.accepted_risks if text in self._risks]
+        del source.accepted[:]
+        source.accepted.extend(filter(holds, self._file_findings))
+        source.accepted_risks[:] = map(stored_sentence, source.accepted)
         save(self._ctx, tx, source)
 
     def _with_commit(self, tx: Transaction, commit: GitCommit) -> GitSource:
@@ -237,25 +240,6 @@ class Attempt:
         source.commits.extend(kept)
         return source
 
-    async def _accept_lasting_risks(self, loaded: LoadedCommit) -> None:
-        """Store the risks that a second plan still has: they belong to the stack."""
-        if not (risks := self._risks):
-            return
-        warnings = self.warnings
-        try:
-            await self._deploy(loaded, dry_run=True)
-        except SwarmPyError:
-            return  # the next commit is held again
-        finally:
-            self.warnings = warnings
-
-        def decide(tx: Transaction) -> None:
-            for row in tx.view.git_sources.by("name", self._source.name):
-                with tx.git_sources.edit(row.id) as edited:
-                    edited.accepted_risks[:] = [text for text in self._risks if text in risks]
-
-        await self._ctx.write(decide)
-
     def _dropped(self) -> list[KubernetesObject]:
         """Return the Kubernetes objects that earlier commits had, and this one does not."""
         keys = {*self._source.objects, *self._source.dropped_objects} - set(self._objects)
@@ -264,11 +248,13 @@ class Attempt:
 
     # ControlCalls
 
-    def first_response(self, name: str, request: Any) -> AsyncGenerator[Any, None]:
-        return self._owner.first_response(name, request)
+    async def first_response(self, name: str, request: Any) -> Any:
+        return await self._owner.first_response(name, request)
 
     async def call(self, name: str, request: Any) -> Any:
         """Add to a write of Kubernetes objects the deletions that cannot wait for its success."""
+        if isinstance(request, DeployStackRequest):
+            return await self._owner.call(name, request, self)
         if not isinstance(request, WriteKubernetesObjectsRequest):
             return await self._owner.call(name, request)
         services, count = self._ctx.store.view.services, len(request.writes)
@@ -277,12 +263,8 @@ class Attempt:
             specs = (x.spec.task for one in services_of(row) for x in services.by("name", one))
             if any(any(mount_sources(spec)) for spec in specs):
                 request.writes.append(deletion_of(row))
-                warn(
-                    Risk(
-                        f"{display_name(row)} is deleted at once, also if this commit fails, so "
-                        "that it does not write to its volumes together with a successor"
-                    )
-                )
-        response = await self._owner.call(name, request)
+                self.findings.append(DELETED_AT_ONCE(display_name(row)))
+        with reported_to(self.findings.append):
+            response = await self._owner.call(name, request, self)
         del response.results[count:]
         return response

@@ -5,6 +5,7 @@ from __future__ import annotations
 from copy import deepcopy
 
 from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, parse_url, title, validate
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound, StateConflict, WrongState
@@ -12,7 +13,7 @@ from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.attempt import Attempt, SourceChanged, save
 from swarmpy.manager.git.owner import calling_user
-from swarmpy.manager.git.poller import Poller, accepted_risks, is_newest
+from swarmpy.manager.git.poller import Poller, earlier_approval, is_newest
 from swarmpy.manager.git.status import for_response
 from swarmpy.pb.control_pb2 import (
     FOLLOW_ACTION_CHECK,
@@ -23,6 +24,7 @@ from swarmpy.pb.control_pb2 import (
     FollowStackRequest,
     FollowStackResponse,
 )
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
@@ -145,18 +147,20 @@ async def _poll(
     is_new = not (
         stored.version or any(ctx.store.view.services.by("stack_id", x.id) for x in stacks)
     )
-    accepted = [*accepted_risks(source, head), *(known.risks if request.approve else ())]
+    approved = known if request.approve else earlier_approval(source, head)
     attempt = Attempt(ctx, source, head)
     needs_images = not (request.approve and known.waits_for_image)
-    await attempt.run(None if is_new else accepted, needs_images=needs_images)
-    response.warnings.extend(attempt.warnings)
+    await attempt.run(None if is_new else approved, needs_images=needs_images)
+    response.findings.extend(merged(attempt.findings))
+    shown = (x for x in response.findings if x.severity > FINDING_SEVERITY_NOTE and not x.verbose)
+    response.warnings.extend(map(sentence, shown))
     if attempt.deployment is not None:
         response.deployment.CopyFrom(attempt.deployment)
         return
     # A token can be replaced although the newest commit is invalid.
     is_stored = attempt.error is None or not (is_forced and (is_setting or known.deployed_at_ms))
     if is_stored:
-        await attempt.record()
+        await attempt.store()
     if error := attempt.error:
         prefix = "the settings were stored, but " if is_stored and is_setting else ""
         error.message = f"{prefix}{title(head)} was not deployed: {error.message}"

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Collection, Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, Protocol
 
 from swarmpy.errors import WrongState
 from swarmpy.pb.control_pb2 import DeployStackResponse
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 
 
@@ -15,17 +16,14 @@ class ControlCalls(Protocol):
 
     async def call(self, name: str, request: Any) -> Any: ...
 
-    def first_response(self, name: str, request: Any) -> AsyncGenerator[Any, None]:
-        """Yield only the first response of a streaming call."""
+    async def first_response(self, name: str, request: Any) -> Any:
+        """Return the first response of a streaming call."""
 
 
 class LoadedCommit(Protocol):
     @property
-    def warnings(self) -> Sequence[str]: ...
-
-    @property
-    def risks(self) -> Sequence[str]:
-        """The warnings that hold the commit back."""
+    def findings(self) -> Sequence[Finding]:
+        """Those of its files."""
 
     async def missing_images(self) -> Sequence[str]:
         """Return a message for each new image that its registry does not have."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -12,7 +12,7 @@ from swarmpy.errors import PermissionDenied
 from swarmpy.manager.auth.admission import ACTOR, CALLER, RPC
 from swarmpy.manager.auth.calls import authorize_call
 from swarmpy.manager.auth.rbac import Subject
-from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.context import ManagerContext, WriteGuard
 from swarmpy.manager.server import Method
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.pb.git_pb2 import GitOwner, GitSource
@@ -62,11 +62,11 @@ class OwnerCalls:
             None if rights.allows(EVERYTHING) else [x.status.address for x in self._ctx.managers()]
         )
 
-    async def call(self, name: str, request: Any) -> Any:
+    async def call(self, name: str, request: Any, *guard: WriteGuard) -> Any:
         with self._as_owner(name), self._audited(name, request):
-            return await (await self._authorized(name, request)).handler(request)
+            return await (await self._authorized(name, request)).handler(request, *guard)
 
-    async def first_response(self, name: str, request: Any) -> AsyncGenerator[Any, None]:
+    async def first_response(self, name: str, request: Any) -> Any:
         responses = []
 
         async def send(response: Any) -> None:
@@ -78,7 +78,7 @@ class OwnerCalls:
                 await (await self._authorized(name, request)).handler(request, send)
             except* _Responded:
                 pass
-        yield responses[0]
+        return responses[0]
 
     async def _authorized(self, name: str, request: Any) -> Method:
         method = self._ctx.control_methods[name]

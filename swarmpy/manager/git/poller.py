@@ -54,10 +54,10 @@ def _is_in_use(view: View, row: KubernetesObject) -> bool:
     return False
 
 
-def accepted_risks(source: GitSource, head: GitCommit) -> list[str]:
+def earlier_approval(source: GitSource, head: GitCommit) -> GitCommit:
     """An approval lasts while its commit waits."""
     is_waiting = is_newest(source, head) and source.commits[-1].state == COMMIT_STATE_WAITING
-    return [*source.accepted_risks, *(source.commits[-1].risks if is_waiting else ())]
+    return source.commits[-1] if is_waiting else GitCommit()
 
 
 class Poller:
@@ -111,9 +111,9 @@ class Poller:
                 head = await self.head(source)
                 if not is_newest(source, head) or source.commits[-1].state == COMMIT_STATE_WAITING:
                     attempt = Attempt(ctx, source, head)
-                    await attempt.run(accepted_risks(source, head), needs_images=True)
+                    await attempt.run(earlier_approval(source, head), needs_images=True)
                     if attempt.deployment is None:
-                        await attempt.record()
+                        await attempt.store()
                     return
             await self._prune(source)
         except (SourceChanged, NotLeader, OutcomeUnknown):

@@ -12,7 +12,7 @@ from swarmpy.core.auth.rbac import READ
 from swarmpy.core.auth.resources import object_permission
 from swarmpy.core.model.kubernetes.kubernetes_object import DEFINITION, Object
 from swarmpy.errors import InvalidInput, NotFound, StateConflict, WrongState
-from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.context import ManagerContext, WriteGuard
 from swarmpy.manager.kubernetes.interface import KubernetesBackend, ObjectSet
 from swarmpy.manager.kubernetes.permissions import caller_rights
 from swarmpy.manager.kubernetes.review import Review, needs_review
@@ -42,25 +42,28 @@ class KubernetesObjects:
         return self._ctx.kubernetes
 
     async def write_kubernetes_objects(
-        self, request: WriteKubernetesObjectsRequest
+        self, request: WriteKubernetesObjectsRequest, guard: WriteGuard | None = None
     ) -> WriteKubernetesObjectsResponse:
         """Store and delete objects, all or none. Raises as the SDK method documents."""
         ctx, backend = self._ctx, self._backend
         if not needs_review(ctx.store.view, request):
-            return await self._write(request, {})
+            return await self._write(request, {}, guard)
         deadline_s, attempts_left = new_deadline_s(), REVIEW_ATTEMPTS
         while True:
             review = Review(backend, await ctx.read(), request)
             await review.run(deadline_s)
             try:
-                return await self._write(review.request, review.results)
+                return await self._write(review.request, review.results, guard)
             except (StateConflict, NotFound):
                 attempts_left -= 1
                 if not attempts_left or not review.is_outdated(ctx.store.view):
                     raise
 
     async def _write(
-        self, request: WriteKubernetesObjectsRequest, reviewed: Mapping[str, Reviewed]
+        self,
+        request: WriteKubernetesObjectsRequest,
+        reviewed: Mapping[str, Reviewed],
+        guard: WriteGuard | None,
     ) -> WriteKubernetesObjectsResponse:
         ctx, backend = self._ctx, self._backend
 
@@ -69,9 +72,9 @@ class KubernetesObjects:
 
         run = ctx.dry_run if request.dry_run else ctx.write
         try:
-            response = await run(partial(decide, separately=False))
+            response = await run(partial(decide, separately=False), guard)
         except NotYetDerivable:
-            response = await run(partial(decide, separately=True))
+            response = await run(partial(decide, separately=True), guard)
         if not request.dry_run:
             for result in response.results:
                 stored = ctx.store.view.kubernetes_objects.find(result.object.id)

@@ -6,7 +6,7 @@ The revision still describes the whole stack: the selected services, and the oth
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from itertools import product
@@ -86,6 +86,16 @@ def reject_pending_removals(view: View, stack_id: str, part: StackSpec) -> None:
             "of it, so single services cannot be deployed",
             remedy=f"deploy the whole file, or: swarmpy stack rollback {part.name}",
         )
+
+
+def check(
+    view: View, file: StackSpec, whole: StackSpec, names: Sequence[str], preview: Preview
+) -> None:
+    """Check the data of the named services against the rest of the stack. Raises StateConflict."""
+    part = selected(whole, names)
+    reject_shared_writes(view, file, part, whole)
+    for finding in data_warnings(preview, file, part):
+        warn(finding)
 
 
 def reject_shared_writes(view: View, file: StackSpec, part: StackSpec, whole: StackSpec) -> None:

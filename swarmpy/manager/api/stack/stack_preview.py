@@ -74,7 +74,8 @@ async def plan_storage(
     validate_stack(spec)
     await warn_of_missing_room(view, broker, spec)
 
-    async def surveyed(planned: StackSpec) -> Preview:
+    async def ask_nodes(planned: StackSpec) -> Preview | None:
+        """Complete the survey. Return the preview if that was not necessary."""
         preview = Preview(view, planned, survey)
         if not may_use_host_paths(view, spec.name):
             paths = {key for key in survey.unasked if key.startswith("/")}
@@ -82,15 +83,17 @@ async def plan_storage(
         if not survey.unasked:
             return preview
         await broker.complete(survey)
-        return Preview(view, planned, survey)
+        return None
 
-    preview = await surveyed(spec)
+    preview = await ask_nodes(spec)
     if not needs_plan(spec, described):
         return None, request.check_index
     stack = next(iter(view.stacks.by("name", spec.name)), Stack())
     index = stack_revisions.index(view, stack.id)
+    preview = preview or Preview(view, spec, survey)
     binds = await inspect_and_plan(ctx, broker, spec, described, preview.find)
-    await surveyed(binds.spec)
+    if binds.spec != spec:
+        await ask_nodes(binds.spec)
     # A concurrent deployment may have created the same directories on another node.
     return binds, request.check_index or (index if binds.create else 0)
 

@@ -1,0 +1,20 @@
+"""The findings that only a Git commit has."""
+
+from swarmpy.core.findings.finding import risk, warning
+
+DELETED_TAG = warning(
+    "DeletedTag", "the deployed tag {object} was deleted, so this may be a downgrade"
+)
+UNREPLACED_VARIABLE = warning(
+    "UnreplacedVariable", "{file}: variable {object} is not set, so ${{{object}}} stays"
+)
+EMPTY_SECRET_KEY = warning("EmptySecretKey", "key {key} of {objects} is empty")
+OVERRIDE_NOT_READ = warning(
+    "OverrideNotRead", "{object} is not read, unlike in Compose", "pass each file with --path"
+)
+POD_MOUNT_DROPPED = risk("PodMountDropped", "{object} no longer writes to {source} at {target}")
+DELETED_AT_ONCE = risk(
+    "DeletedAtOnce",
+    "{object} is deleted at once, also if this commit fails, so that it does not write to its "
+    "volumes together with a successor",
+)

@@ -1,0 +1,325 @@
+"""The one path of every deployment: a file, some of its services, a rollback or a Git commit.
+
+`resolve` asks the nodes and returns an intent. `plan` writes its changes to a transaction and
+reports their findings. `commit` runs `plan` in a write, which the origin can refuse.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Protocol
+
+from swarmpy.core.findings.finding import merged, sentence
+from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
+from swarmpy.core.stack.plan import StackPlan
+from swarmpy.core.stack.reruns import Reruns
+from swarmpy.core.stack.selection import selected
+from swarmpy.core.storage.binds.plan import BindPlan, without_node_ids
+from swarmpy.core.storage.policy_changes import Expiry
+from swarmpy.core.storage.survey import Survey
+from swarmpy.core.validation.stack import validate_stack
+from swarmpy.errors import NotFound, StateConflict
+from swarmpy.manager.api.stack import partial_deployment
+from swarmpy.manager.api.stack.stack_changes import StackChanges
+from swarmpy.manager.api.stack.stack_preview import (
+    forecast_tasks,
+    may_change_order,
+    plan_storage,
+    preview_data,
+    requested,
+)
+from swarmpy.manager.api.stack.stack_warnings import (
+    broken_calls,
+    check_migrations,
+    check_secrets,
+    encrypted_values,
+    hidden_ipv6_clients,
+    immediate_removals,
+    missing_fallbacks,
+    released_hosts,
+    shared_hosts,
+    unawaited_outcome,
+)
+from swarmpy.manager.api.workloads.cron_jobs import pin_cron_jobs
+from swarmpy.manager.api.workloads.stop import keep_stopped, start_deployed
+from swarmpy.manager.brokers.storage import StorageBroker
+from swarmpy.manager.context import ManagerContext, WriteGuard
+from swarmpy.manager.queries import stack_revisions
+from swarmpy.manager.queries.service_revisions import verdict_of
+from swarmpy.manager.queries.stack_ownership import (
+    declared_objects,
+    from_kubernetes,
+    listed_in,
+)
+from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
+from swarmpy.manager.storage.backups.expiry import expiring_snapshots
+from swarmpy.manager.storage.binds import (
+    create_paths,
+    record_directories,
+)
+from swarmpy.manager.storage.recovery.migrations import undone_migration
+from swarmpy.pb.control_pb2 import (
+    DeployStackRequest,
+    DeployStackResponse,
+    ObjectName,
+    StackChange,
+)
+from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.objects_pb2 import DroppedObjects, Stack
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import Risk, reported_to, warn
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+
+class Origin(WriteGuard, Protocol):
+    """Who asked for a deployment. It collects the findings, and accepts or refuses them."""
+
+    findings: list[Finding]
+    starts_stopped_services: bool
+
+
+@dataclass(slots=True)
+class ApiCall:
+    """Implements Origin for a client's request."""
+
+    request: DeployStackRequest
+    findings: list[Finding] = field(default_factory=list)
+    starts_stopped_services: bool = True
+
+    def record(self, tx: Transaction, result: Any) -> None:
+        """The stack's revision is the only record."""
+
+    def confirm(self) -> None:
+        if self.request.fail_on and not self.request.dry_run:
+            refused = merged(x for x in self.findings if x.severity >= self.request.fail_on)
+            if lines := "".join(f"\n  {sentence(one)}" for one in refused):
+                raise StateConflict(
+                    f"nothing was deployed, because of --fail-on:{lines}",
+                    remedy="correct the file, or deploy without --fail-on to accept this",
+                )
+
+
+@dataclass(frozen=True, slots=True)
+class Intent:
+    """A request, and what had to be found out for it outside the transaction."""
+
+    request: DeployStackRequest
+    """With `services`, it has only what belongs to them."""
+    file: StackSpec
+    origin: Origin
+    survey: Survey
+    binds: BindPlan | None
+    check_index: int
+    expiring: dict[str, Expiry]
+
+
+async def deploy(
+    ctx: ManagerContext, broker: StorageBroker | None, request: DeployStackRequest, origin: Origin
+) -> DeployStackResponse:
+    """Without the leader's `broker`, no node is asked, and bind mounts stay as they are."""
+    with reported_to(origin.findings.append):
+        intent = await resolve(ctx, broker, request, origin)
+        if request.dry_run:
+            response = await ctx.dry_run(partial(plan, ctx, intent), origin)
+        else:
+            response = await commit(ctx, broker, intent)
+    response.findings.extend(merged(origin.findings))
+    response.has_findings = response.planned_binds = True
+    response.kept_content = bool(request.keep_content)
+    return response
+
+
+async def resolve(
+    ctx: ManagerContext, broker: StorageBroker | None, request: DeployStackRequest, origin: Origin
+) -> Intent:
+    own = partial_deployment.narrowed(request) if request.services else request
+    survey, binds, check_index = Survey(), None, request.check_index
+    if broker is not None:
+        binds, check_index = await plan_storage(ctx, broker, own, survey)
+    expiring = await expiring_snapshots(ctx, own.spec)
+    return Intent(own, request.spec, origin, survey, binds, check_index, expiring)
+
+
+def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackResponse:
+    request, binds = intent.request, intent.binds
+    spec, digests = _stack_spec(tx.view, intent)
+    changes = StackChanges(ctx, tx, request.reason, expiring=intent.expiring)
+    stack = changes.ensure_stack(spec.name)
+    index = stack_revisions.index(tx.view, stack.id)
+    _check_index(spec.name, index, intent.check_index)
+    planned = _apply(changes, stack, spec, digests, intent)
+    recorded = spec if binds is None else without_node_ids(spec)
+    number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
+    record_directories(tx, spec.name, binds, planned.remove_services)
+    preview = preview_data(tx, spec, intent.survey)
+    if request.services:
+        partial_deployment.check(tx.view, intent.file, spec, request.services, preview)
+    notes = list(dict.fromkeys(preview.notes()))
+    listed = [one.text for one in notes if one.is_news or (one.is_listed and request.dry_run)]
+    for text in (
+        *(() if binds is None else binds.warnings),
+        *(x.text for x in notes if x.is_warning and x.text not in listed),
+    ):
+        warn(Risk(text))
+    is_needed = request.dry_run or may_change_order(planned)
+    forecasts = forecast_tasks(tx, planned, preview, ctx.now_ms) if is_needed else []
+    return DeployStackResponse(
+        stack=stack,
+        changes=planned.changes,
+        index=index,
+        forecasts=forecasts if request.dry_run else (),
+        volume_notes=listed,
+        bind_notes=() if binds is None else binds.notes,
+        revision=number,
+    )
+
+
+async def commit(
+    ctx: ManagerContext, broker: StorageBroker | None, intent: Intent
+) -> DeployStackResponse:
+    decide = partial(plan, ctx, intent)
+    if intent.binds is not None and intent.binds.create and broker is not None:
+        await ctx.dry_run(decide, intent.origin)  # a deployment that is refused creates nothing
+        await create_paths(ctx.store.view, broker, intent.binds)
+    response = await ctx.write(decide, intent.origin)
+    view = ctx.store.view
+    stack = view.stacks.resolve(response.stack.name)
+    response.stack.CopyFrom(stack)
+    response.deployed_at_ms = ctx.now_ms
+    index_before, response.index = response.index, stack_revisions.index(view, stack.id)
+    response.awaited_volumes.update(stack_revisions.awaited_volumes(view, stack.id))
+    names = {change.name for change in response.changes if _is_kept_service(change)}
+    response.services.extend(
+        row
+        for row in view.services.by("stack_id", stack.id)
+        if row.spec.name in names and not (row.removing or row.standalone)
+    )
+    if response.index == index_before:  # without a commit, nothing confirmed the leadership
+        await ctx.read()
+    return response
+
+
+def _stack_spec(view: View, intent: Intent) -> tuple[StackSpec, dict[str, str]]:
+    """Return the whole stack after the deployment, and its digests. Raises InvalidInput."""
+    request = intent.request
+    spec, digests = requested(view, request)
+    if intent.binds is not None:
+        spec = intent.binds.spec
+        if request.services:  # the other services may have changed since then
+            spec = partial_deployment.whole_stack(view, selected(spec, request.services))
+    if request.keep_content:
+        spec = _with_deployed_content(view, spec, request.keep_content)
+    validate_stack(spec)
+    return spec, digests
+
+
+def _with_deployed_content(view: View, spec: StackSpec, kept: Sequence[ObjectName]) -> StackSpec:
+    """Return a copy of `spec` whose `kept` configs and secrets have their newest stored content.
+
+    Raises:
+        NotFound: the spec or the deployed stack does not have one of them.
+    """
+    filled = StackSpec()
+    filled.CopyFrom(spec)
+    stack_ids = {row.id for row in view.stacks.by("name", spec.name)}
+    files: dict[tuple[str, str], Any] = {("config", item.name): item for item in filled.configs}
+    files |= {("secret", item.name): item for item in filled.secrets}
+    for item in kept:
+        file = files.get((item.kind, item.name))
+        versions = [] if file is None else view.table(f"{item.kind}s").by("family", item.name)
+        newest = newest_of(row for row in versions if row.stack_id in stack_ids)
+        if file is None or newest is None:
+            raise NotFound(
+                f"stack {spec.name!r} has no {item.kind} {item.name!r} whose content could be kept",
+                remedy="deploy it with its content",
+            )
+        file.data = newest.spec.data
+        file.entries.clear()
+        file.entries.update(newest.spec.entries)
+    return filled
+
+
+def _apply(
+    changes: StackChanges, stack: Stack, spec: StackSpec, digests: Mapping[str, str], intent: Intent
+) -> StackPlan:
+    """Write a deployment's changes, and report their findings, except those of mounts."""
+    tx, view, request = changes.tx, changes.tx.view, intent.request
+    revisions = stack_revisions.revisions_of(view, stack.id)
+    previous = revisions[-1].spec if revisions else StackSpec()
+    whole, pruning = spec, _take_ownership(tx, stack, spec, previous)
+    if request.services:
+        spec, pruning = selected(whole, request.services), Pruning(lambda *_: False, ())
+        partial_deployment.reject_pending_removals(view, stack.id, spec)
+    warnings = [
+        *map(Risk, check_secrets(view, request, stack.id)),
+        *encrypted_values(request),
+        *undone_scales(spec, previous, view.services.by("stack_id", stack.id)),
+    ]
+    planned = changes.apply(
+        with_suspensions(spec, previous, view.cron_jobs.by("stack_id", stack.id)),
+        stack.id,
+        pruning,
+        digests,
+        is_rollback=bool(request.revision)
+        and stack_revisions.has_succeeded(view, stack.id, request.revision),
+        reruns=Reruns(
+            partial(verdict_of, view), request.take_over, partial(undone_migration, view)
+        ),
+        defer_removal=not request.remove_now,
+    )
+    planned = pin_cron_jobs(tx, planned, digests)
+    if request.services:
+        planned = partial_deployment.with_stopped_dependencies(view, stack.id, spec, planned)
+    if request.revision or not intent.origin.starts_stopped_services:
+        keep_stopped(tx, stack.id)
+    else:
+        start_deployed(tx, planned, stack.id, changes.ctx.now_ms)
+    if request.services:
+        planned = partial_deployment.with_effects(tx, spec, whole, planned)
+        partial_deployment.warn_of_earlier_failures(view, stack.id, spec, planned)
+    for finding in (
+        *warnings,
+        *check_migrations(view, request, stack.id, planned, changes.ctx.now_ms),
+        *shared_hosts(tx, spec, stack.id, changes.ctx.now_ms),
+        *released_hosts(tx, stack.id),
+        *broken_calls(view, planned),
+        *unawaited_outcome(request, planned),
+        *(() if request.remove_now else immediate_removals(planned)),
+        *map(Risk, missing_fallbacks(view, spec, planned)),
+        *hidden_ipv6_clients(view, planned),
+    ):
+        warn(finding)
+    return planned
+
+
+def _take_ownership(tx: Transaction, stack: Stack, spec: StackSpec, previous: StackSpec) -> Pruning:
+    """Record that `spec` now defines the stack, and return what its deployment removes."""
+    declared, listed = declared_objects(tx.view, stack), listed_in(spec)
+    for kind, name in sorted(from_kubernetes(tx.view, listed - declared.keys())):
+        warn(f"{kind} {name} was created with Helm or kubectl, and this deployment replaces it")
+    may_remove = deployment_pruning(tx.view, stack.id, spec, previous).accepts
+    dropped = {key for key in declared.keys() - listed if may_remove(*key)}
+    ids = sorted(row_id for key in dropped for row_id in declared[key])
+    with tx.stacks.edit(stack.id) as edited:
+        edited.source = spec.source
+        edited.dropped.CopyFrom(DroppedObjects(ids=ids))
+    return Pruning(lambda kind, name: (kind, name) in dropped)
+
+
+def _is_kept_service(change: StackChange) -> bool:
+    return change.kind == "service" and change.action != "removed"
+
+
+def _check_index(name: str, index: int, expected: int) -> None:
+    """Raise StateConflict if the stack's index is not the expected one. An expected index of 0
+    matches any.
+    """
+    if expected not in {0, index}:
+        raise StateConflict(
+            f"stack {name!r} has changed: its index is {index}, expected {expected}",
+            remedy="plan again: swarmpy stack plan",
+        )
