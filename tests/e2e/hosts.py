@@ -132,9 +132,7 @@ class Host:
         own.mkdir(parents=True, exist_ok=True)
         self.exec("mount", "--bind", str(own), path)
 
-    def start_engine(
-        self, timeout_s: float = 30, *, live_restore: bool = True, userland_proxy: bool = False
-    ) -> None:
+    def start_engine(self, timeout_s: float = 30, *, live_restore: bool = True) -> None:
         """Start this host's dockerd and wait until it responds."""
         for stale in self._pid_files:
             stale.unlink(missing_ok=True)
@@ -149,7 +147,6 @@ class Host:
                 f"--host=unix://{self.root}/docker.sock",
                 f"--bip=10.98.{self.number}.1/24",
                 f"--cgroup-parent=/{self.namespace}",
-                f"--userland-proxy={str(userland_proxy).lower()}",
                 "--ip6tables=false",
                 "--log-level=warn",
                 f"--live-restore={str(live_restore).lower()}",

@@ -119,8 +119,6 @@ def test_hosts_with_only_ipv6_form_a_swarm_and_a_blocked_port_is_a_warning(clust
         host.exec("ip", "-4", "addr", "flush", "dev", "eth0")
         host.exec("ip", "addr", "add", f"fd00:99::1{host.number}/64", "dev", "eth0", "nodad")
         host.exec("ip", "-6", "route", "add", "default", "via", "fd00:99::1")
-        host.stop_engine()
-        host.start_engine(userland_proxy=True)  # Docker's default, which IPv6 nodes need
     manager, _ = form(cluster)
     assert set(cluster.node_states(manager)) == {"fd00:99::11", "fd00:99::12"}
     url = "http://[fd00:99::11]:8080/"

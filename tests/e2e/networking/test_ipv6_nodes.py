@@ -32,8 +32,6 @@ def test_published_ports_and_vips_answer(make_hosts, tmp_path):
     for host, address in zip(cluster.hosts, ADDRESSES, strict=True):
         host.exec("ip", "addr", "add", f"{address}/64", "dev", "eth0", "nodad")
         host.exec("ip", "addr", "add", f"{address}0/64", "dev", "eth0", "nodad")  # another source
-        host.stop_engine()
-        host.start_engine(userland_proxy=True)  # Docker's default
     cluster.init(first, "--hostname", "h1", "--advertise-addr", ADDRESSES[0])
     token = cluster.swarmpy(first, "token", "create", "--role", "worker", "-q").stdout.strip()
     cluster.swarmpy(
