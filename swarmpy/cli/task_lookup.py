@@ -8,6 +8,7 @@ from swarmpy import SyncClient
 from swarmpy.cli.output import render
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.node import is_down
+from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import is_up, should_run
 from swarmpy.errors import Ambiguous, InvalidInput, NotFound, PermissionDenied, WrongState
 from swarmpy.pb.objects_pb2 import Node, Service, Task
@@ -49,7 +50,7 @@ def pick_task(client: SyncClient, service: Service) -> Task:
         and should_run(task)
         and not is_down(nodes.get(task.node_id))
     ]
-    if not running and service.stopped:
+    if not running and phase(service).is_stopped:
         raise WrongState(f"service {name!r} is stopped", remedy=f"swarmpy service start {name}")
     if not running:
         raise WrongState(

@@ -13,6 +13,7 @@ from swarmpy.core.model.service import (
     dependency_wait,
     is_job,
     is_stalled,
+    phase,
     recorded_job_status,
     requests_ports,
     update_pause_reason,
@@ -199,7 +200,7 @@ def progress_of(
         and not undone
         and not (wait.waiting_for or service.dependencies.after_stop)
     )
-    if service.stopped:
+    if phase(service).is_stopped:
         live = len(replicas.live)
         return ServiceProgress(
             service.id, service.spec.name, live, 0, (), ROLLOUT_STATE_NONE, "", undone=False,

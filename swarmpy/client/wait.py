@@ -14,6 +14,7 @@ from swarmpy.client.progress import Progress, ServiceProgress, progress_of
 from swarmpy.client.services import ServiceCalls
 from swarmpy.client.stacks import StackCalls
 from swarmpy.client.streams import Changes, StreamCalls
+from swarmpy.core.model.service import phase
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.model.task import is_live
 from swarmpy.core.status.replicas import Replicas, failing_task_id
@@ -234,7 +235,7 @@ class _WaitTarget:
         self.stack: str = stack.name
         services = [requested] if isinstance(requested, Service) else requested.services
         is_named = is_service or isinstance(requested, SetStoppedResponse)
-        self._services = {x.id: x for x in services if is_named or not x.HasField("retirement")}
+        self._services = {x.id: x for x in services if is_named or not phase(x).is_retiring}
         self._version: int = max(row.version for row in (*services, stack))
         self.canary_s = sum(service.spec.update.canary.duration_s for service in services)
         """The time that canaries add, if they run one after the other."""
@@ -282,7 +283,7 @@ class _WaitTarget:
             if self._awaits_verdicts
             and row.verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
             and row.service_id in self._services
-            and not self._services[row.service_id].stopped
+            and not phase(self._services[row.service_id]).is_stopped
             and row.number == cache.services.get(row.service_id, Service()).revision
         }
 
@@ -341,8 +342,8 @@ class _WaitTarget:
             if not is_reported:
                 return replace(progress, failing=verdict.message, failing_task_id=task_id)
         if progress.done and verdict.monitor_ms:
-            phase = f"it has crashed before, so it must stay up for {verdict.monitor_ms // 1000} s"
-            return replace(progress, phase=phase)
+            text = f"it has crashed before, so it must stay up for {verdict.monitor_ms // 1000} s"
+            return replace(progress, phase=text)
         return progress
 
     def _service_progress(
@@ -350,8 +351,8 @@ class _WaitTarget:
     ) -> ServiceProgress:
         if service is None or service.removing:
             raise NotFound(f"service {requested.spec.name!r} was removed during the wait")
-        if service.stopped != requested.stopped:
-            change = "stopped" if service.stopped else "started"
+        if phase(service).is_stopped != phase(requested).is_stopped:
+            change = "stopped" if phase(service).is_stopped else "started"
             raise StateConflict(f"service {service.spec.name!r} was {change} during the wait")
         known = self._known.get(service.id)
         if known is not None and known[:2] == (service, tasks):

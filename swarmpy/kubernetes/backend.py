@@ -27,7 +27,7 @@ from swarmpy.kubernetes.machinery.immutable import check_update
 from swarmpy.kubernetes.machinery.kind_rules import kind_errors
 from swarmpy.kubernetes.machinery.schema import Resource, custom_resources
 from swarmpy.kubernetes.machinery.validation import validate
-from swarmpy.kubernetes.migration_candidates import is_pod
+from swarmpy.kubernetes.migration_candidates import has_pod_network
 from swarmpy.kubernetes.webhooks.admission import Webhooks
 from swarmpy.kubernetes.webhooks.configuration import (
     configuration_errors,
@@ -130,7 +130,7 @@ class Backend:
         return controllers.dependents(row, objects)
 
     def is_from_manifest(self, service: Service) -> bool:
-        return is_pod(service.spec)
+        return has_pod_network(service.spec)
 
     def unmigrated(self, view: View, namespace: str) -> Iterable[Object]:
         return migration.unmigrated(view, namespace)

@@ -8,7 +8,7 @@ from functools import cache
 from typing import Any
 
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, Object
-from swarmpy.kubernetes.migration_candidates import candidates, is_pod
+from swarmpy.kubernetes.migration_candidates import candidates, has_pod_network
 from swarmpy.manager.kubernetes.interface import KubernetesBackend
 from swarmpy.pb.objects_pb2 import ResourceDefaults, Service
 from swarmpy.store.store import Store
@@ -50,7 +50,7 @@ class LazyBackend:
             load_backend().check_limits(tx, namespace)
 
     def is_from_manifest(self, service: Service) -> bool:
-        return is_pod(service.spec)
+        return has_pod_network(service.spec)
 
     def unmigrated(self, view: View, namespace: str) -> Iterable[Object]:
         if not any(candidates(view, namespace)):

@@ -13,6 +13,7 @@ from typing import Any, Final
 from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import LAST_APPLIED, Object
 from swarmpy.core.model.service import is_bare, kind_of
+from swarmpy.core.model.volumes import data_kind
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.encode.built_in import is_built_in
 from swarmpy.kubernetes.encode.cluster import ClusterView
@@ -31,7 +32,7 @@ from swarmpy.kubernetes.machinery.patch import (
 from swarmpy.kubernetes.machinery.schema import get_path
 from swarmpy.kubernetes.migration_candidates import KINDS_OF_TABLE, candidates
 from swarmpy.pb.objects_pb2 import Service, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, VOLUME_SCOPE_SLOT
+from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE
 from swarmpy.store.view import View
 
 FIELD_MANAGER: Final = "kubectl-client-side-apply"
@@ -114,7 +115,7 @@ def _restore_claim_templates(obj: Object, service: Service, volumes: Iterable[Vo
     templates = {
         volume.spec.name.removeprefix(f"{obj['metadata']['namespace']}_"): volume.spec
         for volume in volumes
-        if volume.spec.scope == VOLUME_SCOPE_SLOT and not volume.made_like
+        if data_kind(volume).is_per_slot and not volume.made_like
         if volume.spec.name.startswith(prefix)
     }
     for volume in list(pod.get("volumes", ())):

@@ -10,13 +10,13 @@ from typing import Any, Final
 
 from swarmpy.core.auth.users import is_of_user
 from swarmpy.core.model.kubernetes.claims import is_retained
-from swarmpy.core.model.volumes import is_derived
+from swarmpy.core.model.volumes import data_kind, is_derived
 from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.kubernetes.derived import KIND_OF_TABLE, Part, owners_of
 from swarmpy.manager.queries.stack_revisions import referenced_file_ids
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT, ServiceSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.store.view import View
 
 KINDS_OF_TABLE: Final[Mapping[str, tuple[str, ...]]] = {
@@ -74,12 +74,12 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
         if is_from_docker or (stack is not None and not name.startswith(f"{stack.name}_")):
             return False
         if table == "volumes":  # a stack's volumes outlive the revisions that defined them
-            is_per_slot = row.service_id or row.spec.scope == VOLUME_SCOPE_SLOT
+            is_per_slot = row.service_id or data_kind(row).is_per_slot
             return not (is_deployed or is_retained(row) or is_per_slot or is_derived(row))
         if table == "services":
-            return not row.cron_job_id and is_pod(row.spec)
+            return not row.cron_job_id and has_pod_network(row.spec)
         if table == "cron_jobs":
-            return is_pod(row.spec.job)
+            return has_pod_network(row.spec.job)
         is_downward_api = table == "configs" and row.spec.template  # it belongs to a workload
         return not (is_downward_api or getattr(row, "made_from", ""))
 
@@ -91,6 +91,6 @@ def _applied_rows(view: View, table: str, stack_id: str) -> list[Any]:
     ]
 
 
-def is_pod(spec: ServiceSpec) -> bool:
+def has_pod_network(spec: ServiceSpec) -> bool:
     """Return whether a service came from a Kubernetes manifest, which attaches a shared network."""
     return any(attachment.network in SHARED_NETWORKS for attachment in spec.task.networks)

@@ -12,7 +12,7 @@ from contextlib import aclosing
 from dataclasses import dataclass
 
 from swarmpy.client.client import Client
-from swarmpy.core.model.pod import follows_kubernetes_rules, is_pod
+from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox
 from swarmpy.core.model.task import has_run_before
 from swarmpy.errors import NotFound
 from swarmpy.pb.control_pb2 import LogsResponse
@@ -39,7 +39,7 @@ def find_run(task: Task, pod_name: str, container: str, *, previous: bool) -> Ru
     Raises:
         NotFound: `previous` is set, and the container has never been restarted.
     """
-    if not is_pod(task.spec):
+    if not needs_sandbox(task.spec):
         if has_run_before(task) and (previous or task.status.state < TASK_STATE_STARTING):
             return Run(task.previous.task_id, container)
         if not previous:

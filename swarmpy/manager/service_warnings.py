@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from swarmpy.core.model.service import desired_replicas, is_job, runs_to_completion
+from swarmpy.core.model.service import desired_replicas, is_job, phase, rules_of, runs_to_completion
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.model.volumes import is_per_node, path_key
 from swarmpy.core.network.hold import hold_time_s
@@ -27,13 +27,13 @@ def warn_of_service_changes(tx: Transaction) -> None:
         return
     _warn_of_next_commit(tx)
     for old, new in tx.services.written():
-        if new.spec.task.HasField("pod") or (old is not None and old.removing):
+        if rules_of(new.spec).is_kubernetes or (old is not None and old.removing):
             continue
-        if new.removing or new.HasField("retirement"):
+        if phase(new).is_leaving:
             continue
         if old is None or old.spec.task != new.spec.task:
             name, tasks = new.spec.name, tx.view.tasks.by("service_id", new.id)
-            if new.spec.HasField("docker") and concurrency(new):
+            if rules_of(new.spec).is_docker and concurrency(new):
                 _warn_of_unbound_data(tx, new)
             serving = list(filter(is_serving, tasks))
             if serving and not (is_job(new) or runs_to_completion(new)):

@@ -23,7 +23,7 @@ from functools import partial
 
 from swarmpy.core.container.messages import RESTARTED, SIGNALED
 from swarmpy.core.container.state import Container, Exit, Listeners
-from swarmpy.core.model.pod import all_containers, is_pod
+from swarmpy.core.model.pod import all_containers, needs_sandbox
 from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.core.model.volumes import GENERATED_NAME, engine_name
 from swarmpy.core.storage.volumes.identity import is_removed_with
@@ -565,7 +565,7 @@ class FakeRuntime:
 
     def _build_containers(self, task: Task) -> list[FakeContainer]:
         """Build a task's containers. The first main container comes first and has the ports."""
-        named = is_pod(task.spec)
+        named = needs_sandbox(task.spec)
         created = [
             FakeContainer(
                 task, spec, spec.name if named else "", () if index else self._ports.bind(task)

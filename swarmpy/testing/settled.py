@@ -16,6 +16,7 @@ from swarmpy.core.model.service import (
     is_job_finished,
     is_skipped,
     may_complete,
+    phase,
 )
 from swarmpy.core.model.task import has_completed, is_serving, occupies_slot
 from swarmpy.core.network.routing import LocalNode, routing_table
@@ -87,8 +88,7 @@ def false_health(view: View, now_ms: int) -> Iterator[str]:
     services = [
         row
         for row in view.services
-        if not (row.removing or row.retirement.stopped or is_job(row) or is_skipped(row))
-        if not row.stopped
+        if phase(row).wants_tasks and not (is_job(row) or is_skipped(row))
     ]
     lacking = {row.id: row.spec.name for row in services if _lacks_a_replica(view, row)}
     if not lacking:
@@ -147,7 +147,7 @@ def _check_services(view: View) -> Iterator[str]:
         if service.removing:
             yield f"service {name} is still being removed"
             continue
-        if is_skipped(service) or service.stopped:
+        if is_skipped(service) or phase(service).is_stopped:
             continue
         if is_job(service):
             if not (is_job_finished(service) and service.job.state == JOB_STATE_COMPLETE):

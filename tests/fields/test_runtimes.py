@@ -25,7 +25,7 @@ from swarmpy.core.auth.pod_security import RESTRICTED
 from swarmpy.core.auth.service_accounts import AUTOMOUNTED, with_account_files
 from swarmpy.core.container.projected_files import expand_task
 from swarmpy.core.container.unsupported import DOCKER, PROCESS, Unsupported
-from swarmpy.core.model.pod import all_containers, is_pod
+from swarmpy.core.model.pod import all_containers, needs_sandbox
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Dependencies
@@ -212,7 +212,7 @@ async def as_processes(spec: TaskSpec, root: Path) -> tuple[Any, list[str]]:
     runtime = UnlaunchedProcesses(root)
     await runtime.prepare(task, needs)
     for container in all_containers(spec):
-        started = await runtime.start(task.id, container.name if is_pod(spec) else "")
+        started = await runtime.start(task.id, container.name if needs_sandbox(spec) else "")
         runtime.plans.append(started.stop_grace_s)
     return runtime.plans, runtime.warnings
 

@@ -9,6 +9,7 @@ import subprocess
 from pathlib import Path
 
 import grimp
+import pytest
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = sorted(path.parent for path in (ROOT / "swarmpy").glob("*/__init__.py"))
@@ -101,3 +102,33 @@ def test_tests_named_in_the_readme_exist() -> None:
     named = re.findall(r"`(test_\w+)`", (ROOT / "tests" / "README.md").read_text())
     assert len(named) > 40
     assert [name for name in named if f"def {name}(" not in tests] == []
+
+
+# A function, the fields that it replaces, and the modules that derive or write those fields.
+RAW_FIELDS = {
+    "phase": (
+        r'HasField\("retirement"\)|\.(?<!forecast\.)(?<!diagnostics\.)stopped\b(?!")',
+        "core/model/service.py",
+        "core/stack/forecast.py",  # its `stopped` are tasks
+        "core/stack/retirement.py",
+        "dashboard/pages/editor.py",  # it shows a forecast
+        "manager/api/stack/deferred_removal.py",
+        "manager/api/workloads/stop.py",
+    ),
+    "rules_of": (
+        r'HasField\("(pod|docker)"\)',
+        "core/model/service.py",
+        "kubernetes/encode/pods/pod.py",  # `Task.pod` is another field
+    ),
+    "data_kind": (
+        r'HasField\("(host_path|anonymous)"\)|\.spec\.scope (==|!=|in|not) ',
+        "core/model/volumes.py",
+    ),
+}
+
+
+@pytest.mark.parametrize("function", RAW_FIELDS)
+def test_raw_fields_are_read_through_one_function(function: str) -> None:
+    pattern, *owners = RAW_FIELDS[function]
+    readers = {named(path) for path in SOURCES if re.search(pattern, path.read_text())}
+    assert readers - {"swarmpy/store/tables.py"} == {f"swarmpy/{path}" for path in owners}

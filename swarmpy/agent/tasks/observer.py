@@ -24,7 +24,7 @@ from swarmpy.core.container.step import (
     retry_delay_s,
     should_stop,
 )
-from swarmpy.core.model.pod import all_containers, is_pod
+from swarmpy.core.model.pod import all_containers, needs_sandbox
 from swarmpy.core.model.requests import limits_of
 from swarmpy.errors import SwarmPyError, TaskRefused
 from swarmpy.interfaces import Clock, Runtime
@@ -107,7 +107,7 @@ class TaskObserver:
         )
         if self._stale and now_ms >= self.observed.retry_at_ms:
             self._stale = False
-            await (self._inspect_pod() if is_pod(task.spec) else self._inspect_container())
+            await (self._inspect_pod() if needs_sandbox(task.spec) else self._inspect_container())
             self.update(engine_unreachable=self.observed.retry_at_ms > now_ms)
         if task.awaited_ports or task.learns_ports:
             self.update(port_check=await self._check_ports(task))

@@ -54,6 +54,7 @@ from swarmpy.core.model.pod import (
     DEADLINE_EXCEEDED,
     SANDBOX,
     all_containers,
+    follows_kubernetes_rules,
     is_sidecar,
     pid_owner,
     start_order,
@@ -245,7 +246,7 @@ def _offline_restart_step(
     the agent has no leader and the pod leaves restarts to the task's restart policy.
     """
     since_ms, record = observed.offline_since_ms, observed.status.offline_restarts
-    has_own_policy = task.spec.container_restart or task.spec.HasField("pod")
+    has_own_policy = task.spec.container_restart or follows_kubernetes_rules(task.spec)
     if since_ms is None or has_own_policy:
         return None
     run_id, failed = f"{ending.name}/{ending.run_id}", has_failed(task.spec, ending)

@@ -10,7 +10,7 @@ import structlog
 from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.core.container.state import Container
 from swarmpy.core.container.step import stop_grace_period_s
-from swarmpy.core.model.pod import SANDBOX, all_containers, is_pod
+from swarmpy.core.model.pod import SANDBOX, all_containers, needs_sandbox
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 
@@ -78,7 +78,7 @@ async def stop_task(
 def _spec_of(container: Container, spec: TaskSpec | None) -> ContainerSpec | None:
     if spec is None:
         return None
-    if not is_pod(spec):
+    if not needs_sandbox(spec):
         return spec.containers[0]
     return next(
         (candidate for candidate in all_containers(spec) if candidate.name == container.name), None

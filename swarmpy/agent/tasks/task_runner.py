@@ -43,7 +43,7 @@ from swarmpy.core.container.step import (
     needs_drain,
     should_stop,
 )
-from swarmpy.core.model.pod import SANDBOX, is_pod
+from swarmpy.core.model.pod import SANDBOX, needs_sandbox
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.dataplane import ConnectionReader
 from swarmpy.pb.http_pb2 import TaskTraffic
@@ -118,7 +118,7 @@ class TaskRunner:
         self._was_reopened = False
         self._wakeup = asyncio.Event()
         self._requests = RequestCheck(context.read_connections)
-        self._is_pod = is_pod(task.spec)
+        self._needs_sandbox = needs_sandbox(task.spec)
         self._pod_executor = PodExecutor(
             lambda: self._task,
             self._observer,
@@ -217,7 +217,7 @@ class TaskRunner:
                     self._remove_files_if_terminated()
                 if self._unassigned and step == Idle():
                     break
-                if self._is_pod:
+                if self._needs_sandbox:
                     self._pod_executor.watch_all(watchers)
                 elif step == AwaitExit() and (watching is None or watching.done()):
                     watching = watchers.create_task(self._watch())
@@ -408,7 +408,7 @@ class TaskRunner:
             async with asyncio.timeout(timeout_s):
                 await self._wakeup.wait()
         except TimeoutError:
-            if not self._is_pod or self._observer.observed.engine_unreachable:
+            if not self._needs_sandbox or self._observer.observed.engine_unreachable:
                 # a pod's containers are watched; its timeouts are for probes
                 self._observer.invalidate()
 

@@ -46,7 +46,7 @@ from swarmpy.core.container.step import (
     wait_for_policies,
 )
 from swarmpy.core.model.clock_steps import is_delayed
-from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.requests import has_gpus
 from swarmpy.core.network.loopback import loopback_targets
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
@@ -69,7 +69,7 @@ from swarmpy.pb.types_pb2 import (
 
 def next_step(task: Task, observed: ObservedState, now_ms: int) -> Step:
     """Return the next step for a task. Reported task states never go backwards."""
-    decide = next_pod_step if is_pod(task.spec) else _step
+    decide = next_pod_step if needs_sandbox(task.spec) else _step
     step = decide(task, observed, now_ms)
     if now_ms < observed.retry_at_ms and isinstance(step, ENGINE_STEPS):
         return Wait(observed.retry_at_ms)

@@ -18,7 +18,7 @@ from swarmpy.cli.output import render, time
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.cli.output.table import Columns
-from swarmpy.core.model.service import forbidden_overlap
+from swarmpy.core.model.service import forbidden_overlap, phase
 from swarmpy.errors import InUse
 from swarmpy.pb.control_pb2 import CronJobSummary
 from swarmpy.pb.objects_pb2 import JobState, Service
@@ -81,7 +81,7 @@ def update(cron_job: CronJobArgument, flags: UpdateFlags) -> None:
 def _next_run(row: CronJobSummary) -> str:
     if row.cron_job.removing:
         return "removing"
-    idle = "stopped" if row.cron_job.stopped else "suspended"
+    idle = "stopped" if phase(row.cron_job).is_stopped else "suspended"
     return f"in {time.remaining(row.next_ms)}" if row.next_ms else idle
 
 

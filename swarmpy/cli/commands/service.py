@@ -27,6 +27,7 @@ from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
 from swarmpy.cli.output.volumes import listed_volumes, report_removed
 from swarmpy.cli.task_lookup import in_project, pick_task
+from swarmpy.core.model.service import phase
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.pb.objects_pb2 import Revision, RevisionOutcome
 
@@ -142,7 +143,7 @@ def restart(service: ServiceArgument, flags: WaitFlags) -> None:
     """Restart a service with a rolling update. A job runs again, and a stopped service starts."""
     with SyncClient.connect() as client:
         found = client.service(in_project(client, service))
-        if found.stopped:
+        if phase(found).is_stopped:
             report_and_wait(client, client.start_services(found.id), flags)
             return
         restarted = client.restart(found.id)

@@ -58,6 +58,7 @@ from swarmpy.core.model.service import (
     dependency_wait,
     is_bare,
     is_job,
+    phase,
     runs_to_completion,
     update_pause_reason,
 )
@@ -388,13 +389,13 @@ def restart(words: ServicesArgument = None, *, flags: WaitFlags) -> None:
     with SyncClient.connect() as client:
         stack, names = _split(client, words)
         rows = _selected(client, stack, names)
-        if any(row.stopped for row in rows):
+        if any(phase(row).is_stopped for row in rows):
             report_and_wait(client, client.start_services(*names, stack=stack), flags)
         restarted = [
             client.restart(row.id)
             for row in rows
             if not (is_job(row) or is_bare(row) or runs_to_completion(row))
-            if not (row.removing or row.stopped or row.HasField("retirement"))
+            if phase(row).is_active
         ]
         for row in restarted:
             render.echo(row.spec.name)

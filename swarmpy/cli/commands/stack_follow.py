@@ -20,6 +20,7 @@ from swarmpy.cli.output.changes import note_deferred
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
+from swarmpy.core.model.service import phase
 from swarmpy.core.stack.git_source import (
     INTERVAL_MAX_S,
     INTERVAL_S,
@@ -285,7 +286,7 @@ def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> N
         )
         if commit.state != COMMIT_STATE_IN_PROGRESS:
             break
-        if any(row.stopped for row in client.services(stack=source.name).services):
+        if any(phase(row).is_stopped for row in client.services(stack=source.name).services):
             render.echo(
                 f"{title(commit)} is deployed, and gets its outcome after: "
                 f"swarmpy stack start {source.name}"

@@ -17,6 +17,7 @@ from swarmpy.cli.output.table import Columns
 from swarmpy.core.model.service import (
     desired_replicas,
     is_job,
+    phase,
     recorded_job_status,
     runs_to_completion,
     update_pause_reason,
@@ -33,7 +34,7 @@ class _Row:
 
 def _replicas(row: _Row) -> str:
     tally = row.tally
-    if row.service.stopped:
+    if phase(row.service).is_stopped:
         return f"{tally.running}/{desired_replicas(row.service) or tally.wanted} (stopped)"
     if not is_job(row.service):
         paused = " (updates paused)" if update_pause_reason(row.service) else ""

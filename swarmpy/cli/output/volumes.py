@@ -13,6 +13,7 @@ from swarmpy.core.model.standby import standby_holder_ids
 from swarmpy.core.model.volumes import (
     EXTERNAL_IDENTITY,
     GENERATED_NAME,
+    data_kind,
     engine_name,
     follows_tasks,
     is_bound,
@@ -22,7 +23,6 @@ from swarmpy.core.model.volumes import (
 from swarmpy.errors import PermissionDenied, SwarmPyError
 from swarmpy.pb.control_pb2 import StackChange
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 
 
 def warn_about_old_hosts(hosts: str) -> None:
@@ -82,8 +82,7 @@ def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:
     """Print a line for each of these volumes, as it was before its removal was requested."""
     nodes = None
     for volume in volumes:
-        is_template = volume.spec.scope == VOLUME_SCOPE_SLOT and not volume.node_ids
-        if volume.removing or is_template:
+        if volume.removing or data_kind(volume).is_template:
             continue
         nodes = nodes or {node.id: node for node in client.visible_nodes()}
         copies = volume.candidate_node_ids if follows_tasks(volume) else ()
@@ -94,7 +93,7 @@ def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:
         ]
         if not places:
             detail = "; no node of the swarm has its data"
-        elif volume.HasField("host_path"):
+        elif data_kind(volume).is_host_path:
             detail = f", which is only a record; the files stay on {', '.join(places)}"
         elif volume.identity.startswith(EXTERNAL_IDENTITY) and not GENERATED_NAME.fullmatch(
             volume.engine_name
@@ -128,7 +127,7 @@ def report_left_behind(node: str, volumes: Iterable[Volume]) -> None:
                 f"the current data of volume {name} is on {node}; its tasks wait until that host "
                 f"joins again, or for its backup: swarmpy volume restore {name}"
             )
-        elif is_bound(volume) and not volume.HasField("anonymous"):
+        elif is_bound(volume) and not data_kind(volume).is_anonymous:
             render.warn(
                 f"the only copy of volume {name} is on {node}; its tasks wait until that host "
                 f"joins again, or for: swarmpy volume restore {name} FILE"

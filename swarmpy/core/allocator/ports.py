@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeAlias
 
 from swarmpy.core.model.actions import AllocatePorts
 from swarmpy.core.model.events import port_name
+from swarmpy.core.model.service import phase
 from swarmpy.core.network.reserved_ports import ALWAYS_RESERVED, ReservedPorts
 from swarmpy.pb.objects_pb2 import LoadBalancer, Service
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, PUBLISH_MODE_ROUTED, PortConfig, Protocol
@@ -66,7 +67,7 @@ def _holder(service: Service, port: PortConfig) -> PortHolder:
     description = f"service {service.spec.name}"
     on_host = port.mode == PUBLISH_MODE_HOST
     holder = PortHolder(service.id, description, on_host, port.address, stack_id=service.stack_id)
-    return holder._replace(is_retiring=True) if service.HasField("retirement") else holder
+    return holder._replace(is_retiring=True) if phase(service).is_retiring else holder
 
 
 def _held(

@@ -24,7 +24,12 @@ from swarmpy.core.model.binds import mounts_project_directory, needs_link_check
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.kubernetes_index import ENDPOINT_KINDS
 from swarmpy.core.model.kubernetes.kubernetes_object import INERT_KINDS, configures_webhooks
-from swarmpy.core.model.pod import all_containers, has_sub_paths, pid_owner
+from swarmpy.core.model.pod import (
+    all_containers,
+    follows_kubernetes_rules,
+    has_sub_paths,
+    pid_owner,
+)
 from swarmpy.errors import WrongState
 from swarmpy.pb.join_pb2 import JoinRequest
 from swarmpy.pb.objects_pb2 import Config, Node, NodeDescription, Secret
@@ -228,7 +233,7 @@ MANUAL_ENDPOINTS: Final = _register(
 NATIVE_SUB_PATHS: Final = _register_for_tasks(
     "native-sub-paths",
     "mount a sub-path of a volume outside a Kubernetes pod",
-    lambda spec: not spec.HasField("pod") and has_sub_paths(spec),
+    lambda spec: not follows_kubernetes_rules(spec) and has_sub_paths(spec),
 )
 GIT_SOURCES: Final = _register(
     "git-sources",

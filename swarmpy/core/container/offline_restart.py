@@ -18,7 +18,13 @@ from collections.abc import Iterable, Sequence
 
 from swarmpy.core.model.binds import sources_only_on
 from swarmpy.core.model.service import is_bare, is_job, runs_to_completion
-from swarmpy.core.model.volumes import bound_path, has_external_storage, is_bound, mounted_volumes
+from swarmpy.core.model.volumes import (
+    bound_path,
+    data_kind,
+    has_external_storage,
+    is_bound,
+    mounted_volumes,
+)
 from swarmpy.core.orchestrator.restart import count_failure, delay_ms, policy_refusal
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
 from swarmpy.core.scheduler.constraint import HOSTNAME, parse
@@ -69,7 +75,7 @@ def runs_once(service: Service) -> bool:
 
 
 def _may_be_shared(volume: Volume) -> bool:
-    is_local = volume.HasField("host_path") or volume.spec.options.get("type") == "tmpfs"
+    is_local = data_kind(volume).is_host_path or volume.spec.options.get("type") == "tmpfs"
     return has_external_storage(volume) and not (is_local or bound_path(volume.spec))
 
 
@@ -93,7 +99,7 @@ def may_fail_over(task: Task, volumes: Iterable[Volume]) -> bool:
         rule.key in {"node.id", HOSTNAME} and rule.operator == "==" and not rule.alternatives
         for rule in map(parse, task.spec.placement.constraints)
     )
-    is_tied = any(is_bound(row) and not row.HasField("anonymous") for row in volumes)
+    is_tied = any(is_bound(row) and not data_kind(row).is_anonymous for row in volumes)
     has_local_data = is_tied or sources_only_on(task.node_id, [task.spec])
     return not (is_global or is_constrained or has_local_data)
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from swarmpy.core.container.offline_restart import may_fail_over, may_restart_offline
-from swarmpy.core.model.volumes import is_before_switch, is_dispensable, is_held
+from swarmpy.core.model.volumes import data_kind, is_before_switch, is_dispensable, is_held
 from swarmpy.pb.dispatcher_pb2 import AbsentNode
 from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import ClusterSpec
@@ -62,7 +62,7 @@ def task_holds(task: Task, volumes: Sequence[Volume], *, is_needed_for_quorum: b
         return [Hold(task.offline_restart_ban or "it runs only once")]
     ban = Hold(task.offline_restart_ban, may_force=True) if task.offline_restart_ban else None
     holds = [*(volume_hold(one, task.node_id) for one in volumes), ban]
-    has_data = any(one.HasField("anonymous") and not is_dispensable(one) for one in volumes)
+    has_data = any(data_kind(one).is_anonymous and not is_dispensable(one) for one in volumes)
     if has_data and not is_needed_for_quorum and may_fail_over(task, volumes):
         cause = "it may have continued on another node, with a new anonymous volume"
         holds.append(Hold(cause, may_force=True))

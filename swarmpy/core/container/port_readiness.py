@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from swarmpy.core.container.state import Container, Listeners
-from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.routes.fallback_port import DEFAULT_PORT
 from swarmpy.pb.objects_pb2 import Listening, Task, TaskStatus
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, TASK_STATE_RUNNING
@@ -49,7 +49,7 @@ def awaited_ports(task: Task) -> list[int]:
     """Return the container ports to which a plain task's published TCP ports and routes lead."""
     ports = (*task.ports, *(claim.port for claim in task.loopback_ports))
     targets = {port.target for port in ports if port.protocol == PROTOCOL_TCP}
-    return sorted(targets) if targets and not is_pod(task.spec) else []
+    return sorted(targets) if targets and not needs_sandbox(task.spec) else []
 
 
 def inherited_readiness(tasks: Iterable[Task], now_ms: int) -> Task:

@@ -20,7 +20,7 @@ from swarmpy.core.container.template import (
 from swarmpy.core.model.binds import DIRECTORY_KEY
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.kubernetes.pod_identity import hostname_of
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.storage.binds.tree import parse_directory
@@ -130,7 +130,7 @@ def expand_task(task: Task, find: FindSpec, values: Mapping[str, str]) -> Task:
             container.environment[name] = _render_field(f"environment {name}", value, values)
         for name, field in container.pod_fields.items():
             container.environment[name] = field_value(field, values)
-        if task.spec.HasField("pod"):
+        if follows_kubernetes_rules(task.spec):
             _set_pod_environment(container, task, find)
         else:
             _set_environment(container, task, find)
@@ -144,7 +144,7 @@ def expand_task(task: Task, find: FindSpec, values: Mapping[str, str]) -> Task:
                     f"subPath {mount.sub_path!r} is outside its volume",
                     remedy="use a relative path without '..'",
                 )
-    if task.spec.HasField("pod"):
+    if follows_kubernetes_rules(task.spec):
         _apply_pod_options(copy)
     return copy
 

@@ -10,6 +10,7 @@ from swarmpy.core.container.port_readiness import PortCheck
 from swarmpy.core.container.probe import ProbeKind
 from swarmpy.core.container.requests import DRAIN_TIMEOUT_S
 from swarmpy.core.container.state import Container
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.storage.writers import persistent_sources
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec, EndpointSpec
@@ -199,7 +200,7 @@ def keeps_anonymous_volumes(task: Task, observed: ObservedState) -> bool:
     """Return whether a task has anonymous volumes that the next task of its slot inherits."""
     containers = filter(None, (observed.container, *observed.pod.containers.values()))
     has_any = any(container.has_anonymous_volumes for container in containers)
-    return has_any and not task.spec.HasField("pod")
+    return has_any and not follows_kubernetes_rules(task.spec)
 
 
 def wait_for_policies(observed: ObservedState, now_ms: int) -> Step | None:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from operator import methodcaller
 
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
@@ -42,22 +43,19 @@ readiness.
 """
 BACK_OFF_RESET_S = 600.0
 """A run of this length resets the count of consecutive failures."""
+follows_kubernetes_rules: Callable[[TaskSpec], bool] = methodcaller("HasField", "pod")
+"""`rules_of(spec).is_kubernetes` for a task, which records nothing else about its client."""
 
 
-def is_pod(spec: TaskSpec) -> bool:
-    """Return whether a task needs a pod, and cannot run as a single plain container."""
+def needs_sandbox(spec: TaskSpec) -> bool:
+    """Return whether a task needs a sandbox, and cannot run as a single plain container."""
     return (
         len(spec.containers) != 1
         or bool(spec.init_containers)
         or bool(spec.container_restart)
-        or spec.HasField("pod")
+        or follows_kubernetes_rules(spec)
         or any(map(_needs_pod, spec.containers[:]))
     )
-
-
-def follows_kubernetes_rules(spec: TaskSpec) -> bool:
-    """Return whether a task is a Kubernetes pod. `is_pod` also matches Compose sidecars."""
-    return spec.HasField("pod")
 
 
 def _needs_pod(container: ContainerSpec) -> bool:
@@ -105,10 +103,10 @@ def container_key(spec: TaskSpec, name: str) -> str | None:
     An empty name selects the first container. Return None if the task has no such container.
     """
     if not name:
-        return spec.containers[0].name if is_pod(spec) else ""
+        return spec.containers[0].name if needs_sandbox(spec) else ""
     if all(name != container.name for container in all_containers(spec)):
         return None
-    return name if is_pod(spec) else ""
+    return name if needs_sandbox(spec) else ""
 
 
 def back_off_s(failures: int) -> float:

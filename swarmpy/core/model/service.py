@@ -1,4 +1,4 @@
-"""Helpers for services: modes, replica counts, job runs, Kubernetes kinds and stateful identity.
+"""Helpers for services: phases, rules, modes, job runs, Kubernetes kinds and stateful identity.
 
 The tasks of a stateful service are numbered and named as follows:
 
@@ -15,7 +15,9 @@ Source: Kubernetes, StatefulSet, stable network identity and spec.ordinals.start
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import cache
 from math import ceil, floor
+from typing import NamedTuple
 
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.task import HEALTH_CHECK_FAILED, is_terminated
@@ -56,6 +58,54 @@ JOB_MODES = frozenset({REPLICATED_JOB, GLOBAL_JOB})
 LONG_RUNNING_MODES = frozenset({REPLICATED, GLOBAL, STATEFUL, BARE})
 SCALABLE_MODES = frozenset({REPLICATED, STATEFUL, REPLICATED_JOB})
 AUTOSCALABLE_MODES = frozenset({REPLICATED, STATEFUL})
+
+
+class Phase(NamedTuple):
+    """Where a service or a cron job is in its lifecycle. A retiring service can also be stopped."""
+
+    is_stopped: bool  # by a user
+    is_retiring: bool  # a deployment has dropped it, and it stays until its successors work
+    is_displaced: bool  # it is retiring, and has given up its data or ports to a successor
+    is_leaving: bool  # it is retiring or being removed
+    is_active: bool  # it is neither stopped nor leaving
+    uses_data: bool
+    wants_tasks: bool
+
+
+def phase(row: Service | CronJob) -> Phase:
+    retirement = row.retirement if isinstance(row, Service) and row.HasField("retirement") else None
+    return _phase(row.removing, row.stopped, retirement.stopped if retirement else None)
+
+
+@cache
+def _phase(removing: bool, stopped: bool, displaced: bool | None) -> Phase:
+    retiring, uses_data = displaced is not None, not (removing or displaced)
+    leaving, wants_tasks = removing or retiring, uses_data and not stopped
+    active = wants_tasks and not retiring
+    return Phase(stopped, retiring, bool(displaced), leaving, active, uses_data, wants_tasks)
+
+
+class Rules(NamedTuple):
+    """What depends on the client that wrote a service. The defaults are for Compose and the CLI."""
+
+    is_docker: bool = False
+    is_kubernetes: bool = False
+    binds_volumes: bool = True  # it can bind a plain volume to one node
+    records_host_paths: bool = True  # a written host path keeps its tasks on that node
+    pulls_first: bool = True  # an update pulls its images before it stops a task
+    reverts_failures: bool = True  # it has probation, and falls back to its previous version
+
+
+_DOCKER = {"is_docker": True, "binds_volumes": False, "records_host_paths": False}
+_POD = Rules(
+    is_kubernetes=True, records_host_paths=False, pulls_first=False, reverts_failures=False
+)
+_RULES = (Rules(), Rules(**_DOCKER)), (_POD, _POD._replace(**_DOCKER))
+
+
+def rules_of(spec: ServiceSpec) -> Rules:
+    """A Kubernetes workload that a Docker client has updated follows the rules of both."""
+    return _RULES[follows_kubernetes_rules(spec.task)][spec.HasField("docker")]
 
 
 def mode_of(service: Service) -> str:
@@ -169,7 +219,7 @@ _KIND_BY_MODE = {
 
 def is_deployment(service: Service) -> bool:
     """Return whether this is a Kubernetes Deployment, and not just shown as one."""
-    return follows_kubernetes_rules(service.spec.task) and kind_of(service) == DEPLOYMENT
+    return rules_of(service.spec).is_kubernetes and kind_of(service) == DEPLOYMENT
 
 
 def has_orphaned_pods(service: Service) -> bool:
@@ -201,10 +251,6 @@ def ordinal_of(slot: int) -> int:
     return slot - 1
 
 
-def slot_of(ordinal: int) -> int:
-    return ordinal + 1
-
-
 def is_below_partition(service: Service, slot: int) -> bool:
     """Return whether the slot is below the service's partition, and so is not updated."""
     return is_stateful(service) and ordinal_of(slot) < service.spec.stateful.partition
@@ -233,7 +279,11 @@ def may_complete(service: Service, task: Task) -> bool:
 def run_once_hint(service: Service, task: Task) -> str:
     """Return the advice for a task that is, or replaces one that was, restarted after code 0."""
     state = task.status.state if is_terminated(task) else task.previous.state
-    if state != TASK_STATE_COMPLETE or may_complete(service, task) or task.spec.HasField("pod"):
+    if (
+        state != TASK_STATE_COMPLETE
+        or may_complete(service, task)
+        or follows_kubernetes_rules(task.spec)
+    ):
         return ""
     return (
         f"{service.spec.name} is restarted even after exit code 0; to run it once, set "
@@ -245,7 +295,9 @@ def restart_hint(service: Service, task: Task) -> str:
     """Return the advice for a restart that `docker compose up` would not have made, or ""."""
     error = task.status.error if is_terminated(task) else task.previous.error
     has_recovered = task.status.state == TASK_STATE_RUNNING
-    if error.startswith(HEALTH_CHECK_FAILED) and not (has_recovered or task.spec.HasField("pod")):
+    if error.startswith(HEALTH_CHECK_FAILED) and not (
+        has_recovered or follows_kubernetes_rules(task.spec)
+    ):
         return (
             f"{service.spec.name} is replaced when its health check, or its image's, fails; if it "
             "starts slowly, raise healthcheck.start_period (--health-start-period), and otherwise "

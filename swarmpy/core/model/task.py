@@ -20,7 +20,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import follows_kubernetes_rules, is_pod, restarts_of
+from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox, restarts_of
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
@@ -93,7 +93,7 @@ def last_node_id(task: Task) -> str:
 def has_run_before(task: Task) -> bool:
     """Return whether a plain task replaces one whose container ran."""
     never_ran = {TASK_STATE_NEW, TASK_STATE_REJECTED}
-    return task.previous.state not in never_ran and not is_pod(task.spec)
+    return task.previous.state not in never_ran and not needs_sandbox(task.spec)
 
 
 def is_unstarted_pod(task: Task) -> bool:
@@ -103,7 +103,7 @@ def is_unstarted_pod(task: Task) -> bool:
 
 def restart_count(task: Task) -> int:
     """Return a pod's in-place restarts, or how often a plain task's slot has been started again."""
-    if is_pod(task.spec):
+    if needs_sandbox(task.spec):
         return restarts_of(task.status.containers)
     has_started = TASK_STATE_REJECTED != task.status.state >= TASK_STATE_STARTING
     return max(0, task.previous.restarts - (not has_started)) + task.status.offline_restarts.count

@@ -22,13 +22,13 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.binds import bind_mounts, sources_only_on
-from swarmpy.core.model.enums import enum_value_name
 from swarmpy.core.model.events import RecordEvent, node_event, node_name, task_event
-from swarmpy.core.model.service import desired_replicas, is_one_off
+from swarmpy.core.model.pod import follows_kubernetes_rules
+from swarmpy.core.model.service import desired_replicas, is_one_off, phase
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.pb.objects_pb2 import (
     VOLUME_BINDING_BOUND,
@@ -45,7 +45,6 @@ from swarmpy.pb.specs_pb2 import (
     VOLUME_SCOPE_SLOT,
     ServiceSpec,
     TaskSpec,
-    VolumeScope,
     VolumeSpec,
 )
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME
@@ -69,6 +68,33 @@ GENERATED_NAME: Final = re.compile(r"[0-9a-f]{64}")
 VolumeById: TypeAlias = Callable[[str], Volume | None]
 PolicyField: TypeAlias = Literal["backup", "standby"]
 POLICY_FIELDS: Final[tuple[PolicyField, ...]] = ("backup", "standby")
+
+
+class DataKind(NamedTuple):
+    """What a volume row records. `is_single` and `is_per_node` say where that data is."""
+
+    name: str  # the scope in a listing
+    is_plain: bool = False
+    is_pinned: bool = False
+    is_per_slot: bool = False  # a template, or a volume that was made from one
+    is_template: bool = False
+    is_host_path: bool = False
+    is_anonymous: bool = False
+
+
+_PLAIN, _PINNED = DataKind("node", is_plain=True), DataKind("pinned", is_pinned=True)
+_SLOT = DataKind("slot", is_per_slot=True)
+_TEMPLATE = DataKind("slot", is_per_slot=True, is_template=True)
+_HOST_PATH = DataKind("host path", is_host_path=True)
+_ANONYMOUS = DataKind("anonymous", is_anonymous=True)
+
+
+def data_kind(volume: Volume) -> DataKind:
+    if volume.HasField("host_path") or volume.HasField("anonymous"):
+        return _ANONYMOUS if volume.HasField("anonymous") else _HOST_PATH
+    if volume.spec.scope == VOLUME_SCOPE_SLOT:
+        return _SLOT if volume.service_id else _TEMPLATE
+    return _PINNED if volume.spec.scope == VOLUME_SCOPE_PINNED else _PLAIN
 
 
 def no_volume(_key: str) -> None:
@@ -215,8 +241,8 @@ def is_moving(volume: Volume) -> bool:
 
 def is_before_switch(move: VolumeMove) -> bool:
     """Return whether a move is in progress and its source still has the authoritative copy."""
-    phase = move.phase
-    return MOVE_PHASE_COPYING <= phase < MOVE_PHASE_STARTING or phase == MOVE_PHASE_FENCING
+    step = move.phase
+    return MOVE_PHASE_COPYING <= step < MOVE_PHASE_STARTING or step == MOVE_PHASE_FENCING
 
 
 def is_kept(volume: Volume, node_id: str) -> bool:
@@ -309,7 +335,7 @@ def keeps_data_on_node(task: Task) -> bool:
     """Return whether a task may have data on its node, in a volume or at a host path."""
     if task.status.has_anonymous_volumes or task.volumes or any(mounted_volumes(task.spec)):
         return True
-    paths = () if task.spec.HasField("pod") else bind_mounts(task.spec)
+    paths = () if follows_kubernetes_rules(task.spec) else bind_mounts(task.spec)
     return not all(mount.read_only or is_engine_socket(mount.source) for mount in paths)
 
 
@@ -337,7 +363,7 @@ def _named_uses(task: Task, find: VolumeLookup) -> list[VolumeUse]:
         elif task.name:
             name = f"{source}-{task.name}"
             volume = find(name)
-            is_new = volume is None and task.spec.HasField("pod")
+            is_new = volume is None and follows_kubernetes_rules(task.spec)
             # As in Kubernetes, a claim that already has the right name replaces the template.
             claim = find(claim_name(source, task.name)) if is_new else None
             if claim is not None and claim.spec.scope != VOLUME_SCOPE_SLOT:
@@ -354,7 +380,7 @@ def _is_replica_volume(task: Task, volume: Volume) -> bool:
 
 def _is_claim(spec: TaskSpec, volume: Volume) -> bool:
     """Any Kubernetes pod can mount the existing volume of one replica of a StatefulSet."""
-    return spec.HasField("pod") and is_slot_volume(volume)
+    return follows_kubernetes_rules(spec) and is_slot_volume(volume)
 
 
 def new_volume(use: VolumeUse, task: Task) -> Volume:
@@ -570,13 +596,6 @@ def is_dispensable(volume: Volume) -> bool:
     return one.disposable or (one.empty and not one.mounted)
 
 
-def scope_name(volume: Volume) -> str:
-    """Return the scope for a listing."""
-    if is_derived(volume):
-        return "anonymous" if volume.HasField("anonymous") else "host path"
-    return enum_value_name(VolumeScope.DESCRIPTOR, volume.spec.scope)
-
-
 def describe(volume: Volume) -> str:
     """Return what to call a volume in a message."""
     if volume.HasField("host_path"):
@@ -671,7 +690,7 @@ def volumes_empty_elsewhere(
         for volume in filter(None, map(by_id.get, task.volumes.values())):
             if volume.anonymous.optional and not is_dispensable(volume):
                 users.setdefault(volume.spec.name, set()).add(task.service_name)
-    for service in (row for row in services if row.stopped and desired_replicas(row)):
+    for service in (row for row in services if phase(row).is_stopped and desired_replicas(row)):
         for volume in (row for row in by_id.values() if _is_left_by(service, row)):
             users.setdefault(volume.spec.name, set()).add(service.spec.name)
     return {name: " and ".join(sorted(names)) for name, names in sorted(users.items())}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from swarmpy.core.model.canary import has_active_canary
+from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import is_serving, reachable_tasks
 from swarmpy.core.network.overlay import needs_subnet
 from swarmpy.core.network.task_names import (
@@ -100,7 +101,7 @@ def _frontends(
     """Yield the current ports, the retiring ones, and for routes those of other versions."""
     targets = _targets(service.ports)
     outdated = {task.id: task for task in live if task.ports and _targets(task.ports) != targets}
-    is_leaving = service.removing or service.HasField("retirement")
+    is_leaving = phase(service).is_leaving
     for ports, is_retiring in ((service.ports, is_leaving), (service.retiring_ports, True)):
         for port in filter(is_cluster_wide, ports):
             frontend = Frontend(port=port, retiring=is_retiring)

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Mapping
 from swarmpy.core.container.step import drain_timeout_s, stop_grace_period_s
 from swarmpy.core.model.diff import changed_keys, patched
 from swarmpy.core.model.pod import restarts_of
-from swarmpy.core.model.service import desired_replicas, is_bare, is_job
+from swarmpy.core.model.service import desired_replicas, is_bare, is_job, phase
 from swarmpy.core.model.task import (
     is_being_stopped,
     is_running,
@@ -57,7 +57,7 @@ def handover_hold_s(successor: Service, tasks: Iterable[Task]) -> float:
     The successor cannot hold it: at first it may lack the port or tasks, or serve without the port.
     Nodes prefer a port with backends to a held one, so the hold may last beyond the handover.
     """
-    if successor.removing or successor.stopped or desired_replicas(successor) == 0:
+    if not phase(successor).wants_tasks or desired_replicas(successor) == 0:
         return 0.0
     current = list(filter(occupies_slot, tasks))
     may_serve = (is_serving(one) or (should_run(one) and _may_become_ready(one)) for one in current)

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.container.probe import ProbeKind, probe_of
-from swarmpy.core.model.pod import all_containers, is_pod
+from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, needs_sandbox
 from swarmpy.core.model.service import desired_replicas
 from swarmpy.core.model.task import is_live, is_ready, should_run
 from swarmpy.errors import InvalidInput
@@ -39,7 +39,9 @@ def hostname_of(task: Task, node: Node | None) -> str:
         return ""
     hostname = task.spec.containers[0].hostname or task.hostname
     if not hostname:
-        return "" if is_pod(task.spec) else task.status.container_id[:SHORT_ID_LENGTH].lower()
+        return (
+            "" if needs_sandbox(task.spec) else task.status.container_id[:SHORT_ID_LENGTH].lower()
+        )
     if "{{" not in hostname:
         return hostname.lower()
     if node is None:
@@ -92,7 +94,7 @@ def are_peers(one: ServiceSpec, other: ServiceSpec, stack: str) -> bool:
 
 
 def _applies(spec: TaskSpec) -> bool:
-    return not spec.HasField("pod")
+    return not follows_kubernetes_rules(spec)
 
 
 def _checks(spec: TaskSpec) -> Iterator[str]:

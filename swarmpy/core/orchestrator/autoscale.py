@@ -22,7 +22,7 @@ from math import ceil
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Decision, SetReplicas
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.model.service import AUTOSCALABLE_MODES, desired_replicas, mode_of
+from swarmpy.core.model.service import AUTOSCALABLE_MODES, desired_replicas, mode_of, phase
 from swarmpy.core.model.task import is_serving, occupies_slot
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.types_pb2 import AutoscaleConfig
@@ -55,7 +55,7 @@ class ScaleRecommendation:
 def is_autoscaled(service: Service) -> bool:
     """Return whether the autoscaler manages the service's replica count."""
     is_scaled = service.spec.HasField("autoscale") and mode_of(service) in AUTOSCALABLE_MODES
-    return is_scaled and not (service.removing or service.orphaned or service.stopped)
+    return is_scaled and phase(service).wants_tasks and not service.orphaned
 
 
 def recommend(

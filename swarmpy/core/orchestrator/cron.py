@@ -43,7 +43,7 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.clock_steps import CLOCK_STEPPED, SCHEDULE_CONTINUES, is_in_future
 from swarmpy.core.model.durations import duration_s
-from swarmpy.core.model.service import active_runs, is_job_finished
+from swarmpy.core.model.service import active_runs, is_job_finished, phase
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, ImagePins, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE, ServiceSpec
@@ -217,7 +217,7 @@ def reconcile(
     if cron_job.removing:
         removal = batch_steps((RemoveService(run.id),) for run in remaining)
         return removal if all_runs else Decision((DeleteRow("cron_jobs", cron_job.id),))
-    if cron_job.spec.suspend or cron_job.stopped:
+    if cron_job.spec.suspend or not phase(cron_job).wants_tasks:
         return batch_steps(_prune_history(cron_job, remaining, now_ms))
     if is_in_future(cron_job.considered_until_ms, now_ms):
         event = events.cron_job_event(cron_job, CLOCK_STEPPED, SCHEDULE_CONTINUES, warning=True)
@@ -253,7 +253,7 @@ def new_run(cron_job: CronJob, *, name: str, scheduled_at_ms: int = 0) -> Servic
 
 def next_ms(cron_job: CronJob, now_ms: int) -> int | None:
     """Return the next scheduled time, or None if the cron job is suspended or never fires."""
-    if cron_job.spec.suspend or cron_job.stopped or cron_job.removing:
+    if cron_job.spec.suspend or not phase(cron_job).wants_tasks:
         return None
     return _schedule_of(cron_job).after(now_ms)
 

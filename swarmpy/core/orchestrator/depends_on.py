@@ -28,6 +28,7 @@ from swarmpy.core.model.service import (
     is_job,
     is_restored,
     is_skipped,
+    phase,
     recorded_job_status,
     runs_to_completion,
 )
@@ -236,7 +237,7 @@ def _failure(service: Service, tasks: Sequence[Task]) -> _Failure:
     """Return why an unmet dependency will not be met without a correction, if that is known."""
     if (wait := dependency_wait(service)) is not None:
         return _Failure(wait.failure, wait.failed_task_id)
-    if service.stopped:
+    if phase(service).is_stopped:
         return _Failure(f"{service.spec.name} is stopped")
     message = run_failure(service, tasks)
     if not message and service.rollout.state == ROLLOUT_STATE_PAUSED:
@@ -289,10 +290,10 @@ def _is_met(
     node_of: NodeById,
 ) -> bool:
     """Evaluate one dependency of `service`, which names `other`."""
-    is_starting = other.dependencies.after_stop and not other.stopped
+    is_starting = other.dependencies.after_stop and not phase(other).is_stopped
     if is_job(other) or is_starting:  # a job's TTL may be removing it
         return not is_starting and has_run_to_completion(other, ())
-    is_idle = desired_replicas(other) == 0 or (other.stopped and service.cron_job_id)
+    is_idle = desired_replicas(other) == 0 or (phase(other).is_stopped and service.cron_job_id)
     if other.removing or is_idle or is_skipped(other):
         return not other.removing
     tasks = list(other_tasks)

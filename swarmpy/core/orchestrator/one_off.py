@@ -16,7 +16,7 @@ from swarmpy.core.container.template import escape_references
 from swarmpy.core.model.events import node_display_name, node_name
 from swarmpy.core.model.labels import labels_of
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS
+from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, follows_kubernetes_rules
 from swarmpy.core.model.service import desired_slots, is_one_off, is_stateful, set_stateful_identity
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import has_node, is_terminated, is_up, occupies_slot
@@ -121,12 +121,12 @@ def _task_spec(original: TaskSpec, request: RunTaskRequest) -> TaskSpec:
     spec.labels.update(labels_of(original))  # network policies select by them
     del spec.containers[:], spec.init_containers[:]
     spec.containers.append(container)
-    _set_command(spec.containers[0], request, is_kubernetes=spec.HasField("pod"))
+    _set_command(spec.containers[0], request, is_kubernetes=follows_kubernetes_rules(spec))
     _isolate(spec.containers[0])
     spec.ClearField("restart")
     spec.ClearField("container_restart")
     spec.restart.condition, spec.never_preempts = RESTART_CONDITION_NONE, True
-    if spec.HasField("pod"):
+    if follows_kubernetes_rules(spec):
         spec.container_restart = CONTAINER_RESTART_NEVER
         spec.pod.active_deadline_s, spec.pod.indexed = 0, False
     for network in spec.networks:

@@ -41,7 +41,7 @@ from swarmpy.core.model.service import (
 from swarmpy.core.model.slots import Slot, slots_of
 from swarmpy.core.model.standby import standby_holder_ids
 from swarmpy.core.model.task import has_failed, has_node, is_terminated, occupies_slot, ran_ms
-from swarmpy.core.model.volumes import is_slot_volume
+from swarmpy.core.model.volumes import data_kind, is_slot_volume
 from swarmpy.core.orchestrator.previous_version import previous_task
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS, history_needed
 from swarmpy.core.orchestrator.stop_first import is_at_most_one
@@ -75,7 +75,7 @@ def reap_volume(
     if volume.removing:
         holders = (*volume.node_ids, *(copy.node_id for copy in volume.copies))
         is_stored = any(node_id in nodes for node_id in (*holders, *standby_holder_ids(volume)))
-        if is_stored and not volume.HasField("host_path"):
+        if is_stored and not data_kind(volume).is_host_path:
             return NO_ACTION
         return Decision((DeleteRow("volumes", volume.id),))
     if not is_slot_volume(volume):

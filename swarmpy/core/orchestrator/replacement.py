@@ -26,7 +26,7 @@ from swarmpy.core.model.actions import (
     batch_steps,
 )
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_bare, is_skipped
+from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_bare, is_skipped, rules_of
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
     has_completed,
@@ -104,7 +104,7 @@ def fall_back(
         return NO_ACTION
     current = [task for task in tasks if is_current(service, task)]
     has_worked = not rollout.has_crash_loop and any(_was_stable(task, now_ms) for task in current)
-    if has_worked or service.spec.task.HasField("pod"):
+    if has_worked or not rules_of(service.spec).reverts_failures:
         return NO_ACTION  # an outage after the new version has worked has another cause
     is_down_now = not any(is_up(task, nodes.get(task.node_id)) for task in tasks)
     failing = [

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, count, islice
 
 from swarmpy.core.model.actions import Action, CreateTask, Decision, SetDesiredState, batch_steps
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.slots import Slot, SlotKey, occupied_slots, slots_of
 from swarmpy.core.model.volumes import VolumeById, no_volume
 from swarmpy.core.orchestrator.eviction import (
@@ -70,7 +71,7 @@ def reconcile(
 
 def _vacate(slot: Slot, *, is_stop: bool) -> Iterator[tuple[Action, ...]]:
     """Scaling to 0 is how a service is stopped, so its tasks stay as history, with their logs."""
-    if not is_stop or slot.tasks[-1].spec.HasField("pod"):
+    if not is_stop or follows_kubernetes_rules(slot.tasks[-1].spec):
         return removal_steps(slot.tasks)
     return ((SetDesiredState(task.id, TASK_STATE_SHUTDOWN),) for task in slot.holders)
 

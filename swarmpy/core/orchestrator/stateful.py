@@ -23,6 +23,7 @@ from swarmpy.core.model.service import (
     desired_slots,
     is_below_partition,
     may_complete,
+    rules_of,
     set_stateful_identity,
 )
 from swarmpy.core.model.slots import Slot, slots_of
@@ -110,7 +111,7 @@ def _waiting_to_stop(
     if service.spec.stateful.parallel or not running:
         return []
     needed = [slots.get(number) for number in desired_slots(service)]
-    if service.spec.task.HasField("pod") and not running[-1].is_available:
+    if rules_of(service.spec).is_kubernetes and not running[-1].is_available:
         needed += running[:-1]
     return [] if all(slot and _is_ready(service, slot) for slot in needed) else running
 

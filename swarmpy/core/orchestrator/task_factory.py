@@ -10,12 +10,14 @@ from collections.abc import Iterable, Iterator
 from swarmpy.core.allocator.ports import is_allocated
 from swarmpy.core.container.images import digests_for, runs_pinned_digests
 from swarmpy.core.container.platforms import required_platforms
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.requests import effective_task_spec
 from swarmpy.core.model.service import (
     REPLICATED_JOB,
     is_bare,
     is_stateful,
     mode_of,
+    phase,
     requests_ports,
     set_stateful_identity,
 )
@@ -141,13 +143,16 @@ def near_data_of(task: Task, predecessor: Task) -> Task:
 def _initial_state(task: Task) -> TaskState.ValueType:
     """Return NEW if the task needs the allocator for networks, mounts or a pod's files."""
     needs_allocation = bool(task.spec.networks) or any(mount_sources(task.spec))
-    return TASK_STATE_NEW if needs_allocation or task.spec.HasField("pod") else TASK_STATE_PENDING
+    return (
+        TASK_STATE_NEW
+        if needs_allocation or follows_kubernetes_rules(task.spec)
+        else TASK_STATE_PENDING
+    )
 
 
 def can_create_tasks(service: Service) -> bool:
     """Return whether the service is neither removed nor stopped, and its ports are allocated."""
-    is_leaving = service.removing or service.retirement.stopped
-    return not is_leaving and (not requests_ports(service) or is_allocated(service))
+    return phase(service).wants_tasks and (not requests_ports(service) or is_allocated(service))
 
 
 def is_current(service: Service, task: Task) -> bool:

@@ -22,6 +22,7 @@ from swarmpy.core.model.service import (
     is_bare,
     is_skipped,
     is_stateful,
+    phase,
     restart_hint,
     update_pause_reason,
 )
@@ -228,7 +229,7 @@ def _summary(
     name, state = service.spec.name, view.state
     if service.removing:
         return f"{name} is being removed; waiting for its tasks to stop"
-    if service.stopped:
+    if phase(service).is_stopped:
         return f"{name} is stopped; to start it: swarmpy service start {name}"
     if service.allocation_error:
         return f"{name} is waiting for its ports: {service.allocation_error}"

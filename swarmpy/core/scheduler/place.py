@@ -20,6 +20,7 @@ from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.node import can_restart_tasks, is_active
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.loopback import node_conflict
 from swarmpy.core.scheduler.context import EMPTY_CONTEXT, SchedulingContext
@@ -125,7 +126,9 @@ def _preferred_node_id(task: Task) -> str:
 
 def _awaits_predecessor(info: NodeInfo, task: Task, requirements: TaskRequirements) -> bool:
     """Return whether a stop-first task may fit on its node once its predecessor has terminated."""
-    if not (task.stop_first and task.service_id in info.stopping) or task.spec.HasField("pod"):
+    if not (task.stop_first and task.service_id in info.stopping) or follows_kubernetes_rules(
+        task.spec
+    ):
         return False
     return pass_all(applicable_filters(NODE_FILTERS, requirements), requirements, info)
 

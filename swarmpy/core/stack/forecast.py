@@ -15,11 +15,13 @@ from itertools import count, islice
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
 from swarmpy.core.model.node import is_down
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import (
     desired_replicas,
     desired_slots,
     is_skipped,
     mode_of,
+    phase,
 )
 from swarmpy.core.model.slots import SlotKey, slot_key
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
@@ -175,7 +177,7 @@ class _Change:
     @classmethod
     def of(cls, service: Service, existing: Sequence[Task], cluster: ClusterSnapshot) -> _Change:
         name = service.spec.name
-        if service.removing or service.HasField("retirement"):
+        if phase(service).is_leaving:
             return cls(name, existing, ())
         if is_skipped(service):
             return cls(name, (), ())
@@ -195,7 +197,7 @@ class _Change:
             if (old := previous.get(slot_key(task))) is None:
                 continue
             near_data_of(task, old)
-            if has_node(old) and is_live(old) and not task.spec.HasField("pod"):
+            if has_node(old) and is_live(old) and not follows_kubernetes_rules(task.spec):
                 keep_host_ports(task, () if surges else [old])
                 first = first or (old, task)
         return cls(name, stopped, created, first, surges)

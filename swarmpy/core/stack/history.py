@@ -9,6 +9,7 @@ import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
+from swarmpy.core.model.service import phase
 from swarmpy.errors import NotFound
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_SUCCEEDED,
@@ -133,7 +134,9 @@ def stack_fingerprint(
             spec.ClearField("replicated")
             if spec.HasField("stateful"):
                 spec.stateful.ClearField("replicas")
-        digest.update(spec.SerializeToString(deterministic=True) + b"s" * service.stopped)
+        digest.update(spec.SerializeToString(deterministic=True) + b"s" * phase(service).is_stopped)
     for cron_job in sorted(cron_jobs, key=lambda obj: obj.spec.name):
-        digest.update(cron_job.spec.SerializeToString(deterministic=True) + b"s" * cron_job.stopped)
+        digest.update(
+            cron_job.spec.SerializeToString(deterministic=True) + b"s" * phase(cron_job).is_stopped
+        )
     return int.from_bytes(digest.digest()[:4]) or 1

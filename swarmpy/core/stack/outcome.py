@@ -18,6 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
+from swarmpy.core.model.service import phase
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.update.verdict import STEADY_MS, SUCCEEDED, Assessment, Convergence, paused, worst
@@ -130,7 +131,7 @@ def _assess_service(  # noqa: PLR0911  one for each state of the service
         return Assessment(verdict.outcome, verdict.message)
     if is_replaced:
         return Assessment(REVISION_OUTCOME_SUPERSEDED, f"{name} was updated separately")
-    if service.stopped:  # a version that has not worked yet is judged after its start
+    if phase(service).is_stopped:  # a version that has not worked yet is judged after its start
         is_open = verdict.outcome == REVISION_OUTCOME_IN_PROGRESS
         return Assessment(verdict.outcome, f"{name} was stopped") if is_open else SUCCEEDED
     replicas = Replicas(service, state.tasks[service.id], state.nodes)

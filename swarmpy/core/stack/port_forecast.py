@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from swarmpy.core.allocator.ports import allocate_ports, holders_of, set_ports
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.protocol import PROTOCOLS, TCP
+from swarmpy.core.model.service import phase
 from swarmpy.core.network.loopback import (
     INGRESS,
     conflict_with,
@@ -66,7 +67,7 @@ def loopback_notes(
         (row.spec.name, port)
         for row in {row.id: row for row in (*state.services, *changed)}.values()
         for port in row.ports
-        if port.mode == PUBLISH_MODE_MESH and not (row.removing or row.HasField("retirement"))
+        if port.mode == PUBLISH_MODE_MESH and not phase(row).is_leaving
     )
     used = {node_id for node_id, _ in claiming}
     found: dict[tuple[str, str, tuple[Listener, ...]], tuple[list[PortConfig], list[str]]] = {}

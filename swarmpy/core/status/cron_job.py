@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.events import format_utc_time
-from swarmpy.core.model.service import active_runs, is_job_finished
+from swarmpy.core.model.service import active_runs, is_job_finished, phase
 from swarmpy.core.orchestrator.cron import next_ms, oldest_first
 from swarmpy.core.status.problem import Problem
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
@@ -39,7 +39,7 @@ def cron_job_status(cron_job: CronJob, all_runs: Iterable[Service], now_ms: int)
     newest_ms = max((run.scheduled_at_ms or run.created_at_ms for run in runs), default=0)
     if newest_ms < cron_job.last_scheduled_at_ms:
         failed = None
-    is_idle = cron_job.removing or cron_job.stopped
+    is_idle = not phase(cron_job).wants_tasks
     problems = () if is_idle else tuple(_problems(cron_job, failed, runs, now_ms))
     last_success = successes[-1] if successes else None
     return CronJobStatus(len(runs) - len(finished), last_success, failed, problems)

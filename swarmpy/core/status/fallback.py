@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from swarmpy.core.model.service import GLOBAL, REPLICATED, STATEFUL
+from swarmpy.core.model.service import GLOBAL, REPLICATED, STATEFUL, rules_of
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import may_have_started
 from swarmpy.core.status.replicas import Replicas
@@ -46,7 +46,7 @@ def stays_down(spec: ServiceSpec) -> bool:
     return (
         spec.WhichOneof("mode") in {REPLICATED, GLOBAL, STATEFUL}
         and spec.update.failure_action != FAILURE_ACTION_ROLLBACK
-        and not spec.task.HasField("pod")
+        and rules_of(spec).reverts_failures
         and bool(_first_written(spec.task))
     )
 

@@ -26,6 +26,7 @@ from swarmpy.core.model.service import (
     is_skipped,
     may_complete,
     mode_of,
+    phase,
     recorded_job_status,
     restart_hint,
     runs_to_completion,
@@ -216,7 +217,7 @@ class Replicas:
     @property
     def desired(self) -> int:
         """The number of replicas that should be running, or that a job has yet to complete."""
-        is_idle = self.service.removing or self.service.stopped
+        is_idle = self.service.removing or phase(self.service).is_stopped
         return 0 if is_idle else max(0, self.size - self.completed)
 
     @property

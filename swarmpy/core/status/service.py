@@ -22,6 +22,7 @@ from swarmpy.core.model.service import (
     is_bare,
     is_job,
     is_one_off,
+    phase,
     recorded_job_status,
     reports_rollback,
     runs_to_completion,
@@ -121,10 +122,10 @@ def service_status(service: Service, lookup: ServiceLookup, now_ms: int) -> Serv
     replicas = lookup.replicas_of(service)
     if service.removing:
         return ServiceStatus(replicas, (), ServiceState.REMOVING, "")
-    if service.stopped:
+    if phase(service).is_stopped:
         return ServiceStatus(replicas, (), ServiceState.STOPPED, "")
-    if service.HasField("retirement"):
-        own = () if service.retirement.stopped else _problems(replicas, now_ms)
+    if phase(service).is_retiring:
+        own = () if phase(service).is_displaced else _problems(replicas, now_ms)
         found = [*own, *removal_problems(service)]
         return ServiceStatus(replicas, found, ServiceState.REMOVING, WAITS)
     awaited = _awaited(replicas, lookup)
@@ -358,7 +359,7 @@ def _dependency_delay(
             seen.update(indirect)
         elif problems := _problems(others, now_ms):
             return f"{waiting}; {name} has a problem ({problems[0].reason})"
-        elif other.stopped:
+        elif phase(other).is_stopped:
             waiting += f"; {name} is stopped, start it with: swarmpy service start {name}"
         elif replicas.all_tasks and (runs_to_completion(other) or has_unfinished_update(other)):
             is_progressing = True  # the previous version serves, however long this takes

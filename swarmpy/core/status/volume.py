@@ -8,7 +8,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from swarmpy.core.model.events import format_utc_time, node_name, removal_commands
 from swarmpy.core.model.node import has_duplicate, is_down
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import DUPLICATE_REMEDY, host_path_remedy, is_per_node, is_single
+from swarmpy.core.model.volumes import (
+    DUPLICATE_REMEDY,
+    data_kind,
+    host_path_remedy,
+    is_per_node,
+    is_single,
+)
 from swarmpy.core.status.backup import volume_backup_problems
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.standby import standby_problems
@@ -33,7 +39,7 @@ def volume_problems(
         return
     if volume.anonymous.optional:
         yield from _left_behind(volume, nodes, is_needed=has_workload)
-    elif volume.HasField("host_path"):
+    elif data_kind(volume).is_host_path:
         yield from _path_problems(volume, users, nodes) if users and is_single(volume) else ()
     elif not is_per_node(volume) and not volume.HasField("restore"):
         yield from _data_problems(volume, users, nodes)

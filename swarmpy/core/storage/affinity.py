@@ -20,6 +20,7 @@ from swarmpy.core.model.volumes import (
     VolumeAffinity,
     VolumeLookup,
     VolumeUse,
+    data_kind,
     has_separate_copies,
     is_single,
     may_have_data,
@@ -119,7 +120,7 @@ class VolumeAffinityResolver:
             if user.spec.name != workload_of(task)
             for rule in all_constraints(user.spec.task)
         }
-        fixed = [row.node_ids[0] for row in placed if row.HasField("host_path")]
+        fixed = [row.node_ids[0] for row in placed if data_kind(row).is_host_path]
         rules.update(f"node.id=={key}" for key in fixed[:1] if not all_constraints(task.spec))
         return replace(
             affinity,

@@ -21,10 +21,16 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from swarmpy.core.model.actions import Action, BindVolume, DeleteRow, RemoveVolume
 from swarmpy.core.model.events import node_name, volume_event
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import all_containers, mount_path
+from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, mount_path
 from swarmpy.core.model.service import desired_slots, is_stateful
 from swarmpy.core.model.task import is_live, occupies_slot, should_run
-from swarmpy.core.model.volumes import ON_DUPLICATE, is_dispensable, is_moving, workload_of
+from swarmpy.core.model.volumes import (
+    ON_DUPLICATE,
+    data_kind,
+    is_dispensable,
+    is_moving,
+    workload_of,
+)
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.storage.volumes.reattach import owner_id, stop_waiting
 from swarmpy.pb.dispatcher_pb2 import AnonymousVolumeReport
@@ -68,7 +74,7 @@ def _place(row: Volume) -> tuple[str, int, str, str]:
 
 def assign_volumes(task: Task, rows: Iterable[Volume], others: Iterable[Task]) -> None:
     """Name its slot's volumes in a new task. `rows` and `others` are those of its workload."""
-    if task.spec.HasField("pod") or task.HasField("one_off"):
+    if follows_kubernetes_rules(task.spec) or task.HasField("one_off"):
         return
     slot = (task.stack_name, task.slot, "" if task.slot else task.node_id)
     own = [row for row in rows if _place(row)[:3] == slot and not row.removing]
@@ -113,7 +119,7 @@ def observe(
         return
     task = find_task(report.task_id)
     changed = _copy(row) if row else _new_row(report, identity, node_id, owner)
-    if not changed.HasField("anonymous"):
+    if not data_kind(changed).is_anonymous:
         if not (report.target and task is not None and is_live(task)):
             return
         # It was mounted by name, and a rollback has returned to the anonymous mount.

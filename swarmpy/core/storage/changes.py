@@ -8,13 +8,13 @@ from typing import NamedTuple, TypeAlias
 
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.pod import all_containers, mount_path
-from swarmpy.core.model.volumes import VolumeLookup, is_derived, is_dispensable, path_key
+from swarmpy.core.model.service import rules_of
+from swarmpy.core.model.volumes import VolumeLookup, data_kind, is_derived, is_dispensable, path_key
 from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
 from swarmpy.core.storage.model import Data, Location, data_of, overlaps
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.pb.objects_pb2 import Node, Service, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ def _mounts(service: Service, find: VolumeLookup) -> dict[str, _Mounted]:
     for data in data_of(service.spec.task, find):
         if data.key:
             row = find(path_key(name, data.mount.source) if data.path else data.key)
-            owner = name if row is not None and row.spec.scope == VOLUME_SCOPE_SLOT else ""
+            owner = name if row is not None and data_kind(row).is_per_slot else ""
             node_ids = row.node_ids if row is not None and data.path else ()
             identity = (data.key, data.mount.sub_path, owner, *node_ids)
             found[mount_path(data.mount.target)] = _Mounted(data, row, identity)
@@ -75,7 +75,7 @@ def data_warnings(change: DataChange) -> Iterator[str]:
                     yield _source_changed(change, heir, target, old, after[heir])
         yield from _hidden(change, name, mounts, after.get(name, {}))
     for row in change.kept:
-        if row.HasField("anonymous"):
+        if data_kind(row).is_anonymous:
             yield from _anonymous_left(change, row, new, after)
         elif (row.host_path.path or row.spec.name) not in reported:
             yield from _unused(change, row, after)
@@ -123,7 +123,7 @@ def _has_data(old: _Mounted) -> bool:
     row = old.row
     if old.data.location is Location.NOWHERE:
         return False
-    return row is None or bool(row.node_ids or old.data.path) or row.spec.scope == VOLUME_SCOPE_SLOT
+    return row is None or bool(row.node_ids or old.data.path) or data_kind(row).is_per_slot
 
 
 def _is_same(old: _Mounted, new: _Mounted) -> bool:
@@ -267,7 +267,7 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[str]:
         and not is_disposable(spec.task, row.anonymous.target)
     ]
     known = {path_of(row.anonymous.target) for row in rows if not row.anonymous.empty}
-    if spec.task.HasField("pod") or not (rows or _declared(service)):
+    if rules_of(spec).is_kubernetes or not (rows or _declared(service)):
         return
     remedy = "use a named volume, or mark it as disposable in x-swarmpy.data"
     old = change.before.get(name)

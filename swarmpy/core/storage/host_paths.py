@@ -22,6 +22,7 @@ from typing import NamedTuple
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down, is_ready
+from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import VolumeLookup, is_bound
@@ -89,8 +90,7 @@ class PathState:
 
 def keeps_own_model(service: Service) -> bool:
     """Return whether the host paths of a service are not data."""
-    spec = service.spec
-    return concurrency(service) is None or spec.HasField("docker") or spec.task.HasField("pod")
+    return concurrency(service) is None or not rules_of(service.spec).records_host_paths
 
 
 def path_uses(state: PathState) -> dict[tuple[str, str], PathUse]:

@@ -19,6 +19,7 @@ from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
     POLICY_FIELDS,
     VolumeLookup,
+    data_kind,
     describe,
     engine_name,
     has_separate_copies,
@@ -59,7 +60,6 @@ from swarmpy.pb.objects_pb2 import (
     Service,
     Volume,
 )
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE
 from swarmpy.pb.storage_pb2 import ComposeVolume
 
 
@@ -168,7 +168,8 @@ def volume_notes(one: PlannedVolume, *, will_move: bool) -> Iterator[Note]:
     ):
         text = f"no node has the external volume {name}, so it starts empty; check its name"
         yield warning(text)
-    if planned.spec.scope != VOLUME_SCOPE_NODE and users.stated_location() is not Location.NODE:
+    kind = data_kind(planned)
+    if (kind.is_pinned or kind.is_per_slot) and users.stated_location() is not Location.NODE:
         yield warning(f"x-swarmpy.data has no effect on volume {name}, whose scope binds it")
     where = _names(nodes, planned.node_ids) or "the node of its first task"
     if will_move:

@@ -14,6 +14,7 @@ from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.model.volumes import (
     VolumeLookup,
     bound_path,
+    data_kind,
     is_dispensable,
     is_per_node,
     nonlocal_data_reason,
@@ -31,7 +32,6 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, NODE_ROLE_MANAGER, Mount
 
 VOLUME: Final = "volume"
@@ -58,9 +58,9 @@ def kind_of(row: Volume) -> str:
     """Return the kind of a row's data, or "" if it is shared, disposable or another row's."""
     if row.removing or row.binding in {VOLUME_BINDING_SHARED, VOLUME_BINDING_DISPOSABLE}:
         return ""
-    if row.HasField("anonymous"):
+    if data_kind(row).is_anonymous:
         return "" if is_dispensable(row) else ANONYMOUS
-    if row.HasField("host_path"):
+    if data_kind(row).is_host_path:
         return PER_NODE if row.binding == VOLUME_BINDING_PER_NODE else HOST_PATH
     mount = Mount(type=MOUNT_TYPE_VOLUME, source=row.spec.name)
     if classify(mount, declared=row.spec).location is not Location.NODE:
@@ -134,7 +134,7 @@ def unprotected(workloads: Iterable[Service], find: VolumeLookup) -> set[str]:
 
 def _replica_volumes(workload: Service, row: Volume, find: VolumeLookup) -> list[Volume]:
     """Return each replica's volume, or else the template. A claim can have its own settings."""
-    if row.spec.scope != VOLUME_SCOPE_SLOT:
+    if not data_kind(row).is_per_slot:
         return []
     found: list[Volume] = []
     task = Task(spec=workload.spec.task)

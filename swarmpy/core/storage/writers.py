@@ -15,6 +15,7 @@ from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import has_node, is_live, should_run, since_ms
 from swarmpy.core.model.volumes import GENERATED_NAME, VolumeLookup, has_separate_copies
 from swarmpy.core.storage.model import Location, data_of, overlaps, written_keys
@@ -55,7 +56,7 @@ class DepartingWriters:
         found = []
         for task in () if self._services is None else self._tasks:
             service = (self._services or {}).get(task.service_id)
-            is_gone = service is None or service.removing or service.retirement.stopped
+            is_gone = service is None or not phase(service).uses_data
             is_settled = service and should_run(task) and task.spec_version == service.spec_version
             if (is_settled and not is_gone) or not (has_node(task) and is_live(task)):
                 continue

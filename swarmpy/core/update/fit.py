@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from swarmpy.core.model.actions import SetPendingReason
 from swarmpy.core.model.node import as_recovered, is_down, needs_repair
-from swarmpy.core.model.service import is_job, runs_to_completion
+from swarmpy.core.model.service import is_job, phase, rules_of, runs_to_completion
 from swarmpy.core.model.slots import Slot, SlotKey, occupied_slots
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.volumes import (
@@ -74,8 +74,10 @@ def check_fit(update: Update, due: Sequence[Replacement], capacity: Capacity) ->
     model = _Model(update.service, capacity)
     active = update.progress.at(UpdateStage.IN_PROGRESS)
     pending = [slot for slot in active if model.is_pending(slot)]
-    is_pod = update.service.spec.task.HasField("pod")
-    if not (any(model.has_unusable_node(one.slot) for one in due) if is_pod else due or pending):
+    is_kubernetes = rules_of(update.service.spec).is_kubernetes
+    if not (
+        any(model.has_unusable_node(one.slot) for one in due) if is_kubernetes else due or pending
+    ):
         return Fit(due)
     waiting = [Replacement(slot, starts_first=model.has_old_task(slot)) for slot in pending]
     wanted = [*waiting, *due]
@@ -218,7 +220,7 @@ class _Model:
             is_lower = task.service_id != self.service.id and task.spec.priority < spec.priority
             is_victim = preempts and is_lower and is_preemptible(task, context.services)
             owner = context.services.get(task.service_id)
-            makes_way = is_victim or (owner is not None and owner.HasField("retirement"))
+            makes_way = is_victim or (owner is not None and phase(owner).is_retiring)
             return is_live(task) and occupies_slot(task) and task.id not in gone and not makes_way
 
         staying = (task for node in nodes for task in self.capacity.tasks_on(node.id))

@@ -23,7 +23,7 @@ from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import format_ms_as_seconds
 from swarmpy.core.model.pod import all_containers
-from swarmpy.core.model.service import is_stateful
+from swarmpy.core.model.service import is_stateful, rules_of
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
@@ -53,7 +53,7 @@ def required_pull(update: Update, select_nodes: NodeSelector) -> ImagePull | Non
     A Kubernetes workload has none, because its clients expect a pod in ImagePullBackOff.
     """
     started = [slot for slot in update.outdated if any(map(_has_started, slot.holders))]
-    if not started or update.service.spec.task.HasField("pod"):
+    if not started or not rules_of(update.service.spec).pulls_first:
         return None
     stored = update.status.image_pull
     if update.status.HasField("image_pull") and not any(slot.node_id for slot in started):

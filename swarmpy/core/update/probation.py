@@ -22,7 +22,7 @@ from math import inf
 
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.pod import crash_loop_message
-from swarmpy.core.model.service import is_current_version, is_job, runs_to_completion
+from swarmpy.core.model.service import is_current_version, is_job, rules_of, runs_to_completion
 from swarmpy.core.model.slots import oldest_first, slot_key
 from swarmpy.core.model.task import (
     is_serving,
@@ -96,7 +96,11 @@ class Probation:
     def crashes(self) -> list[Task]:
         """The crashes that count, oldest first. There are none once the tasks have recovered."""
         replicas, service = self._replicas, self._replicas.service
-        if is_job(service) or runs_to_completion(service) or service.spec.task.HasField("pod"):
+        if (
+            is_job(service)
+            or runs_to_completion(service)
+            or not rules_of(service.spec).reverts_failures
+        ):
             return []
         from_ms = max(
             self._started_ms, self._verdict.succeeded_at_ms, service.rollout.resumed_at_ms

@@ -22,7 +22,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from swarmpy.core.container.messages import INTERRUPTIONS
-from swarmpy.core.model.pod import crash_loop_message
+from swarmpy.core.model.pod import crash_loop_message, follows_kubernetes_rules
 from swarmpy.core.model.service import may_complete
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
@@ -136,7 +136,7 @@ def has_health_check(task: Task) -> bool:
     """Return whether its spec or its image has one. A pod counts, because it has its own rules."""
     return (
         task.status.has_health_check
-        or task.spec.HasField("pod")
+        or follows_kubernetes_rules(task.spec)
         or any(one.health_check.test[:1] not in ([], ["NONE"]) for one in task.spec.containers)
     )
 

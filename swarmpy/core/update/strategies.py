@@ -24,7 +24,7 @@ from typing import NamedTuple
 
 from swarmpy.core.model.actions import Action, CreateTask, SetDesiredState
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.model.service import is_stateful, resolve_budget
+from swarmpy.core.model.service import is_stateful, resolve_budget, rules_of
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import has_node, is_live, is_serving, may_have_started
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, stop_deadline_ms
@@ -114,7 +114,7 @@ def stop_first(update: Update, slot: Slot) -> tuple[Action, ...]:
 
 def keep_host_ports(task: Task, stopping: Iterable[Task]) -> None:
     """Keep a new task with host ports on its predecessor's node, where their clients connect."""
-    if task.slot and host_ports(task.ports) and not task.spec.HasField("pod"):
+    if task.slot and host_ports(task.ports) and not follows_kubernetes_rules(task.spec):
         task.predecessor_node_id = next((old.node_id for old in stopping), "")
 
 
@@ -160,10 +160,12 @@ def _within_budgets(update: Update) -> Iterator[Replacement]:
     unavailable = sum(not _is_available(entry) for entry in entries)
     unproven = [one for one in entries if one.stage != UpdateStage.OUTDATED and not one.is_stable]
     spare = max_unavailable - sum(not _is_surging(entry) for entry in unproven)
-    is_pod = follows_kubernetes_rules(update.service.spec.task)
+    is_kubernetes = rules_of(update.service.spec).is_kubernetes
     for slot in update.ordered_slots:
         is_older = slot.holders[-1].created_at_ms <= update.status.started_at_ms
-        if not slot.is_available and (not is_pod or spare > 0 or (is_older and not unproven)):
+        if not slot.is_available and (
+            not is_kubernetes or spare > 0 or (is_older and not unproven)
+        ):
             spare -= 1
             yield Replacement(slot, starts_first=False)
         elif surging < surge:

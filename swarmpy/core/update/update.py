@@ -12,6 +12,7 @@ from swarmpy.core.model.service import (
     is_exempt_from_updates,
     is_stalled,
     is_stateful,
+    rules_of,
 )
 from swarmpy.core.model.slots import Slot, slot_key
 from swarmpy.core.model.task import is_ready, readiness_since_ms
@@ -112,7 +113,12 @@ class Update:
         config, spec, slots = self.config, self.service.spec.task, self.progress.slots
         is_paced = config.monitor_s or config.delay_s or config.order == UPDATE_ORDER_START_FIRST
         has_data = is_stateful(self.service) or persistent_sources(spec)
-        if is_paced or has_data or spec.HasField("pod") or self.progress.at(UpdateStage.FAILED):
+        if (
+            is_paced
+            or has_data
+            or follows_kubernetes_rules(spec)
+            or self.progress.at(UpdateStage.FAILED)
+        ):
             return False
         done, monitored = (
             [slot.holders[-1] for slot in self.progress.at(stage)]
@@ -164,7 +170,7 @@ def current_update(
 def waits_for_pods(service: Service, config: UpdateConfig) -> bool:
     """Return whether failing tasks only stall an update. Native settings take precedence."""
     is_native = config.failure_action or config.max_failure_ratio or config.HasField("canary")
-    return follows_kubernetes_rules(service.spec.task) and not is_native
+    return rules_of(service.spec).is_kubernetes and not is_native
 
 
 def stops_at_crashes(service: Service) -> bool:

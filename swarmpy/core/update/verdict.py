@@ -25,7 +25,9 @@ from swarmpy.core.model.service import (
     is_deployment,
     is_job,
     is_restored,
+    phase,
     recorded_job_status,
+    rules_of,
     runs_to_completion,
 )
 from swarmpy.core.model.task import awaits_handover, is_ready, ran_ms, readiness_since_ms, since_ms
@@ -115,12 +117,7 @@ def judge(
     A crash loop also gets the service's failure action. `find` looks up a service by name.
     """
     service, stored = replicas.service, revision.verdict
-    if (
-        service.removing
-        or service.stopped
-        or service.HasField("retirement")
-        or stored.spec_version != service.spec_version
-    ):
+    if not phase(service).is_active or stored.spec_version != service.spec_version:
         return NO_ACTION
     started_ms, verdict = start_of(revision), Verdict()
     verdict.CopyFrom(stored)
@@ -178,7 +175,7 @@ def _failure_action(replicas: Replicas, cause: str, now_ms: int) -> tuple[Action
         or is_restored(service)
         or service.spec.update.failure_action == FAILURE_ACTION_CONTINUE
         or service.paused
-        or service.spec.task.HasField("pod")
+        or not rules_of(service.spec).reverts_failures
     ):
         return (events.service_event(service, "RevisionFailed", cause, warning=True),)
     update = current_update(service, replicas.all_tasks, replicas.nodes, now_ms)

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.protocol import SUPPORTED_PROTOCOLS_TEXT
 from swarmpy.core.model.requests import reservations_of
-from swarmpy.core.model.service import AUTOSCALABLE_MODES
+from swarmpy.core.model.service import AUTOSCALABLE_MODES, rules_of
 from swarmpy.core.network.loopback import loopback_address
 from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.validation.errors import LONG_HOST_NAME, NAME, REPLICAS_MAX, ErrorList
@@ -108,7 +108,7 @@ log entry.
 
 def check_service(spec: ServiceSpec, errors: ErrorList) -> None:
     """Validate a service spec."""
-    errors.check_name("name", spec.name, LONG_HOST_NAME if spec.task.HasField("pod") else NAME)
+    errors.check_name("name", spec.name, LONG_HOST_NAME if rules_of(spec).is_kubernetes else NAME)
     if spec.container_name:
         errors.check_name("container_name", spec.container_name)
     _check_mode(spec, errors)

@@ -11,7 +11,13 @@ from swarmpy.core.auth.service_accounts import (
     tokens_of,
 )
 from swarmpy.core.model.file_versions import is_live
-from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, all_containers, is_pod, pid_owner
+from swarmpy.core.model.pod import (
+    PROBE_AND_HOOK_FIELDS,
+    all_containers,
+    follows_kubernetes_rules,
+    needs_sandbox,
+    pid_owner,
+)
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.validation.container import check_container
 from swarmpy.core.validation.errors import ErrorList
@@ -52,7 +58,7 @@ def check_pod(task: TaskSpec, errors: ErrorList) -> None:
     count = len(task.containers) + len(task.init_containers)
     if count > CONTAINERS_MAX:
         errors.add("containers", f"has {count} entries", f"at most {CONTAINERS_MAX}", "remove some")
-    if is_pod(task):
+    if needs_sandbox(task):
         _check_names(task, errors)
     if task.container_restart not in ContainerRestart.values():
         problem = f"is {task.container_restart}"
@@ -202,7 +208,7 @@ def check_task(task: TaskSpec, errors: ErrorList) -> None:
             check_container(container, at)
             _check_reservations(container.reservations, limits_of(task, container), at)
             _check_limits(container.limits, at)
-    if task.HasField("pod"):
+    if follows_kubernetes_rules(task):
         _check_pod_options(task.pod, errors.under("pod"))
     _check_reservations(task.reservations, task.limits, errors)
     _check_limits(task.limits, errors)

@@ -18,7 +18,7 @@ from typing import Protocol
 from swarmpy.core.auth.ca_rotation import trusted_roots
 from swarmpy.core.cluster.capabilities import require_known
 from swarmpy.core.model.task import is_running, should_run
-from swarmpy.core.model.volumes import ANY_IDENTITY, is_bound
+from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, is_bound
 from swarmpy.core.storage.recovery.lost_hosts import forget_requested_restore
 from swarmpy.core.storage.volumes import copy_check
 from swarmpy.core.storage.volumes.hold import writers
@@ -252,7 +252,7 @@ def require_volume_data(tx: Transaction, view: View) -> None:
     A volume has no identity if release 0.2 wrote the backup, or ran its node.
     """
     for row in view.volumes:
-        if row.node_ids and not (row.identity or row.HasField("host_path")):
+        if row.node_ids and not (row.identity or data_kind(row).is_host_path):
             with tx.volumes.edit(row.id) as volume:
                 volume.identity = ANY_IDENTITY
 
@@ -272,7 +272,7 @@ def check_volume_copies(tx: Transaction, view: View, removed: Collection[str]) -
     """
     nodes = view.nodes.by_id()
     kept = {key: node for key, node in nodes.items() if key not in removed}
-    for row in (row for row in view.volumes if is_bound(row) and not row.HasField("host_path")):
+    for row in (row for row in view.volumes if is_bound(row) and not data_kind(row).is_host_path):
         with tx.volumes.edit(row.id) as volume:
             copy_check.begin(volume, nodes, kept)
             if volume.HasField("standby"):  # its nodes have had newer snapshots since

@@ -6,7 +6,7 @@ from collections import defaultdict
 
 from swarmpy.client.client import Client
 from swarmpy.core.model.enums import enum_value_name
-from swarmpy.core.model.service import active_runs
+from swarmpy.core.model.service import active_runs, phase
 from swarmpy.core.orchestrator.cron import next_ms
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.views import Json, Offer, Params, View, ViewContext, paged, permitted
@@ -64,7 +64,7 @@ async def cron_job(ctx: ViewContext) -> Json:
 
 
 def _idle_state(row: CronJob) -> str:
-    return "stopped" if row.stopped else "suspended" if row.spec.suspend else ""
+    return "stopped" if phase(row).is_stopped else "suspended" if row.spec.suspend else ""
 
 
 def _runs_by_cron_job(state: SwarmState) -> defaultdict[str, list[Service]]:

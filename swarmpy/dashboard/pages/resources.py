@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from swarmpy.core.model.volumes import (
+    data_kind,
     follows_tasks,
     is_derived,
     mounted_volumes,
-    scope_name,
     workloads_using,
 )
 from swarmpy.core.status.backup import volume_backup_problems
@@ -96,7 +96,7 @@ async def volumes(ctx: ViewContext) -> Json:
             **used_by([*names, *workloads_using(volume)]),
             "scope": "bound"
             if follows_tasks(volume) and not is_derived(volume)
-            else scope_name(volume),
+            else data_kind(volume).name,
             "driver": volume.spec.driver or "local",
             "nodes": sorted(map(state.hostname, volume.node_ids)),
             "removing": volume.removing,

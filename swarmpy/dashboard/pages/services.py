@@ -20,6 +20,8 @@ from swarmpy.core.model.service import (
     is_job,
     kind_of,
     mode_of,
+    phase,
+    rules_of,
     update_pause_reason,
 )
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key
@@ -73,7 +75,7 @@ _ACTIVE_ROLLOUTS = {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_PAUSED, ROLLOUT_STATE_
 
 def _kind(service: Service) -> str:
     """Return the Kubernetes kind of a workload from a manifest, and otherwise the mode."""
-    is_kubernetes = service.spec.task.HasField("pod")
+    is_kubernetes = rules_of(service.spec).is_kubernetes
     return kind_of(service) if is_kubernetes else mode_of(service).replace("_", " ")
 
 
@@ -269,9 +271,11 @@ def _offers(state: SwarmState, service: Service) -> Iterator[Offer]:
             ],
         )
     effect = "The job runs again." if is_job(service) else "A rolling update replaces every task."
-    effect = "It starts, after the services that it depends on." if service.stopped else effect
-    label = "Start" if service.stopped else "Restart"
-    yield offer("restart_service", label, confirm=effect, danger=not service.stopped)
+    effect = (
+        "It starts, after the services that it depends on." if phase(service).is_stopped else effect
+    )
+    label = "Start" if phase(service).is_stopped else "Restart"
+    yield offer("restart_service", label, confirm=effect, danger=not phase(service).is_stopped)
     if can_promote(service):
         effect = "The canary ends without a verdict, and the update replaces every task."
         yield offer("promote_service", "Promote", confirm=effect)
@@ -352,7 +356,7 @@ async def scale(client: Client, params: Params) -> Json:
 
 
 async def restart(client: Client, params: Params) -> Json:
-    if (found := await client.service(params.reference("id"))).stopped:
+    if phase(found := await client.service(params.reference("id"))).is_stopped:
         await client.start_services(found.id)
         return {"message": f"Starting {found.spec.name}"}
     updated = await client.restart(found.id)

@@ -6,7 +6,7 @@ from collections import defaultdict
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
-from swarmpy.core.model.service import is_job
+from swarmpy.core.model.service import is_job, rules_of
 from swarmpy.core.stack.git_source import followed_ref, short_id, state_name
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
@@ -86,7 +86,9 @@ async def stack(ctx: ViewContext) -> Json:
         )[:NAMES_MAX]
         for page, table in OBJECT_TABLES.items()
     }
-    is_compose = bool(found.source) or not all(row.spec.task.HasField("pod") for row, _ in services)
+    is_compose = bool(found.source) or not all(
+        rules_of(row.spec).is_kubernetes for row, _ in services
+    )
     may_deploy = not found.removing and await ctx.may_act(*needed_to_deploy(found.name))
     is_unused = found.name in unused_stacks(ctx.state)
     read_logs = AccessQuestion(verb="get", resource="pods/log", namespace=found.name)

@@ -14,23 +14,17 @@ from swarmpy.core.model.kubernetes.claims import (
     is_retained,
     persistent_volume_name,
 )
-from swarmpy.core.model.volumes import POLICY_FIELDS, is_derived, names_of
+from swarmpy.core.model.volumes import POLICY_FIELDS, data_kind, is_derived, names_of
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.columns import AGE, NAME, field_text
 from swarmpy.kubernetes.encode.kind import Column
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
 from swarmpy.pb.objects_pb2 import Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_NODE, VOLUME_SCOPE_SLOT
 
 EXTERNAL_SOURCES = frozenset({"nfs", "hostPath", "local"})
 """The sources whose files are never deleted."""
 FORMER_NAME = "swarmpy.io/former-name"
 """On a StatefulSet's claim: the name that the first release gave it, which still finds it."""
-
-
-def _is_template(volume: Volume) -> bool:
-    """Return whether the volume is only the template for per-slot volumes."""
-    return volume.spec.scope == VOLUME_SCOPE_SLOT and not volume.service_id
 
 
 def reclaim_policy(volume: Object) -> str:
@@ -47,7 +41,7 @@ def _class_name(volume: Volume) -> str:
 def claims(swarm: ClusterView) -> Iterator[Object]:
     """A volume that has outlived its namespace has no claim until a stack adopts it."""
     for volume in swarm.sources("volumes"):
-        if _is_template(volume) or volume.claim.released or is_derived(volume):
+        if data_kind(volume).is_template or volume.claim.released or is_derived(volume):
             continue
         namespace, _ = claim_of(volume, swarm.find("stacks", volume.stack_id))
         if namespace == swarm.namespace(volume.stack_id):
@@ -95,7 +89,7 @@ def volumes(swarm: ClusterView) -> Iterator[Object]:
     for volume in swarm.sources("volumes"):
         is_unbound = volume.removing and BOUND_LABEL in volume.spec.labels
         if persistent_volume_name(volume) and not (
-            _is_template(volume) or is_unbound or is_derived(volume)
+            data_kind(volume).is_template or is_unbound or is_derived(volume)
         ):
             yield _volume(swarm, volume)
 
@@ -122,7 +116,7 @@ def _volume(swarm: ClusterView, volume: Volume) -> Object:
 
 
 def _access_mode(volume: Volume) -> str:
-    return "ReadWriteMany" if volume.spec.scope == VOLUME_SCOPE_NODE else "ReadWriteOnce"
+    return "ReadWriteMany" if data_kind(volume).is_plain else "ReadWriteOnce"
 
 
 def _modes(obj: Object, _now_s: float) -> str:

@@ -19,6 +19,7 @@ from swarmpy.core.model.service import (
     desired_replicas,
     is_stalled,
     kind_of,
+    phase,
 )
 from swarmpy.core.model.task import is_ready, should_run
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object, replica_set_id
@@ -147,7 +148,7 @@ def _conditions(service: Service, desired: int, count: ReplicaCounts) -> list[Ob
         status, reason = "True", "NewReplicaSetAvailable"
     elif service.paused:
         status, reason = "Unknown", "DeploymentPaused"
-    elif rollout.deadline_exceeded or is_halted or service.stopped:
+    elif rollout.deadline_exceeded or is_halted or phase(service).is_stopped:
         status, reason = "False", "ProgressDeadlineExceeded"
     else:
         status, reason = "True", "ReplicaSetUpdated"

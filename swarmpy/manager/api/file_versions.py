@@ -15,14 +15,13 @@ from swarmpy.core.model.file_versions import (
     same_content,
     version_number,
 )
-from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.references import (
     NameIndex,
     file_references,
     missing_keys,
     resolve_references,
 )
-from swarmpy.core.model.service import is_job, is_one_off
+from swarmpy.core.model.service import is_job, is_one_off, rules_of
 from swarmpy.errors import AlreadyExists, InUse, NotFound
 from swarmpy.manager.api.workloads.service_changes import set_spec
 from swarmpy.manager.context import ManagerContext
@@ -137,7 +136,7 @@ def _with_new_version(
     family = family_of(row)
     if not any(reference.name == family for reference in file_references(spec.task)):
         return None
-    if follows_kubernetes_rules(spec.task):
+    if rules_of(spec).is_kubernetes:
         if not row.spec.template and (keys := missing_keys(spec.task, row)):
             warn(
                 f"new pods of {spec.name} cannot start until {kind} {family!r} has these keys "

@@ -8,7 +8,7 @@ from typing import Any
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.model.file_versions import REFERENCES, family_of, refers_to
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.service import awaits_dependencies
+from swarmpy.core.model.service import awaits_dependencies, rules_of
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.attachments import is_attachment
@@ -129,7 +129,7 @@ def reject_if_network_used(view: View, row: Network) -> None:
 
 def _task_specs(user: Service | CronJob) -> tuple[TaskSpec, ...]:
     """Return the templates in use. The previous one serves while an update waits or has failed."""
-    if isinstance(user, Service) and not user.spec.HasField("docker"):  # Docker checks only one
+    if isinstance(user, Service) and not rules_of(user.spec).is_docker:  # Docker checks only one
         is_stalled = awaits_dependencies(user) or user.rollout.state == ROLLOUT_STATE_PAUSED
         return (user.spec.task, user.previous_spec.task) if is_stalled else (user.spec.task,)
     return (task_spec(user),)

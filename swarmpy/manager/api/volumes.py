@@ -6,10 +6,12 @@ from collections.abc import Callable
 
 from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.model.kubernetes.claims import outlives_claim, release
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.references import task_spec
-from swarmpy.core.model.service import desired_slots
+from swarmpy.core.model.service import desired_slots, phase
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.model.volumes import (
+    data_kind,
     is_before_switch,
     is_derived,
     is_discarded,
@@ -106,7 +108,9 @@ class Volumes:
     async def list_volumes(self, request: ListVolumesRequest) -> ListVolumesResponse:
         """Return the volumes that match every filter, with their users."""
         view = await self._ctx.read()
-        rows = [row for row in view.volumes if request.host_paths or not row.HasField("host_path")]
+        rows = [
+            row for row in view.volumes if request.host_paths or not data_kind(row).is_host_path
+        ]
         rows = [row for row in rows if not is_discarded(row)]
         if request.stack:
             stack_id = view.stacks.resolve(request.stack).id
@@ -226,7 +230,7 @@ class Volumes:
         view, survey = await self._ctx.read(), Survey()
         row = volume_finder(view)(request.volume) or view.volumes.find(request.volume)
         key = request.volume if row is None else row.host_path.path
-        if row is not None and row.HasField("anonymous") and owner_id(row) not in view.nodes:
+        if row is not None and data_kind(row).is_anonymous and owner_id(row) not in view.nodes:
             key = row.engine_name
         if self._broker is None or not key:
             return None
@@ -287,9 +291,7 @@ def mark_volume_removing(tx: Transaction, row: Volume) -> None:
     """Mark a volume for removal, and replace the pending tasks that wait for its node."""
     with tx.volumes.edit(row.id) as volume:
         volume.removing = True
-        if (
-            row.binding == VOLUME_BINDING_BOUND
-        ):  # a later volume of this name must not find an unused copy
+        if row.binding == VOLUME_BINDING_BOUND:  # its name must not lead to an unused copy later
             volume.node_ids.extend(row.candidate_node_ids)
             del volume.candidate_node_ids[:]
     for node_id in row.node_ids:
@@ -364,7 +366,12 @@ def _external_names(view: View, stack_id: str) -> set[str]:
     """Return the volumes that a stack's latest file mounts without declaring them."""
     latest = [row.spec for row in revisions_of(view, stack_id)[-1:]]
     tasks = (one.task for spec in latest for one in workloads_of(spec).values())
-    names = {name for task in tasks if not task.HasField("pod") for name in mounted_volumes(task)}
+    names = {
+        name
+        for task in tasks
+        if not follows_kubernetes_rules(task)
+        for name in mounted_volumes(task)
+    }
     return names - {volume.name for spec in latest for volume in spec.volumes}
 
 
@@ -402,7 +409,7 @@ def users_of(view: View, row: Volume) -> set[str]:
 def _has_slot(view: View, user: Service, row: Volume) -> bool:
     """Return whether a workload still has the slot and the mount of an anonymous volume."""
     slots = {task.slot for task in view.tasks.by("service_id", user.id) if occupies_slot(task)}
-    is_idle = user.stopped or user.id not in view.services  # a cron job is not a service
+    is_idle = phase(user).is_stopped or user.id not in view.services  # a cron job is not a service
     return (is_idle or row.anonymous.slot in slots) and may_mount(
         user.spec.task, row.anonymous.target
     )

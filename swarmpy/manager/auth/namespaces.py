@@ -7,6 +7,7 @@ from typing import Any
 
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.service import NO_STACK
+from swarmpy.core.model.volumes import data_kind
 from swarmpy.pb.objects_pb2 import Config, Secret, Stack, Volume
 from swarmpy.store.view import View
 
@@ -34,7 +35,7 @@ class Namespaces:
         """
         if (stack := self.find(row.stack_id)) is not None:
             return stack.name
-        if isinstance(row, Volume) and (row.origin_stack or row.HasField("host_path")):
+        if isinstance(row, Volume) and (row.origin_stack or data_kind(row).is_host_path):
             return row.origin_stack or row.host_path.stack or NO_STACK
         has_prefix = row.stack_id or getattr(row, "implicit", False)
         return self.candidates(name_of(row))[-1] if has_prefix else NO_STACK

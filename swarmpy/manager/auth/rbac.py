@@ -31,6 +31,7 @@ from swarmpy.core.auth.users import member_permission
 from swarmpy.core.container.logins import best_login
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.claims import outlives_claim, persistent_volume_name
+from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.core.stack.objects import NOT_IN_COMPOSE, NOUNS, pruned_by_deployment
 from swarmpy.errors import NotFound, PermissionDenied
@@ -188,7 +189,7 @@ def _on_object(verb: str, table: str, field: str) -> PermissionRule:
 
 def _for_volume(view: View, verb: str, resource: str, row: Volume) -> AccessQuestion:
     """Several namespaces can share a host path, so members may only read its record."""
-    if verb != "get" and row.HasField("host_path"):
+    if verb != "get" and data_kind(row).is_host_path:
         return EVERYTHING
     return permission_for(view, verb, resource, row)
 

@@ -21,7 +21,7 @@ from swarmpy.core.container.template import STACK_LABEL
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
-from swarmpy.core.model.service import NO_STACK
+from swarmpy.core.model.service import NO_STACK, rules_of
 from swarmpy.core.network import kubernetes_service
 from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.network.kubernetes_service import POD_NETWORK, SHARED_NETWORKS
@@ -384,7 +384,7 @@ def _service_dns_names(scope: Scope, spec: ServiceSpec) -> Requirements:
     hostnames = [scope.expanded(container.hostname) for container in all_containers(spec.task)]
     if (
         spec.HasField("bare")
-        and spec.task.HasField("pod")
+        and rules_of(spec).is_kubernetes
         and _has_foreign_plain_client(scope, spec)
     ):
         hostnames.append(spec.name.removeprefix(f"{scope.namespace}_"))
@@ -402,7 +402,7 @@ def _has_foreign_plain_client(scope: Scope, spec: ServiceSpec) -> bool:
     return any(
         attachment.network in networks
         for _, row in scope.foreign("services")
-        if not row.spec.task.HasField("pod")
+        if not rules_of(row.spec).is_kubernetes
         for attachment in row.spec.task.networks
     )
 

@@ -63,6 +63,7 @@ from swarmpy.core.model.kubernetes.claims import release
 from swarmpy.core.model.service import resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import (
+    data_kind,
     empty_copy_warning,
     volume_uses,
 )
@@ -287,9 +288,9 @@ def _store_binding(tx: Transaction, action: BindVolume, ids: IdSource) -> None:
         tx.volumes.create(volume)
     for task_id in action.task_ids:
         with tx.tasks.edit(task_id) as task:
-            if volume.HasField("anonymous"):
+            if data_kind(volume).is_anonymous:
                 task.anonymous_volumes[volume.anonymous.target] = volume.engine_name
-            source = volume.engine_name if volume.HasField("anonymous") else volume.spec.name
+            source = volume.engine_name if data_kind(volume).is_anonymous else volume.spec.name
             task.volumes[source] = volume.id
 
 

@@ -10,7 +10,7 @@ from functools import partial
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetAwaitedToCompletion
-from swarmpy.core.model.service import awaits_dependencies, is_skipped
+from swarmpy.core.model.service import awaits_dependencies, is_skipped, phase
 from swarmpy.core.model.task import is_being_stopped
 from swarmpy.core.orchestrator.depends_on import (
     dependencies_of,
@@ -110,7 +110,7 @@ def _is_stopping(view: View, service: Service) -> bool:
     """Return whether it is stopped, or was started before its containers had stopped."""
     tasks = tasks_of(view, service) if service.dependencies.after_stop else ()
     live = Replicas(service, tasks, view.nodes.by_id()).live
-    return service.stopped or any(map(is_being_stopped, live))
+    return phase(service).is_stopped or any(map(is_being_stopped, live))
 
 
 def _is_involved(view: View, service: Service) -> bool:

@@ -19,7 +19,7 @@ from swarmpy.core.model.actions import (
     SetPreviousBackends,
 )
 from swarmpy.core.model.references import networks_of
-from swarmpy.core.model.service import is_restored
+from swarmpy.core.model.service import is_restored, phase
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.scheduler.node_info import build_node_infos
@@ -49,7 +49,7 @@ from swarmpy.store.watch import RowChange
 def handovers(view: View, stack_id: str = "") -> Iterator[Handover]:
     """Yield the retiring services of one stack, or of all."""
     for key in [stack_id] if stack_id else view.services.distinct("retiring_in"):
-        rows = [row for row in view.services.by("retiring_in", key) if row.HasField("retirement")]
+        rows = [row for row in view.services.by("retiring_in", key) if phase(row).is_retiring]
         stack = {row.id: row for row in view.services.by("stack_id", key)} if rows else {}
         for row in rows:
             tasks_of = partial(view.tasks.by, "service_id")
@@ -137,7 +137,7 @@ def _removals(view: View, revision: StackRevision) -> Iterator[Action]:
     network_ids: set[str] = set()
     for service in view.services.by("retiring_in", revision.stack_id):
         network_ids.update(service.retirement.network_ids)
-        is_retiring = service.HasField("retirement")
+        is_retiring = phase(service).is_retiring
         yield RemoveService(service.id) if is_retiring else CloseRetiringPorts(service.id)
     for route in view.routes.by("stack_id", revision.stack_id):
         if route.retiring:
@@ -148,7 +148,7 @@ def _removals(view: View, revision: StackRevision) -> Iterator[Action]:
         names = (network.id, network.spec.name)
         users = (row for name in names for row in view.services.by("network", name))
         if (
-            all(row.removing or row.HasField("retirement") for row in users)
+            all(phase(row).is_leaving for row in users)
             and all(one.name != network.spec.name for one in revision.spec.networks)
             and networks_of(row.spec.job for row in view.cron_jobs).isdisjoint(names)
         ):

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from swarmpy.core.model.actions import NO_ACTION, Decision, SetDesiredState, batch_steps
+from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.status.replicas import Replicas, has_finished
 from swarmpy.manager.controllers.base import Controller
@@ -39,7 +40,7 @@ class StopController(Controller):
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         service = view.services.find(key)
-        if service is None or not service.stopped:
+        if service is None or not phase(service).is_stopped:
             return NO_ACTION
         tasks = (task for task in tasks_of(view, service) if occupies_slot(task))
         due = [task for task in tasks if not has_finished(service, task)]
@@ -54,5 +55,5 @@ def _is_needed(view: View, service: Service) -> bool:
     for row in found:
         found += (one for one in view.services.by("depends_on", row.spec.name) if one not in found)
     nodes = view.nodes.by_id()
-    stopped = (row for row in found[1:] if row.stopped)
+    stopped = (row for row in found[1:] if phase(row).is_stopped)
     return any(Replicas(row, tasks_of(view, row), nodes).live for row in stopped)

@@ -92,7 +92,12 @@ def _set_awaited_ports(tx: Transaction, task: Task, known: dict[str, Task], now_
         task.spec.networks or tx.view.services.among("depends_on", [task.service_name])
     )
     service = tx.view.services.find(task.service_id) if ports or is_called else None
-    if service is None or is_job(service) or is_one_off(service) or task.spec.HasField("pod"):
+    if (
+        service is None
+        or is_job(service)
+        or is_one_off(service)
+        or follows_kubernetes_rules(task.spec)
+    ):
         return
     task.awaited_ports[:], task.learns_ports = ports, is_called and not runs_to_completion(service)
     set_fallback_port(task, tx.view.routes.by("backend", task.service_name))
@@ -120,7 +125,9 @@ def _copy_service_labels(tx: Transaction, task: Task) -> None:
 
 
 def _set_pod_identity(tx: Transaction, task: Task) -> None:
-    service = tx.view.services.find(task.service_id) if task.spec.HasField("pod") else None
+    service = (
+        tx.view.services.find(task.service_id) if follows_kubernetes_rules(task.spec) else None
+    )
     if service is not None:
         stack = tx.view.stacks.find(service.stack_id)
         namespace = NO_STACK if stack is None else stack.name

@@ -21,7 +21,7 @@ from swarmpy.core.model.file_versions import (
     with_own_versions,
 )
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.model.volumes import engine_name, has_identity
+from swarmpy.core.model.volumes import data_kind, engine_name, has_identity
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.core.storage.volumes.identity import with_discarded
 from swarmpy.manager.dispatcher.balancers import Balancers
@@ -96,7 +96,7 @@ def assignments_for(
         if task.status.state <= TASK_STATE_RUNNING:
             assignments.update(_dependencies_of(task, view))
     for volume in view.volumes.by("node_id", node_id):
-        if (volume.removing and not volume.HasField("host_path")) or has_identity(volume):
+        if (volume.removing and not data_kind(volume).is_host_path) or has_identity(volume):
             assignments.update(_volume(volume, node_id, view))
     assignments.update(_reachable_endpoints(assignments, balancers))
     assignments.update(_policies_for(assignments, balancers))
@@ -281,7 +281,7 @@ def image_assignments(task: Task, view: View) -> AssignmentSet:
 
 def _volumes_of(task: Task, view: View) -> Iterator[tuple[tuple[str, str], Item]]:
     for volume_id in task.volumes.values():
-        if (volume := view.volumes.find(volume_id)) and not volume.HasField("host_path"):
+        if (volume := view.volumes.find(volume_id)) and not data_kind(volume).is_host_path:
             yield from _volume(volume, task.node_id, view)
 
 

@@ -15,6 +15,7 @@ from swarmpy.core.model.kubernetes.kubernetes_index import ENDPOINT_KINDS
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE
 from swarmpy.core.model.labels import label_strings
 from swarmpy.core.model.node import is_down
+from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import is_running, should_run
 from swarmpy.core.network.balancer import balancer_endpoints, is_published
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
@@ -240,7 +241,7 @@ def _handover_hold_s(view: View, old: Service | LoadBalancer) -> float:
 def _replaced_tasks(view: View, service: Service) -> Iterator[Task]:
     """Yield the tasks of the services that have stopped for this one, as in a stop-first update."""
     for row in view.services.by("retiring_in", service.stack_id):
-        if row.retirement.stopped and service.id in row.retirement.successors:
+        if phase(row).is_displaced and service.id in row.retirement.successors:
             yield from filterfalse(should_run, view.tasks.by("service_id", row.id))
 
 

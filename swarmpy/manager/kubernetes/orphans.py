@@ -7,11 +7,11 @@ A new workload of the same kind and name takes over both, so its pods and claims
 from __future__ import annotations
 
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name
-from swarmpy.core.model.volumes import is_slot_volume, mounted_volumes
+from swarmpy.core.model.volumes import data_kind, is_slot_volume, mounted_volumes
 from swarmpy.errors import InUse
 from swarmpy.manager.kubernetes.derived import native_rows, owned_parts
 from swarmpy.pb.objects_pb2 import KubernetesObject, Service
-from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_RETAIN, VOLUME_SCOPE_SLOT
+from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_RETAIN
 from swarmpy.store.transaction import Transaction
 
 
@@ -33,7 +33,7 @@ def retain_claims(tx: Transaction, service: Service) -> None:
     """`whenDeleted: Delete` no longer applies, even when the last pod is deleted."""
     for name in mounted_volumes(service.spec.task):
         for stored in (*tx.view.volumes.by("name", name), *tx.view.volumes.by("made_like", name)):
-            is_per_slot = stored.spec.scope == VOLUME_SCOPE_SLOT or is_slot_volume(stored)
+            is_per_slot = data_kind(stored).is_per_slot or is_slot_volume(stored)
             if is_per_slot and stored.spec.when_deleted != VOLUME_RETENTION_RETAIN:
                 with tx.volumes.edit(stored.id) as volume:
                     volume.spec.when_deleted = VOLUME_RETENTION_RETAIN

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from swarmpy.core.model.file_versions import family_of, revision_of
 from swarmpy.core.model.references import file_references
+from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.stack.objects import KINDS, NOUNS, pruned_by_deployment
 from swarmpy.core.stack.plan import CurrentState, PrunePredicate, prune_all
 from swarmpy.manager.auth.namespaces import name_of
@@ -97,7 +98,7 @@ def current_state(
         cron_jobs=list(view.cron_jobs),
         networks=[*view.networks, *created],
         nodes=list(view.nodes) if spec.networks else [],
-        volumes=[row for row in view.volumes if not (row.removing or row.HasField("host_path"))],
+        volumes=[row for row in view.volumes if not (row.removing or data_kind(row).is_host_path)],
         stacks=view.stacks,
         configs=files["configs"],
         secrets=files["secrets"],

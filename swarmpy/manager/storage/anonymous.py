@@ -12,7 +12,7 @@ from typing import ClassVar
 from swarmpy.core.model.actions import Action, Decision, batch_steps
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import has_unfinished_update
-from swarmpy.core.model.volumes import GENERATED_NAME, mounted_volumes
+from swarmpy.core.model.volumes import GENERATED_NAME, data_kind, mounted_volumes
 from swarmpy.core.storage import anonymous
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.manager.controllers.base import Controller
@@ -84,7 +84,7 @@ class AnonymousVolumeController(Controller):
             case _:
                 named = (view.volumes.by("name", one) for one in mounted_volumes(row.spec.job.task))
                 rows = [*view.volumes.by("workload", row.spec.name)[:1], *chain(*named)]
-        return [one.anonymous.workload for one in rows if one.HasField("anonymous")]
+        return [one.anonymous.workload for one in rows if data_kind(one).is_anonymous]
 
     def affected_keys_for_tasks(
         self, service_id: str, changes: Sequence[RowChange]
@@ -94,7 +94,7 @@ class AnonymousVolumeController(Controller):
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         found = view.volumes.by("workload", key)
-        rows = [row for row in found if row.HasField("anonymous") and not row.removing]
+        rows = [row for row in found if data_kind(row).is_anonymous and not row.removing]
         tasks = list(tasks_of(view, key)) if rows else []
         by_name = [row.spec.name for row in rows if volume_users(view, row.spec.name).services]
         workload, nodes = find_workload(view, key), view.nodes.by_id()

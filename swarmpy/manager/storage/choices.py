@@ -7,7 +7,7 @@ import posixpath
 from swarmpy.core.model.actions import SetVolumeNodes
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.task import has_node, is_being_stopped, is_live
-from swarmpy.core.model.volumes import ANY_IDENTITY, is_single
+from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, is_single
 from swarmpy.core.storage.host_paths import path_row
 from swarmpy.core.storage.volumes.binding import undeclared_volume
 from swarmpy.core.storage.volumes.reattach import check_reattach, owner_id, reattach
@@ -35,12 +35,12 @@ def choose_copy(tx: Transaction, reference: str, node: Node, ctx: ManagerContext
         row.id, row.binding, row.node_ids[:] = ctx.ids.new_id(), VOLUME_BINDING_BOUND, [node.id]
         row.identity = "" if is_path else ANY_IDENTITY
         return tx.volumes.create(row).id
-    if row.HasField("anonymous"):
+    if data_kind(row).is_anonymous:
         return_to_anonymous(tx, row)
         action = SetVolumeNodes(row.id, node.id, (), ctx.now_ms, ANY_IDENTITY)
         apply_actions(tx, [action], ctx.ids, ctx.now_ms)
         return row.id
-    if not (is_single(row) and row.HasField("host_path")):
+    if not (is_single(row) and data_kind(row).is_host_path):
         raise WrongState(
             f"{name} is not on one node, so there is no copy to choose",
             remedy="see swarmpy stack plan",

@@ -18,6 +18,7 @@ from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
     bound_path,
+    data_kind,
     is_bound,
     mount_sources,
     mounted_volumes,
@@ -157,7 +158,7 @@ class DataLocator(Controller):
 
     def keys(self, view: View) -> Iterable[str]:
         self._settings = self._current_settings()
-        declared = (row.spec.name for row in view.volumes if not row.HasField("host_path"))
+        declared = (row.spec.name for row in view.volumes if not data_kind(row).is_host_path)
         of_cron_jobs = (
             name for row in view.cron_jobs for name in mounted_volumes(row.spec.job.task)
         )

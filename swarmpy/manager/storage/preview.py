@@ -6,9 +6,11 @@ from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 
 from swarmpy.core.model.binds import all_constraints
+from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import (
+    data_kind,
     is_derived,
     is_slot_volume,
     lookup_keys,
@@ -78,10 +80,10 @@ class Preview:
     def _stored_workloads(self) -> Iterator[Service]:
         for stack_id in self._stack_ids:
             services = filter(is_workload, self._view.services.by("stack_id", stack_id))
-            yield from (row for row in services if not row.standalone and not _is_pod(row))
             cron_jobs = self._view.cron_jobs.by("stack_id", stack_id)
             jobs = (as_service(row) for row in cron_jobs if not (row.removing or row.standalone))
-            yield from (row for row in jobs if not _is_pod(row))
+            rows = (row for row in (*services, *jobs) if not row.standalone)
+            yield from (row for row in rows if not rules_of(row.spec).is_kubernetes)
 
     def _users(self, name: str) -> VolumeUsers:
         stored = volume_users(self._view, name)
@@ -115,7 +117,7 @@ class Preview:
     def find(self, name: str) -> Volume | None:
         """Implement `VolumeLookup`."""
         row = self._rows.get(name) or self._stored(name)
-        is_outdated = row is not None and row.HasField("host_path") and name not in self._rows
+        is_outdated = row is not None and data_kind(row).is_host_path and name not in self._rows
         return None if is_outdated else row
 
     def find_for_forecast(self, name: str) -> Volume | None:
@@ -217,10 +219,6 @@ class Preview:
         return found
 
 
-def _is_pod(service: Service) -> bool:
-    return service.spec.task.HasField("pod")
-
-
 def check_update(view: View, old: Service, new: Service) -> None:
     """Give the warnings of `data_warnings` for a change to one service.
 
@@ -238,6 +236,6 @@ def check_update(view: View, old: Service, new: Service) -> None:
         for row in filter(None, map(find, sorted(mounted_volumes(new.spec.task)))):
             if text := notes.constrained_standby(row, rules, nodes.values()):
                 warn(Risk(text))
-    anonymous = [row for row in rows if row.HasField("anonymous")]
+    anonymous = [row for row in rows if data_kind(row).is_anonymous]
     for text in data_warnings(DataChange({name: old}, {name: new}, find, find, anonymous, nodes)):
         warn(Risk(text))

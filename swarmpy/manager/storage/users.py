@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.cluster.capabilities import DATA_LOCATIONS
-from swarmpy.core.model.service import is_one_off
+from swarmpy.core.model.service import is_one_off, phase
 from swarmpy.core.model.volumes import (
     is_derived,
     is_slot_volume,
@@ -33,8 +33,7 @@ def as_service(cron_job: CronJob) -> Service:
 
 def is_workload(service: Service) -> bool:
     """Return whether a service has data of its own, unlike a run or a one-off task."""
-    is_leaving = service.removing or service.retirement.stopped
-    return not (is_leaving or service.cron_job_id or is_one_off(service))
+    return phase(service).uses_data and not (service.cron_job_id or is_one_off(service))
 
 
 def all_workloads(view: View) -> list[Service]:
@@ -102,7 +101,7 @@ def stopped_backup_services(view: View, volume: Volume) -> list[str]:
     policy = volume.spec.backup
     rows = workloads_mounting(view, volume) if policy.HasField("command") else ()
     found = [row for row in rows if policy.command.service in {"", row.spec.name}]
-    return [row.spec.name for row in found] if all(row.stopped for row in found) else []
+    return [row.spec.name for row in found] if all(phase(row).is_stopped for row in found) else []
 
 
 def _cron_jobs_mounting(view: View, name: str) -> Iterable[Service]:

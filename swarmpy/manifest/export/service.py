@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.protocol import PROTOCOLS
 from swarmpy.core.scheduler.score import STRATEGIES
 from swarmpy.core.scheduler.taint import EFFECTS
@@ -45,7 +45,7 @@ def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any],
     main, *others = take(task, "containers")
     keys, missing = export_container(main, short)
     missing += fields_among(spec, WITHOUT_KEY, name)
-    if is_pod(spec.task) and main.name not in {name, spec.name}:
+    if needs_sandbox(spec.task) and main.name not in {name, spec.name}:
         missing.append(f"{main.name}.name")
     extension = keys.pop("x-swarmpy", {})
     mode, replicas = _mode(rest, extension)

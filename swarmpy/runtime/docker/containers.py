@@ -24,7 +24,7 @@ from swarmpy.core.auth.pod_security import RESTRICTED, non_root_user
 from swarmpy.core.container.messages import describe_start_error
 from swarmpy.core.container.unsupported import DOCKER
 from swarmpy.core.model.binds import bind_mounts, is_below, needs_link_check, stack_of
-from swarmpy.core.model.pod import SANDBOX, all_containers, is_pod
+from swarmpy.core.model.pod import SANDBOX, all_containers, needs_sandbox
 from swarmpy.core.network.attachments import is_attachment
 from swarmpy.core.routes.fallback_port import lowest_exposed
 from swarmpy.errors import EngineUnavailable, TaskRefused
@@ -279,7 +279,7 @@ class Containers:
             self._preparing.discard(task.id)
 
     async def _prepare(self, task: Task, dependencies: Dependencies) -> None:
-        if is_pod(task.spec):
+        if needs_sandbox(task.spec):
             await self._networks.ensure_all(task.id, dependencies)
             await self._pods.prepare(task, dependencies, self._ensure_container)
             return

@@ -29,6 +29,7 @@ from docker.utils import version_gte
 from swarmpy.core.allocator.subnets import overlap
 from swarmpy.core.dns.zone import SEARCH_DOMAIN
 from swarmpy.core.model.kubernetes.pod_identity import DNS_LABEL
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Bridge, Clock, Dependencies, NameServer
@@ -78,7 +79,7 @@ def with_dns_servers(
     own = list(dict.fromkeys((task.name, task.hostname))) if task.name else []
     servers += plan.body["HostConfig"].get("Dns", [])
     host = {**plan.body["HostConfig"], "Dns": servers}
-    if task.spec.HasField("pod"):
+    if follows_kubernetes_rules(task.spec):
         host["DnsSearch"] = [
             *dict.fromkeys((SEARCH_DOMAIN, *host_search, *host.get("DnsSearch", ())))
         ]
@@ -249,7 +250,11 @@ class Networks:
         self, plan: ContainerPlan, task: Task, networks: Mapping[str, Network]
     ) -> ContainerPlan:
         """Return the plan with the node's DNS server configured. The networks must exist."""
-        search = await asyncio.to_thread(_host_search_list) if task.spec.HasField("pod") else []
+        search = (
+            await asyncio.to_thread(_host_search_list)
+            if follows_kubernetes_rules(task.spec)
+            else []
+        )
         if self._dns_server is not None:
             plan = with_subdomain(plan, task, self._dns_server.domain)
         return with_dns_servers(plan, task, await dns_gateways(self._dns_server, networks), search)

@@ -23,7 +23,7 @@ import structlog
 
 from swarmpy import __version__
 from swarmpy.core.container.state import Container, Exit, Listeners
-from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name, mounted_volumes
 from swarmpy.core.storage.volumes.identity import is_removed_with
@@ -112,7 +112,9 @@ def create_volumes(task: Task, needs: Dependencies, root: Path) -> list[HostFile
             raise TaskRefused(error.message, remedy=error.remedy)
         path = root / (mount.source if volume is None else engine_name(volume))
         path.mkdir(parents=True, exist_ok=True, mode=0o700)
-        is_legacy = task.spec.HasField("pod") and volume is not None and not volume.has_sub_paths
+        is_legacy = (
+            follows_kubernetes_rules(task.spec) and volume is not None and not volume.has_sub_paths
+        )
         if mount.sub_path and not is_legacy:
             path = _sub_path(path, mount.sub_path)
         mounts.append(HostFile(mount.target, path))
@@ -139,7 +141,7 @@ def remove_volume(volume: Volume, root: Path) -> None:
 
 def split_containers(task: Task) -> Iterator[tuple[str, Task]]:
     """Yield (directory name suffix, single-container task) for each container of a task."""
-    if not is_pod(task.spec):
+    if not needs_sandbox(task.spec):
         yield "", task
         return
     for spec in (*task.spec.containers, *task.spec.init_containers):

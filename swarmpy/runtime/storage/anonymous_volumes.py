@@ -29,6 +29,7 @@ from typing import Protocol, TypeAlias
 
 import structlog
 
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.slots import SlotId, slot_id
 from swarmpy.interfaces import Clock
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_MISSING
@@ -170,7 +171,7 @@ class AnonymousVolumes:
 
         `concurrent_ids` are the slot's tasks that keep running beside this one.
         """
-        if task.spec.HasField("pod") or task.HasField("one_off"):
+        if follows_kubernetes_rules(task.spec) or task.HasField("one_off"):
             yield Inheritance()
             return
         inheritance = await self._inherit(task, container, find_targets, concurrent_ids)

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarmpy.core.container.state import Container, Exit
-from swarmpy.core.model.pod import SANDBOX, back_off_s, container_key, is_pod
+from swarmpy.core.model.pod import SANDBOX, back_off_s, container_key, needs_sandbox
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
@@ -363,13 +363,13 @@ def test_a_pod_whose_container_or_sandbox_is_gone_has_failed() -> None:
 
 
 def test_what_makes_a_task_a_pod() -> None:
-    assert not is_pod(TaskSpec(containers=[ContainerSpec(name="web")]))
-    assert is_pod(simulated_pod("web", "log").task.spec)
-    assert is_pod(simulated_pod(inits=("fetch",)).task.spec)
-    assert is_pod(simulated_pod(restart=NEVER).task.spec)
-    assert is_pod(simulated_pod(readiness_probe=probe()).task.spec)
+    assert not needs_sandbox(TaskSpec(containers=[ContainerSpec(name="web")]))
+    assert needs_sandbox(simulated_pod("web", "log").task.spec)
+    assert needs_sandbox(simulated_pod(inits=("fetch",)).task.spec)
+    assert needs_sandbox(simulated_pod(restart=NEVER).task.spec)
+    assert needs_sandbox(simulated_pod(readiness_probe=probe()).task.spec)
     shared = Mount(type=MOUNT_TYPE_EPHEMERAL, source="s", target="/s")
-    assert is_pod(TaskSpec(containers=[ContainerSpec(name="web", mounts=[shared])]))
+    assert needs_sandbox(TaskSpec(containers=[ContainerSpec(name="web", mounts=[shared])]))
 
 
 def test_a_container_is_found_by_its_name() -> None:

@@ -12,7 +12,7 @@ import structlog
 
 from swarmpy.agent.storage.leases.parts import LeaseParts, no_lease
 from swarmpy.core.container.state import Container
-from swarmpy.core.model.pod import SANDBOX, follows_kubernetes_rules, is_pod
+from swarmpy.core.model.pod import SANDBOX, follows_kubernetes_rules, needs_sandbox
 from swarmpy.core.storage.leases.terms import Obstacle
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces.fence import GuardedContainer
@@ -103,7 +103,7 @@ class Guards:
         for task in self._parts.tasks():
             if volume_id not in task.volumes.values():
                 continue
-            if is_pod(task.spec):
+            if needs_sandbox(task.spec):
                 found = list((await runtime.inspect_pod(task.id)).values())
             else:
                 found = list(filter(None, [await runtime.inspect(task.id)]))

@@ -20,7 +20,7 @@ from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.volumes import report_removed, warning_about_holders
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy, is_before_switch, scope_name
+from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy, data_kind, is_before_switch
 from swarmpy.pb.control_pb2 import VolumeSummary
 from swarmpy.pb.specs_pb2 import (
     VOLUME_RETENTION_DELETE,
@@ -103,7 +103,7 @@ def _copy_age(at_ms: int, error: str, *, is_expected: bool) -> str:
 _COLUMNS: Columns[_Row] = {
     "ID": lambda row: row.summary.volume.id,
     "NAME": lambda row: row.summary.volume.spec.name,
-    "SCOPE": lambda row: scope_name(row.summary.volume),
+    "SCOPE": lambda row: data_kind(row.summary.volume).name,
     "DRIVER": lambda row: row.summary.volume.spec.driver or "local",
     "NODE": lambda row: row.nodes,
     "ALSO ON": lambda row: row.candidates,

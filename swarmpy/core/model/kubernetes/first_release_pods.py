@@ -11,7 +11,7 @@ import re
 
 from swarmpy.core.container.images import is_latest
 from swarmpy.core.model.file_versions import config_references, secret_references
-from swarmpy.core.model.pod import all_containers
+from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_EPHEMERAL, Probe
 
@@ -31,7 +31,7 @@ _NOT_IN_NAMES = re.compile(r"[^A-Za-z0-9_.-]+")
 
 def is_same_template(stored: TaskSpec, derived: TaskSpec) -> bool:
     """Return whether the first release stored a spec for the template that `derived` is from."""
-    if stored.HasField("pod") or not derived.HasField("pod"):
+    if follows_kubernetes_rules(stored) or not follows_kubernetes_rules(derived):
         return False
     return _comparable(stored) == _comparable(derived)
 

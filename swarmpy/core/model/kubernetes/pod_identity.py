@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 
 from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS, section_at
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.protocol import format_protocol
 from swarmpy.core.model.service import DEPLOYMENT, JOB, is_stateful, kind_of, ordinal_of
 from swarmpy.pb.objects_pb2 import KubernetesObject, LoadBalancer, PodIdentity, Service, Task
@@ -71,7 +72,7 @@ def pod_identity(
             labels[COMPLETION_INDEX_LABEL] = str(ordinal_of(task.slot))
     if not identity.name:
         base = f"{base}-"
-        if task.spec.HasField("pod"):
+        if follows_kubernetes_rules(task.spec):
             base = base[: HOSTNAME_MAX - ID_SUFFIX_LENGTH]
         identity.name = base + task.id[-ID_SUFFIX_LENGTH:]
     return identity

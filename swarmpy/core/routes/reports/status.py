@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
-from swarmpy.core.model.service import desired_replicas, is_job, is_job_finished
+from swarmpy.core.model.service import desired_replicas, is_job, is_job_finished, phase
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.balancer import balancer_problem, receives_traffic, target_of, weight_of
 from swarmpy.core.routes.auth_address import auth_backends
@@ -127,7 +127,7 @@ def _idle_reason(target: Service | LoadBalancer, selected: Sequence[Task]) -> st
             return ""
         problem = balancer_problem(target, current, ())
         return problem and f"but {problem}: correct it, or start a service that it selects"
-    if target.stopped:
+    if phase(target).is_stopped:
         return ""
     if is_job(target):
         return "a job that has ended: route to a service" if is_job_finished(target) else ""

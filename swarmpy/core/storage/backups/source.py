@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from swarmpy.core.model.pod import is_pod
+from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.task import is_running, should_run
 from swarmpy.core.model.volumes import is_per_node
@@ -41,7 +41,7 @@ def command_container(volume: Volume, tasks: Iterable[Task]) -> tuple[Task, str]
     """
     name, service = volume.spec.name, volume.spec.backup.command.service
     found = [
-        (task, container.name if is_pod(task.spec) else "")
+        (task, container.name if needs_sandbox(task.spec) else "")
         for task in tasks
         if is_running(task) and should_run(task) and not is_one_off(task)
         if service in {"", task.service_name}

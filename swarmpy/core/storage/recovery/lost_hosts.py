@@ -7,18 +7,17 @@ from collections.abc import Iterable, Iterator
 from swarmpy.core.model.binds import bind_locations
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.volumes import (
+    data_kind,
     has_separate_copies,
     is_bound,
     is_derived,
     is_network_volume,
     is_per_node,
-    is_slot_volume,
     nonlocal_data_reason,
     workloads_using,
 )
 from swarmpy.pb.backups_pb2 import VolumeRestore
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_DISPOSABLE, CronJob, Service, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 
 
 def forget_requested_restore(volume: Volume) -> None:
@@ -70,10 +69,10 @@ def unsaved_reason(volume: Volume) -> str:
     is_disposable = volume.anonymous.disposable or volume.binding == VOLUME_BINDING_DISPOSABLE
     if _has_no_data(volume) or volume.restore.id or is_disposable:
         return ""
-    is_path, is_used = volume.HasField("host_path"), bool(volume.node_ids)
+    is_path, is_used = data_kind(volume).is_host_path, bool(volume.node_ids)
     reasons = {
         f"{volume.missing}; its tasks wait": bool(volume.missing),
-        f"{users} starts with an empty {volume.anonymous.target}": volume.HasField("anonymous"),
+        f"{users} starts with an empty {volume.anonymous.target}": data_kind(volume).is_anonymous,
         "nothing mounts it": is_path and not volume.host_path.users,
         _waits_for_path(users): is_path and is_bound(volume),
         "it stays on its file server": is_network_volume(volume.spec),
@@ -85,8 +84,7 @@ def unsaved_reason(volume: Volume) -> str:
 
 
 def _has_no_data(volume: Volume) -> bool:
-    is_template = volume.spec.scope == VOLUME_SCOPE_SLOT and not is_slot_volume(volume)
-    return volume.removing or is_template
+    return volume.removing or data_kind(volume).is_template
 
 
 def unrecorded_paths(

@@ -10,7 +10,7 @@ from typing import Final
 from swarmpy.core.model.clock_steps import is_in_future
 from swarmpy.core.model.node import is_down, is_drained, is_ready
 from swarmpy.core.model.standby import interval_s, snapshots_error
-from swarmpy.core.model.volumes import describe
+from swarmpy.core.model.volumes import data_kind, describe
 from swarmpy.core.storage.standby.leftovers import is_former_source
 from swarmpy.core.storage.standby.status import (
     NO_PROBLEM,
@@ -110,9 +110,9 @@ def _source_problem(volumes: Sequence[Volume], state: ClusterState) -> Problem |
 def failover_obstacle(group: Iterable[Volume]) -> Problem | None:
     """Return which other data of a volume's tasks would keep them on a lost node."""
     for volume in group:
-        if not (volume.spec.HasField("standby") or volume.HasField("anonymous")):
+        if not (volume.spec.HasField("standby") or data_kind(volume).is_anonymous):
             fix = f"add x-swarmpy.standby to volume {volume.spec.name}"
-            if volume.HasField("host_path"):
+            if data_kind(volume).is_host_path:
                 fix = f"keep {volume.host_path.path} in a named volume with a standby"
             return Problem(
                 f"it cannot fail over: its tasks also use {describe(volume)}, which has no standby "

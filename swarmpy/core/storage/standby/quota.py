@@ -7,10 +7,9 @@ from typing import NamedTuple
 
 from swarmpy.core.model.service import desired_replicas
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import is_slot_volume, mounted_volumes, names_of
+from swarmpy.core.model.volumes import data_kind, mounted_volumes, names_of
 from swarmpy.core.storage.standby.sizing import initial_bytes
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE, Service, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 
 Claims = Mapping[str, int]
 """A volume's name -> the bytes that its claim requests. The quota counts these already."""
@@ -36,9 +35,9 @@ def charged_bytes(volumes: Collection[Volume], services: Iterable[Service], clai
     total = sum(
         max(0, _pools_bytes(row) - claims.get(names_of(row)[-1], 0))
         for row in volumes
-        if not _is_template(row)
+        if not data_kind(row).is_template
     )
-    templates = {row.spec.name: row for row in volumes if _is_template(row)}
+    templates = {row.spec.name: row for row in volumes if data_kind(row).is_template}
     for service in (row for row in services if row.spec.HasField("stateful") and not row.removing):
         slots = max(desired_replicas(service) or 0, service.spec.autoscale.max_replicas)
         for name in templates.keys() & mounted_volumes(service.spec.task):
@@ -58,7 +57,7 @@ def growth_limits(volumes: Iterable[Volume], claims: Claims, free_bytes: int) ->
         row
         for row in volumes
         if _wants_pools(row)
-        and not (row.spec.standby.pool_bytes or row.removing or _is_template(row))
+        and not (row.spec.standby.pool_bytes or row.removing or data_kind(row).is_template)
     ]
     share = max(0, free_bytes) // max(1, len(growing))
     return {
@@ -86,7 +85,3 @@ def _pools_bytes(volume: Volume) -> int:
 
 def _wants_pools(volume: Volume) -> bool:
     return volume.spec.HasField("standby") and volume.binding != VOLUME_BINDING_PER_NODE
-
-
-def _is_template(volume: Volume) -> bool:
-    return volume.spec.scope == VOLUME_SCOPE_SLOT and not is_slot_volume(volume)

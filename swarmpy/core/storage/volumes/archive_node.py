@@ -7,15 +7,14 @@ from collections.abc import Iterable, Mapping
 from swarmpy.core.model.events import node_name, removal_commands
 from swarmpy.core.model.node import is_ready, is_schedulable
 from swarmpy.core.model.volumes import (
+    data_kind,
     has_plain_name,
     is_bound,
     is_per_node,
-    is_slot_volume,
     nonlocal_data_reason,
 )
 from swarmpy.errors import Ambiguous, WrongState
 from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_SLOT
 
 Nodes = Mapping[str, Node]
 """The members of the swarm, by id."""
@@ -83,7 +82,7 @@ def restore_node(
 
 def _check_volume(volume: Volume, verb: str) -> None:
     name = volume.spec.name
-    if volume.spec.scope == VOLUME_SCOPE_SLOT and not is_slot_volume(volume):
+    if data_kind(volume).is_template:
         raise WrongState(
             f"cannot {verb} volume {name!r}: it is a template, and each task has its own volume",
             remedy=f"deploy the service, then name one, such as {name}-SERVICE-0",

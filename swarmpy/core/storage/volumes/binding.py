@@ -23,15 +23,15 @@ from typing import Final, NamedTuple
 from swarmpy.core.model.actions import Action, BindVolume
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import node_name, volume_event
-from swarmpy.core.model.service import REPLICATED_JOB, desired_replicas, mode_of
+from swarmpy.core.model.service import REPLICATED_JOB, desired_replicas, mode_of, rules_of
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.volumes import (
     ANY_IDENTITY,
     EXTERNAL_IDENTITY,
+    data_kind,
     engine_name,
-    is_derived,
     is_moving,
     is_per_node,
     mounted_volumes,
@@ -83,7 +83,7 @@ class VolumeUsers:
 
     def deciding(self) -> list[Service]:
         """Return the services that can bind it. Those of the Docker API keep Swarm's model."""
-        services = (item for item in self.services if not item.spec.HasField("docker"))
+        services = (item for item in self.services if rules_of(item.spec).binds_volumes)
         return [item for item in services if concurrency(item) != 0]
 
     def writers(self) -> list[Service]:
@@ -167,7 +167,7 @@ def undeclared_volume(name: str) -> Volume:
 
 def decided(volume: Volume, users: VolumeUsers, state: BindingState) -> Volume:
     """Return the volume with the binding that it should have, or the same object if unchanged."""
-    if _is_busy(volume) or is_derived(volume) or volume.spec.scope != VOLUME_SCOPE_NODE:
+    if _is_busy(volume) or not data_kind(volume).is_plain:
         return volume
     if not (state.is_enabled and is_plain(volume.spec)):
         is_bound = volume.binding == VOLUME_BINDING_BOUND
@@ -226,7 +226,7 @@ def existing_copies(
 def with_compose_data(volume: Volume, users: VolumeUsers, state: BindingState) -> Volume:
     """Return a new pinned volume that uses what the engines have under its plain name, if any."""
     is_new = not (volume.node_ids or volume.candidate_node_ids or volume.engine_name)
-    if not is_new or volume.spec.scope != VOLUME_SCOPE_PINNED or nonlocal_data_reason(volume.spec):
+    if not is_new or not data_kind(volume).is_pinned or nonlocal_data_reason(volume.spec):
         return volume
     facts = state.survey.of(volume.spec.name, state.nodes).items()
     external = {

@@ -18,7 +18,7 @@ from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.standby import has_standby_on, is_fenced
-from swarmpy.core.model.volumes import describe, is_before_switch
+from swarmpy.core.model.volumes import data_kind, describe, is_before_switch
 from swarmpy.core.storage.volumes import move as moves
 from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.storage.volumes.move_plan import (
@@ -82,7 +82,7 @@ def plan_unplanned(volume: Volume, state: ClusterState) -> MovePlan:
     """Return the failover that does without the source. Raises as `begin_failover`."""
     standby, group = _standby_node(volume, state), GroupPlacement(volume, state)
     name, where = volume.spec.name, state.name_of(standby.id)
-    volumes = tuple(row for row in group.volumes if not row.HasField("anonymous"))
+    volumes = tuple(row for row in group.volumes if not data_kind(row).is_anonymous)
     for row in volumes:
         if row.id != volume.id and not has_standby_on(row, standby.id):
             raise WrongState(

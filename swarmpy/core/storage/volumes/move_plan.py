@@ -21,12 +21,14 @@ from swarmpy.core.model.service import (
     desired_slots,
     is_current_version,
     is_stateful,
+    phase,
     update_pause_reason,
 )
 from swarmpy.core.model.standby import has_standby_on, is_subvolume, snapshots_error
 from swarmpy.core.model.task import has_node, is_live, occupies_slot, should_run
 from swarmpy.core.model.volumes import (
     VolumeLookup,
+    data_kind,
     describe,
     engine_name,
     has_external_storage,
@@ -243,7 +245,7 @@ def check_movable(volume: Volume) -> None:
             f"volume {name!r} cannot be moved: {volume.missing}",
             remedy="first use swarmpy volume restore, or swarmpy volume reattach",
         )
-    if volume.HasField("host_path"):
+    if data_kind(volume).is_host_path:
         raise WrongState(
             f"{describe(volume)} cannot be moved by the swarm",
             remedy="stop its services, copy it to the same path on the other node, then: "
@@ -290,13 +292,13 @@ def _group_of(
     volume: Volume, state: ClusterState, also: Sequence[Volume] = (), *, on_any_node: bool = False
 ) -> _Group:
     needed = [
-        row for row in state.volumes if row.HasField("anonymous") and not row.anonymous.optional
+        row for row in state.volumes if data_kind(row).is_anonymous and not row.anonymous.optional
     ]
     owners = {row.anonymous.workload for row in needed}
     services = [
         service
         for service in state.services.values()
-        if not (service.removing or service.retirement.stopped)
+        if phase(service).uses_data
         and (service.spec.name in owners or any(mount_sources(service.spec.task)))
     ]
     templates = list(_templates(services, state))

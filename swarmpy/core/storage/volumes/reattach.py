@@ -34,6 +34,7 @@ from swarmpy.core.model.standby import has_standby_on
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
 from swarmpy.core.model.volumes import (
     ANY_IDENTITY,
+    data_kind,
     has_plain_name,
     is_kept,
     is_single,
@@ -76,7 +77,11 @@ def reconcile(
     """
     if not can_be_reattached(volume) or not volume.candidate_node_ids:
         return
-    if volume.HasField("copy_check") or volume.HasField("restore") or volume.HasField("host_path"):
+    if (
+        volume.HasField("copy_check")
+        or volume.HasField("restore")
+        or data_kind(volume).is_host_path
+    ):
         return
     owner = nodes.get(owner_id(volume))
     holders = [nodes[candidate] for candidate in volume.candidate_node_ids if candidate in nodes]

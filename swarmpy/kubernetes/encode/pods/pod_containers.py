@@ -13,7 +13,12 @@ from typing import Any
 from swarmpy.core.container.messages import SUB_PATH_ERROR
 from swarmpy.core.container.pod_container import CRASH_LOOP_BACK_OFF, is_backing_off
 from swarmpy.core.model.events import termination_reason
-from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, is_pod, start_order
+from swarmpy.core.model.pod import (
+    all_containers,
+    follows_kubernetes_rules,
+    needs_sandbox,
+    start_order,
+)
 from swarmpy.core.model.task import (
     awaits_delayed_restart,
     has_node,
@@ -57,7 +62,7 @@ def container_statuses(task: Task, *, init: bool = False) -> list[dict[str, Any]
         specs = [] if init else task.spec.containers[:]
     if not specs:
         return []
-    encode = _pod_container if is_pod(task.spec) else _plain_container
+    encode = _pod_container if needs_sandbox(task.spec) else _plain_container
     image_ids = {entry.name: entry.image_id for entry in task.status.containers}
     return [
         {

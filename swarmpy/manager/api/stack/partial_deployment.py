@@ -13,7 +13,7 @@ from itertools import product
 
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.references import file_references
-from swarmpy.core.model.service import dependency_wait, with_current_scale
+from swarmpy.core.model.service import dependency_wait, phase, with_current_scale
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.history import restore_stack_spec
 from swarmpy.core.stack.plan import StackPlan
@@ -140,7 +140,9 @@ def with_stopped_dependencies(
     view: View, stack_id: str, part: StackSpec, plan: StackPlan
 ) -> StackPlan:
     """Return the plan with these as unchanged services, so that the deployment starts them."""
-    names = (name for name, row in _dependencies(view, stack_id, part).items() if row.stopped)
+    names = (
+        name for name, row in _dependencies(view, stack_id, part).items() if phase(row).is_stopped
+    )
     changes = (StackChange(kind="service", name=name, action="unchanged") for name in names)
     return replace(plan, changes=(*plan.changes, *changes))
 

@@ -7,6 +7,7 @@ from copy import deepcopy
 
 from swarmpy.core.auth.pod_security import may_inspect
 from swarmpy.core.container.images import validate_digests
+from swarmpy.core.model.service import phase
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.plan import StackPlan
@@ -121,7 +122,11 @@ def forecast_tasks(
     """Predict the effect on tasks of a plan that is written to `tx`."""
     ids = [row.id for row in planned.create_services]
     ids += [row_id for row_id, _ in planned.update_services]
-    ids += [old.id for old, new in tx.services.written() if old and old.stopped > new.stopped]
+    ids += [
+        old.id
+        for old, new in tx.services.written()
+        if old and phase(old).is_stopped > phase(new).is_stopped
+    ]
     rows = [tx.services.find(row_id) for row_id in dict.fromkeys((*ids, *planned.remove_services))]
     view = tx.view
     swarm = ClusterSnapshot(
@@ -139,7 +144,9 @@ def forecast_tasks(
             has_routes=bool(served_routes(view) or any(tx.routes.written())),
         ),
     )
-    forecasts = forecast([row for row in rows if row is not None and not row.stopped], swarm)
+    forecasts = forecast(
+        [row for row in rows if row is not None and not phase(row).is_stopped], swarm
+    )
     for name in (one.service for one in forecasts if one.stops_first):
         warn(
             f"{name} stops first despite start-first, because its new task needs the host port or "

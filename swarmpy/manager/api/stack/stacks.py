@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from swarmpy.core.model.service import phase
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.stack.deployment import ApiCall, Origin, deploy
@@ -135,7 +136,7 @@ def _summary(view: View, stack: Stack, lookup: ServiceLookup) -> StackSummary:
         stack=stack,
         git_state=git_state(view, stack),
         services=len(services),
-        services_stopped=sum(row.stopped for row in services),
+        services_stopped=sum(phase(row).is_stopped for row in services),
         tasks_running=sum(replicas.ready for replicas in counts),
         tasks_wanted=sum(replicas.desired for replicas in counts),
     )

@@ -10,7 +10,9 @@ from swarmpy.core.model.service import (
     can_be_scaled,
     is_bare,
     is_stateful,
+    phase,
     resize,
+    rules_of,
 )
 from swarmpy.core.orchestrator.depends_on import reject_dependency_cycle
 from swarmpy.core.stack.plan import NameIndex, resolve_references
@@ -69,7 +71,7 @@ def _tally(replicas: Replicas) -> ServiceTally:
 def _can_release_name(view: View, service: Service) -> bool:
     """Kubernetes objects, stable task names and their volumes are tied to the service's name."""
     return (
-        service.spec.HasField("docker")
+        rules_of(service.spec).is_docker
         and not (service.removing or is_stateful(service) or is_bare(service))
         and not owners_of(view, Part("service", service.spec.name))
     )
@@ -204,7 +206,7 @@ async def edit_service(
             )
         with tx.services.edit(found.id) as service:
             change(tx, service)
-        if found.stopped:
+        if phase(found).is_stopped:
             warn(f"{found.spec.name} stays stopped until: swarmpy service start {found.spec.name}")
         return found.id
 

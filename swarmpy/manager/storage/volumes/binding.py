@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.standby import wanted_storage
 from swarmpy.core.model.volumes import (
     VolumeUse,
+    data_kind,
     is_held,
     is_per_node,
     is_slot_volume,
@@ -56,7 +58,7 @@ def claim_volumes(tx: Transaction, task: Task, node_id: str, ids: IdSource) -> b
     task.volumes.update(claimed)
     for target, name in sorted(task.anonymous_volumes.items()):
         task.anonymous_volumes[target] = name if name in claimed else ""
-        if name in claimed and tx.view.volumes.get(claimed[name]).HasField("anonymous"):
+        if name in claimed and data_kind(tx.view.volumes.get(claimed[name])).is_anonymous:
             with tx.volumes.edit(claimed[name]) as volume:
                 give_to(volume, task)
                 volume.stack_id = tx.view.services.get(task.service_id).stack_id
@@ -113,4 +115,6 @@ def _bind_volume(tx: Transaction, row: Volume, source: str, task: Task, node_id:
 
 def _is_first_release_pod(task: Task) -> bool:
     """Return whether the first release decoded this pod, and so left out its sub-paths."""
-    return not task.spec.HasField("pod") and any(one.expands for one in task.spec.containers)
+    return not follows_kubernetes_rules(task.spec) and any(
+        one.expands for one in task.spec.containers
+    )

@@ -7,6 +7,7 @@ from functools import partial
 
 from swarmpy.core.model.actions import Action, SetDesiredState, SetVolumeIdentity
 from swarmpy.core.model.volumes import (
+    data_kind,
     engine_name,
     has_identity,
     is_derived,
@@ -114,7 +115,7 @@ def _candidate_changes(
     held = {row.id: row for row in _held(view, inventory)}
     for row in view.volumes.by("candidate_node_id", node_id):
         # Those of a volume without a node come from a survey, which may be newer than this.
-        if row.id not in held and row.node_ids and not row.HasField("host_path"):
+        if row.id not in held and row.node_ids and not data_kind(row).is_host_path:
             yield row, None
     for row in held.values():
         left_by_moves = (copy.node_id for copy in row.copies if copy.has_volume)

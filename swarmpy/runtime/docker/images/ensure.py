@@ -29,7 +29,7 @@ from swarmpy.core.container.images import (
 from swarmpy.core.container.logins import LOGIN_COMMAND, logins_for
 from swarmpy.core.container.pull_secrets import pull_credentials
 from swarmpy.core.container.pushed_images import engine_reference, is_engine_name, subject_of
-from swarmpy.core.model.pod import PAUSE_IMAGE
+from swarmpy.core.model.pod import PAUSE_IMAGE, follows_kubernetes_rules
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import EngineUnavailable, ImageMissing
 from swarmpy.interfaces import Clock, Dependencies
@@ -79,7 +79,9 @@ class _Backoff:
 def _must_pull(task: Task, spec: ContainerSpec, reference: str) -> bool:
     """A digest cannot change, and a restart keeps its image. In Kubernetes, Always covers both."""
     is_settled = "@" in reference or (task.last_node_id and task.last_node_id == task.node_id)
-    return spec.pull_policy == PULL_POLICY_ALWAYS and (task.spec.HasField("pod") or not is_settled)
+    return spec.pull_policy == PULL_POLICY_ALWAYS and (
+        follows_kubernetes_rules(task.spec) or not is_settled
+    )
 
 
 class Images:
@@ -113,7 +115,7 @@ class Images:
             *pull_credentials(spec.image, secrets, task.stack_name or NO_STACK),
             *logins_for(dependencies.registries.values(), spec.image, task.stack_name),
         ]
-        ensure = self._ensure_for_pod if task.spec.HasField("pod") else self._ensure
+        ensure = self._ensure_for_pod if follows_kubernetes_rules(task.spec) else self._ensure
         return await ensure(task, spec, logins or [None])
 
     async def _ensure(

@@ -24,7 +24,7 @@ import structlog
 
 from swarmpy import linux
 from swarmpy.core.container.messages import SUB_PATH_ERROR
-from swarmpy.core.model.pod import all_containers, has_sub_paths
+from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, has_sub_paths
 from swarmpy.errors import TaskRefused
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Mount
@@ -94,7 +94,7 @@ def plan_volume_setup(
     """
     planned, options = Task(), task.spec.pod
     planned.CopyFrom(task)
-    if task.spec.HasField("pod"):
+    if follows_kubernetes_rules(task.spec):
         _use_whole_legacy_volumes(planned, volumes)
     setup = VolumeSetup(on_root_mismatch=options.fs_group_on_root_mismatch)
     if options.HasField("fs_group"):
@@ -158,7 +158,7 @@ class PodVolumes:
         self, task: Task, volumes: Mapping[str, Volume]
     ) -> tuple[Task, VolumeSetup | None]:
         """Return the result of `plan_volume_setup`, and create the staging paths."""
-        if not task.spec.HasField("pod") and not has_sub_paths(task.spec):
+        if not follows_kubernetes_rules(task.spec) and not has_sub_paths(task.spec):
             return task, None
         planned, setup = plan_volume_setup(task, volumes, self._staging / task.id)
         for container, staged in setup.sub_paths.items():

@@ -23,8 +23,8 @@ from swarmpy.core.model.pod import (
     TERMINATION_MESSAGE_PATH,
     all_containers,
     follows_kubernetes_rules,
-    is_pod,
     mount_path,
+    needs_sandbox,
     pid_owner,
 )
 from swarmpy.interfaces import Dependencies
@@ -239,7 +239,7 @@ def _single_container_task(task: Task, spec: ContainerSpec) -> Task:
     for mount in own.mounts:
         if mount.type == MOUNT_TYPE_EPHEMERAL:
             mount.type, mount.source = MOUNT_TYPE_VOLUME, volume_name(task, mount.source)
-            mount.no_copy = task.spec.HasField("pod") and spec.name != SANDBOX
+            mount.no_copy = follows_kubernetes_rules(task.spec) and spec.name != SANDBOX
     return single
 
 
@@ -249,7 +249,7 @@ Create = Callable[[Task, str, ContainerPlan, ContainerSpec | None, Dependencies]
 
 def files_root(files: Path, task: Task, spec: ContainerSpec) -> Path:
     """Return the host directory for a container's configs and secrets."""
-    return files / task.id / spec.name if is_pod(task.spec) else files / task.id
+    return files / task.id / spec.name if needs_sandbox(task.spec) else files / task.id
 
 
 class Pods:
