@@ -108,7 +108,7 @@ class Connection:
 
     @property
     def _metadata(self) -> call_metadata.Metadata:
-        return (*self._fixed_metadata, *call_metadata.current())
+        return (*self._fixed_metadata, *call_metadata.current(), call_warnings.READS_FINDINGS)
 
     @property
     def address(self) -> str:

@@ -101,8 +101,8 @@ class ControlForwarder:
         """Return the gRPC behaviour for `method`."""
 
         async def behaviour(request: Any, context: Context) -> bytes | None:
-            with call_warnings.sent_to_caller(context):
-                return await self._dispatch(method, request, context)
+            serve = self._dispatch(method, request, context)
+            return await call_warnings.sent_to_caller(context, serve)
 
         return behaviour
 
@@ -125,6 +125,7 @@ class ControlForwarder:
                 if leader != LOCAL:
                     self._check_leader(method, request)
                     on_behalf = (
+                        call_warnings.READS_FINDINGS,
                         (FOR_ACCOUNT, account_id),
                         (FOR_CREDENTIAL, certificate.encode()),
                         *([] if impersonated is None else [(IMPERSONATE, impersonated.encode())]),

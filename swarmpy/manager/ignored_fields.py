@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.auth.pod_security import runs_host_processes
 from swarmpy.core.container.unsupported import RUNTIMES, runtime_of
+from swarmpy.core.findings.catalogue.admission import RUNTIME_IGNORES_FIELDS
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.orchestrator.eviction import is_eligible_node
 from swarmpy.manager.auth.pod_security import task_template
@@ -35,7 +36,14 @@ def warn_of_ignored_fields(tx: Transaction, nodes: Table[Node]) -> None:
                     and is_eligible_node(spec, node)
                 ]
                 if candidates:
-                    warn(f"{kind} {row.spec.name}: {unsupported.warning_for(spec, candidates)}")
+                    warn(
+                        RUNTIME_IGNORES_FIELDS(
+                            row.spec.name,
+                            runtime=unsupported.runtime,
+                            kind=kind,
+                            fields_text=unsupported.warning_for(spec, candidates),
+                        )
+                    )
 
 
 def _is_same_template(old: TaskSpec, new: TaskSpec) -> bool:

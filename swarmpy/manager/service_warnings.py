@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from swarmpy.core.findings.catalogue import traffic
+from swarmpy.core.findings.catalogue.rollout import NEXT_COMMIT_REVERTS
+from swarmpy.core.findings.catalogue.storage import DATA_NOT_BOUND
 from swarmpy.core.model.service import desired_replicas, is_job, phase, rules_of, runs_to_completion
 from swarmpy.core.model.task import is_serving
 from swarmpy.core.model.volumes import is_per_node, path_key
@@ -14,6 +17,7 @@ from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.manager.auth.admission import RPC
 from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST
@@ -32,13 +36,13 @@ def warn_of_service_changes(tx: Transaction) -> None:
         if phase(new).is_leaving:
             continue
         if old is None or old.spec.task != new.spec.task:
-            name, tasks = new.spec.name, tx.view.tasks.by("service_id", new.id)
+            tasks = tx.view.tasks.by("service_id", new.id)
             if rules_of(new.spec).is_docker and concurrency(new):
                 _warn_of_unbound_data(tx, new)
             serving = list(filter(is_serving, tasks))
             if serving and not (is_job(new) or runs_to_completion(new)):
-                for cause in _unheld_traffic(new, serving):
-                    warn(f"requests to {name} can fail during this update, because {cause}")
+                for finding in _unheld_traffic(new, serving):
+                    warn(finding)
 
 
 def _warn_of_unbound_data(tx: Transaction, service: Service) -> None:
@@ -53,27 +57,25 @@ def _warn_of_unbound_data(tx: Transaction, service: Service) -> None:
         or is_per_node(row)
     ]
     if keys and sum(matches(task.placement.constraints, node) for node in tx.view.nodes) > 1:
-        warn(
-            f"each node has a separate copy of {', '.join(keys)}, so a task of {name} that moves "
-            "finds other data or none; constrain it to one node, or use swarmpy stack deploy"
-        )
+        warn(DATA_NOT_BOUND(name, sources=", ".join(keys)))
 
 
-def _unheld_traffic(service: Service, serving: Sequence[Task]) -> Iterator[str]:
+def _unheld_traffic(service: Service, serving: Sequence[Task]) -> Iterator[Finding]:
+    name = service.spec.name
     has_gap = len(serving) == 1 and not starts_first(service.spec.update, 1)
     if service.spec.endpoint.mode == ENDPOINT_MODE_DNS:
-        yield "its clients connect to the addresses of its tasks; remove endpoint_mode: dnsrr"
+        yield traffic.DIRECT_CLIENTS_NOT_HELD(name)
     task, ports = serving[0], service.ports
     if any(x.mode == PUBLISH_MODE_HOST or (has_gap and x.protocol != PROTOCOL_TCP) for x in ports):
-        yield "host ports, UDP and SCTP are not held while a task is replaced"
+        yield traffic.PORTS_NOT_HELD(name)
     old, new = ({x.target for x in some} for some in (ports, service.spec.endpoint.ports))
     if old - new and new - old:
-        yield f"other services may still call port {min(old - new)}; listen on both ports at first"
+        yield traffic.TARGET_PORT_CHANGED(name, port=min(old - new))
     # Only in an update is the image pulled, and a node found, before the task is created.
     replaced_ms = task.status.started_at_ms - task.created_at_ms if task.stop_first else 0
     took_s = max(replaced_ms, task.status.listening.after_ms) // 1000
     if has_gap and took_s > hold_time_s(service) > 0:
-        yield f"its last start took {took_s} s, longer than they are held; raise x-swarmpy.hold"
+        yield traffic.START_EXCEEDS_HOLD(name, seconds_text=took_s)
 
 
 def _warn_of_next_commit(tx: Transaction) -> None:
@@ -92,7 +94,4 @@ def _warn_of_next_commit(tx: Transaction) -> None:
                 if desired_replicas(old) != desired_replicas(new)
             ]
             what = f"the scale of {', '.join(scaled[:5])}" if scaled else "this change"
-            warn(
-                f"{source.name} follows a Git repository, so {what} holds only until the next "
-                f"commit; to keep it longer: swarmpy stack follow {source.name} --pause"
-            )
+            warn(NEXT_COMMIT_REVERTS(source.name, change_text=what))

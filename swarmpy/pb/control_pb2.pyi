@@ -2541,7 +2541,7 @@ class DeployStackRequest(_message.Message):
     creates a service, whose tasks can run and still fail their monitor period.
     """
     reads_findings: _builtins.bool
-    """The client shows the response's findings, so it gets no trailers and no *_notes for them."""
+    """The client shows the response's findings, so it gets no trailers for them."""
     fail_on: _findings_pb2.FindingSeverity.ValueType
     """change nothing if a finding is at least this severe"""
     @_builtins.property
@@ -3050,6 +3050,7 @@ class RemoveStackResponse(_message.Message):
     NAMESPACE_KEPT_FIELD_NUMBER: _builtins.int
     BIND_NOTES_FIELD_NUMBER: _builtins.int
     VOLUME_NOTES_FIELD_NUMBER: _builtins.int
+    FINDINGS_FIELD_NUMBER: _builtins.int
     namespace_kept: _builtins.bool
     """The namespace has users, or the caller may not delete it, so only what a Compose file can
     declare was removed.
@@ -3060,7 +3061,11 @@ class RemoveStackResponse(_message.Message):
 
     @_builtins.property
     def volume_notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """one for each anonymous volume that is kept"""
+        """the anonymous volumes that are kept"""
+
+    @_builtins.property
+    def findings(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
+        """both kinds of notes, with their codes"""
 
     def __init__(
         self,
@@ -3068,10 +3073,11 @@ class RemoveStackResponse(_message.Message):
         namespace_kept: _builtins.bool = ...,
         bind_notes: _abc.Iterable[_builtins.str] | None = ...,
         volume_notes: _abc.Iterable[_builtins.str] | None = ...,
+        findings: _abc.Iterable[_findings_pb2.Finding] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "namespace_kept", b"namespace_kept", "volume_notes", b"volume_notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_notes", b"bind_notes", "findings", b"findings", "namespace_kept", b"namespace_kept", "volume_notes", b"volume_notes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19swarmpy/pb/findings.proto\x12\nswarmpy.v1\"\xf5\x01\n\x07\x46inding\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12-\n\x08severity\x18\x02 \x01(\x0e\x32\x1b.swarmpy.v1.FindingSeverity\x12\x0f\n\x07objects\x18\x03 \x03(\t\x12-\n\x05\x66\x61\x63ts\x18\x04 \x03(\x0b\x32\x1e.swarmpy.v1.Finding.FactsEntry\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x0e\n\x06remedy\x18\x06 \x01(\t\x12\x0f\n\x07verbose\x18\x07 \x01(\x08\x12\r\n\x05place\x18\x08 \x01(\t\x1a,\n\nFactsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01*\x87\x01\n\x0f\x46indingSeverity\x12 \n\x1c\x46INDING_SEVERITY_UNSPECIFIED\x10\x00\x12\x19\n\x15\x46INDING_SEVERITY_NOTE\x10\x01\x12\x1c\n\x18\x46INDING_SEVERITY_WARNING\x10\x02\x12\x19\n\x15\x46INDING_SEVERITY_RISK\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19swarmpy/pb/findings.proto\x12\nswarmpy.v1\"\xf5\x01\n\x07\x46inding\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12-\n\x08severity\x18\x02 \x01(\x0e\x32\x1b.swarmpy.v1.FindingSeverity\x12\x0f\n\x07objects\x18\x03 \x03(\t\x12-\n\x05\x66\x61\x63ts\x18\x04 \x03(\x0b\x32\x1e.swarmpy.v1.Finding.FactsEntry\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x0e\n\x06remedy\x18\x06 \x01(\t\x12\x0f\n\x07verbose\x18\x07 \x01(\x08\x12\r\n\x05place\x18\x08 \x01(\t\x1a,\n\nFactsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\";\n\x10\x41ttachedFindings\x12\'\n\x08\x66indings\x18\xa0\x8d\x06 \x03(\x0b\x32\x13.swarmpy.v1.Finding*\x87\x01\n\x0f\x46indingSeverity\x12 \n\x1c\x46INDING_SEVERITY_UNSPECIFIED\x10\x00\x12\x19\n\x15\x46INDING_SEVERITY_NOTE\x10\x01\x12\x1c\n\x18\x46INDING_SEVERITY_WARNING\x10\x02\x12\x19\n\x15\x46INDING_SEVERITY_RISK\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,10 +33,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_FINDING_FACTSENTRY']._loaded_options = None
   _globals['_FINDING_FACTSENTRY']._serialized_options = b'8\001'
-  _globals['_FINDINGSEVERITY']._serialized_start=290
-  _globals['_FINDINGSEVERITY']._serialized_end=425
+  _globals['_FINDINGSEVERITY']._serialized_start=351
+  _globals['_FINDINGSEVERITY']._serialized_end=486
   _globals['_FINDING']._serialized_start=42
   _globals['_FINDING']._serialized_end=287
   _globals['_FINDING_FACTSENTRY']._serialized_start=243
   _globals['_FINDING_FACTSENTRY']._serialized_end=287
+  _globals['_ATTACHEDFINDINGS']._serialized_start=289
+  _globals['_ATTACHEDFINDINGS']._serialized_end=348
 # @@protoc_insertion_point(module_scope)

@@ -14,7 +14,7 @@ from swarmpy.testing.builders import cron_job_spec, service_spec, stateful_spec,
 from swarmpy.testing.settled import unfinished_work
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
-from tests.simulation.test_plain_volumes import WORKERS, Scene, is_about_data, on, other
+from tests.simulation.test_plain_volumes import WORKERS, Scene, on, other
 
 pytestmark = pytest.mark.slow
 
@@ -60,7 +60,6 @@ class DataScene(Scene):
                 api.DeployStackRequest(spec=spec, dry_run=dry_run, reads_outcome=True), timeout=30
             )
             self.response = await call_warnings.received(call)
-        self.warnings = list(filter(is_about_data, self.warnings))
         await self.swarm.run_for(0 if dry_run else wait_s)
         return "\n".join((*self.warnings, *self.response.volume_notes))
 

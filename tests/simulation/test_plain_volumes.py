@@ -49,11 +49,6 @@ def other(node):
     return WORKERS[1 - WORKERS.index(node)]
 
 
-def is_about_data(warning):
-    """Every new service with data also gets the warning about failed updates."""
-    return "if a new version starts and then fails" not in warning
-
-
 class Scene:
     def __init__(self, swarm):
         self.swarm = swarm
@@ -134,7 +129,7 @@ async def test_an_external_volume_is_reported_until_the_swarm_knows_it(scene):
         with call_warnings.handled_by(found.append):
             await call_warnings.received(scene.swarm.client().DeployStack(request, timeout=15))
         await scene.swarm.run_for(10)
-        return list(filter(is_about_data, found))
+        return found
 
     [planned] = await warnings(dry_run=True)
     assert "external volume s_data" in planned

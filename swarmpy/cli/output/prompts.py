@@ -11,12 +11,19 @@ from collections.abc import Iterable
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
+from swarmpy.core.findings.catalogue.nodes import (
+    DRAIN_LEAVES_PATH,
+    DRAIN_LEAVES_UNUSED_VOLUMES,
+    DRAIN_LEAVES_VOLUME,
+    DRAIN_STARTS_EMPTY,
+)
 from swarmpy.core.model.volumes import (
     follows_tasks,
     keeps_tasks_waiting,
     volumes_empty_elsewhere,
 )
 from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.rpc.call_warnings import warn
 
 MAX_LINE_CHARS = 4096
 
@@ -71,19 +78,14 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     found = [one for one in client.volumes(node=node) if not one.volume.removing]
     tasks = client.tasks(node=node)
     for path in paths_only_on(client, client.node(node).id):
-        render.warn(f"{path} exists only on {node}: its tasks wait until the node is active again")
+        warn(DRAIN_LEAVES_PATH(path, node=node))
     rows = client.services().services if found else ()
     node_local = volumes_empty_elsewhere([summary.volume for summary in found], tasks, rows)
     for name, services in node_local.items():
-        render.warn(
-            f"volume {name} stays on {node}: on another node, {services} will start "
-            "with an empty volume"
-        )
+        warn(DRAIN_STARTS_EMPTY(name, node=node, services=services))
     plain = [item for item in found if follows_tasks(item.volume)]
     if unused := sorted(item.volume.spec.name for item in plain if not item.users):
-        render.warn(
-            f"these volumes stay on {node}, because nothing mounts them: {', '.join(unused)}"
-        )
+        warn(DRAIN_LEAVES_UNUSED_VOLUMES(*unused, node=node))
     if moving := sorted(item.volume.spec.name for item in plain if item.users):
         render.note(
             f"these volumes move with their tasks: {', '.join(moving)}; keep {node} running until "
@@ -93,5 +95,5 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     for summary in bound:
         waiting = f": {', '.join(summary.tasks)} will be down until the node is active again"
         name = summary.volume.spec.name
-        render.warn(f"volume {name} exists only on {node}{waiting if summary.tasks else ''}")
+        warn(DRAIN_LEAVES_VOLUME(name, node=node, tasks_text=waiting if summary.tasks else ""))
     return bool(bound)

@@ -7,6 +7,14 @@ from contextlib import contextmanager, suppress
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
+from swarmpy.core.findings.catalogue.nodes import (
+    OLD_HOSTS_MUST_STAY_OFF,
+    REMOVED_NODE_HAS_ONLY_COPY,
+    REMOVED_NODE_KEEPS_COPY,
+    REMOVED_NODE_NEEDS_FAILOVER,
+    REMOVED_NODE_NEEDS_RESTORE,
+)
+from swarmpy.core.findings.catalogue.storage import STACK_MAY_BE_RENAMED
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.standby import standby_holder_ids
@@ -23,14 +31,12 @@ from swarmpy.core.model.volumes import (
 from swarmpy.errors import PermissionDenied, SwarmPyError
 from swarmpy.pb.control_pb2 import StackChange
 from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.rpc.call_warnings import warn
 
 
 def warn_about_old_hosts(hosts: str) -> None:
     """Say what a forced recovery requires of the hosts that it could not reach."""
-    render.warn(
-        f"{hosts} must stay off, or be able to reach this swarm: an isolated host does not know "
-        "of this recovery, and starts its last tasks again after a reboot"
-    )
+    warn(OLD_HOSTS_MUST_STAY_OFF(hosts))
 
 
 @contextmanager
@@ -71,11 +77,7 @@ def warn_if_renamed(client: SyncClient, stack: str, changes: Sequence[StackChang
         for key in (key for key in new if volume.spec.name.endswith(f"_{key}") and volume.stack_id):
             others.setdefault(volume.spec.name.removesuffix(f"_{key}"), set()).add(key)
     if same := sorted(name for name, keys in others.items() if keys == new and name != stack):
-        render.warn(
-            f"{stack} is a new stack with its own volumes; if its directory was called "
-            f"{' or '.join(same[:3])}, the data stays in that stack's volumes; to keep using it, "
-            f"add `name: {same[0]}` to the Compose file"
-        )
+        warn(STACK_MAY_BE_RENAMED(stack, others=" or ".join(same[:3]), name=same[0]))
 
 
 def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:
@@ -118,19 +120,10 @@ def report_left_behind(node: str, volumes: Iterable[Volume]) -> None:
         if volume.removing or nonlocal_data_reason(volume.spec) or is_dispensable(volume):
             continue
         if volume.standby.snapshot.id:
-            render.warn(
-                f"the current data of volume {name} is on {node}; its tasks wait until that host "
-                f"joins again, or start on the standby copy: swarmpy volume failover {name}"
-            )
+            warn(REMOVED_NODE_NEEDS_FAILOVER(name, node=node))
         elif is_bound(volume) and volume.backup.snapshot_id:
-            render.warn(
-                f"the current data of volume {name} is on {node}; its tasks wait until that host "
-                f"joins again, or for its backup: swarmpy volume restore {name}"
-            )
+            warn(REMOVED_NODE_NEEDS_RESTORE(name, node=node))
         elif is_bound(volume) and not data_kind(volume).is_anonymous:
-            render.warn(
-                f"the only copy of volume {name} is on {node}; its tasks wait until that host "
-                f"joins again, or for: swarmpy volume restore {name} FILE"
-            )
+            warn(REMOVED_NODE_HAS_ONLY_COPY(name, node=node))
         else:
-            render.warn(f"a copy of volume {name} stays on {node}")
+            warn(REMOVED_NODE_KEEPS_COPY(name, node=node))

@@ -10,11 +10,13 @@ from typing import TYPE_CHECKING, Final
 from swarmpy import SyncClient
 from swarmpy.cli.output import render, time
 from swarmpy.client.identity import read_stored_identity
-from swarmpy.core.storage.protection import data_on, name_list
+from swarmpy.core.findings.catalogue import nodes
+from swarmpy.core.storage.protection import data_on
 from swarmpy.errors import SwarmPyError
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.pb.what_if_pb2 import DataCopy, LostData, NodeLoss
+from swarmpy.rpc.call_warnings import warn
 
 if TYPE_CHECKING:
     from swarmpy.daemon.settings import Settings
@@ -93,12 +95,14 @@ def report_local_loss(settings: Settings) -> None:
 def _report(loss: NodeLoss, *, stops_manager: bool = False, is_drain: bool = False) -> None:
     node = loss.node
     if stops_manager and not loss.keeps_quorum and loss.commands_host:
-        render.warn(f"without {node} the swarm has no quorum: no task is replaced or fails over")
+        warn(nodes.NODE_NEEDED_FOR_QUORUM(node))
     unplaceable = (loss.drain if is_drain and loss.HasField("drain") else loss).unplaceable
     if unplaceable and (loss.keeps_quorum or not stops_manager):
-        render.warn(f"no other node can run {name_list(one.service for one in unplaceable)}")
+        services = sorted({one.service for one in unplaceable})
+        warn(nodes.NO_OTHER_NODE(*services))
     names = [data.name for data in loss.data if not data.copies]
     names += (f"{one.kind} {one.name}" for one in loss.only_copies if one.kind != "standby")
     if names:
-        details = f"see swarmpy node what-if {shlex.quote(node)}"
-        render.note(f"no copy of {name_list(names)} exists outside {node}; {details}")
+        warn(
+            nodes.ONLY_COPY_ON_NODE(*sorted(set(names)), node=node, argument_text=shlex.quote(node))
+        )

@@ -36,17 +36,10 @@ def host_ports(tasks: Iterable[Task]) -> set[int]:
     )
 
 
-def takeover_notice(old: ServiceSpec | None, new: ServiceSpec, nodes: Iterable[Node]) -> str:
-    """Return which ingress ports a new or changed service takes over, or "" if none."""
+def taken_ports(old: ServiceSpec | None, new: ServiceSpec, nodes: Iterable[Node]) -> list[int]:
+    """Return which ingress ports a new or changed service takes over."""
     added = published_ports(new.endpoint.ports) - published_ports(old.endpoint.ports if old else ())
     if not added:
-        return ""
+        return []
     served = {port for n in nodes if is_ingress_node(n) for port in n.description.ingress_ports}
-    taken = [str(port) for port in sorted(added & served)]
-    if not taken:
-        return ""
-    ports = f"port {taken[0]}" if len(taken) == 1 else f"ports {' and '.join(taken)}"
-    return (
-        f"service {new.name} takes {ports} over from the built-in ingress, "
-        "which serves no routes there while the service exists"
-    )
+    return sorted(added & served)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
+from swarmpy.core.findings.catalogue.rollout import EMPTY_SECRET
 from swarmpy.core.model.file_versions import (
     contents,
     family_of,
@@ -15,6 +16,7 @@ from swarmpy.core.model.file_versions import (
     same_content,
 )
 from swarmpy.errors import AlreadyExists, InvalidInput
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Config, Secret
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 
@@ -90,7 +92,7 @@ def _name_conflict(kind: str, name: str) -> AlreadyExists:
     )
 
 
-def check_empty_secret(spec: SecretSpec, stored: Secret | None, *, refuse: bool) -> list[str]:
+def check_empty_secret(spec: SecretSpec, stored: Secret | None, *, refuse: bool) -> list[Finding]:
     """Return a warning for each value of a secret that is empty, and was not in `stored`.
 
     White space counts as empty, because `echo "$UNSET" > file` writes a newline.
@@ -111,5 +113,5 @@ def check_empty_secret(spec: SecretSpec, stored: Secret | None, *, refuse: bool)
                 remedy="check the file or variable that it comes from; "
                 "if this is intended, pass --allow-empty-secrets",
             )
-        warnings.append(f"{what} is empty")
+        warnings.append(EMPTY_SECRET(spec.name, key=key, secret_text=what))
     return warnings

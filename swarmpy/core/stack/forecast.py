@@ -38,6 +38,7 @@ from swarmpy.core.storage.affinity import AffinityState, VolumeAffinityResolver
 from swarmpy.core.update.image_pull import as_stopping
 from swarmpy.core.update.strategies import keep_host_ports, starts_first
 from swarmpy.pb.control_pb2 import TaskForecast
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
 
@@ -58,7 +59,11 @@ class ClusterSnapshot:
     """Gives a new task the anonymous volumes of its slot."""
 
 
-def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[TaskForecast]:
+def forecast(
+    services: Iterable[Service],
+    cluster: ClusterSnapshot,
+    report: Callable[[Finding], None] = lambda _: None,
+) -> list[TaskForecast]:
     """Return a forecast for each of these new, updated or removed services whose tasks change."""
     own: dict[str, list[Task]] = {}
     for task in cluster.tasks:
@@ -90,7 +95,9 @@ def forecast(services: Iterable[Service], cluster: ClusterSnapshot) -> list[Task
             reasons[task.id] += "; if another node has room, its volume moves there"
         if task.loopback_ports:
             stamp_claims(task, own.get(task.service_id, ()), cluster.now_ms)
-    notes = loopback_notes(created, staying, services, cluster.nodes, cluster.ports, cluster.now_ms)
+    notes = loopback_notes(
+        created, staying, services, cluster.nodes, cluster.ports, cluster.now_ms, report=report
+    )
     forecasts = [change.to_forecast(assigned, reasons) for change in changes]
     for one in forecasts:
         one.stops_first = one.service in stop_first and not one.reason

@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from copy import deepcopy
 
+from swarmpy.core.findings.catalogue.rollout import SCALE_UNDONE
 from swarmpy.core.model.service import desired_replicas
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import CronJob, Service
 from swarmpy.pb.specs_pb2 import StackSpec
 
@@ -26,17 +28,16 @@ def with_suspensions(spec: StackSpec, previous: StackSpec, stored: Iterable[Cron
     return applied
 
 
-def undone_scales(spec: StackSpec, previous: StackSpec, stored: Iterable[Service]) -> Iterator[str]:
+def undone_scales(
+    spec: StackSpec, previous: StackSpec, stored: Iterable[Service]
+) -> Iterator[Finding]:
     """Yield a warning for each service whose manually set replica count `spec` replaces."""
     before, after = (_replica_counts(one) for one in (previous, spec))
     for service in stored:
         name, current = service.spec.name, desired_replicas(service)
         old, new = before.get(name), after.get(name)
         if None not in {old, new, current} and current not in {old, new}:
-            yield (
-                f"service {name} was scaled to {current}, and this deployment sets its replicas to "
-                f"{new}; to keep {current}, set deploy.replicas in the file"
-            )
+            yield SCALE_UNDONE(name, current=current, replicas=new)
 
 
 def _replica_counts(spec: StackSpec) -> dict[str, int | None]:

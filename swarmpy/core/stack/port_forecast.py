@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from swarmpy.core.allocator.ports import allocate_ports, holders_of, set_ports
+from swarmpy.core.findings.catalogue.traffic import LOOPBACK_PORT_PUBLISHED, LOOPBACK_PORT_TAKEN
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.protocol import PROTOCOLS, TCP
 from swarmpy.core.model.service import phase
@@ -21,6 +22,7 @@ from swarmpy.core.network.loopback import (
 from swarmpy.core.network.reserved_ports import ALWAYS_RESERVED, ReservedPorts, listeners_of
 from swarmpy.core.network.routing import Listener
 from swarmpy.core.routes.role import is_ingress_node
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import LoadBalancer, Node, Service, Task
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_MESH, PortConfig
 
@@ -48,17 +50,20 @@ def with_ports(services: Iterable[Service], state: PortState) -> list[Service]:
     return list(rows.values())
 
 
-def loopback_notes(
+def loopback_notes(  # noqa: PLR0913  one keyword option
     created: Sequence[Task],
     staying: Sequence[Task],
     changed: Sequence[Service],
     nodes: Iterable[Node],
     state: PortState,
     now_ms: int,
+    *,
+    report: Callable[[Finding], None],
 ) -> dict[str, list[str]]:
     """Return, by service name, where the loopback ports of the `created` tasks will open.
 
-    Those tasks have their node ids. Other programs on the nodes are not known.
+    Each note is also passed to `report`, as a finding.
+    The tasks have their node ids. Other programs on the nodes are not known.
     """
     claiming = {(task.node_id, task.service_id): task for task in created if task.loopback_ports}
     if not claiming:
@@ -85,7 +90,11 @@ def loopback_notes(
                 found.setdefault(key, (ports, []))[1].append(node_display_name(node))
     notes: dict[str, list[str]] = {}
     for (name, conflict, _), (ports, node_names) in found.items():
-        notes.setdefault(name, []).append(port_note(ports, node_names, conflict))
+        kind = LOOPBACK_PORT_TAKEN if conflict else LOOPBACK_PORT_PUBLISHED
+        text, where = port_note(ports, node_names, conflict), ", ".join(sorted(node_names))
+        notes.setdefault(name, []).append(text)
+        numbers = ",".join(str(port.published) for port in ports)
+        report(kind(name, ports=numbers, nodes=where, ports_text=text))
     return notes
 
 

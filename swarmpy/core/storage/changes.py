@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
+from swarmpy.core.findings.catalogue import storage
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.model.service import rules_of
@@ -14,6 +15,7 @@ from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
 from swarmpy.core.storage.model import Data, Location, data_of, overlaps
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Node, Service, Volume
 
 
@@ -59,7 +61,7 @@ def _mounts(service: Service, find: VolumeLookup) -> dict[str, _Mounted]:
     return found
 
 
-def data_warnings(change: DataChange) -> Iterator[str]:
+def data_warnings(change: DataChange) -> Iterator[Finding]:
     """Yield each warning with the path, where the old data is, and how to keep it."""
     after = {name: _mounts(service, change.find_after) for name, service in change.after.items()}
     new = [name for name in after if name not in change.before]
@@ -106,16 +108,19 @@ def _parent(target: str, mounts: Mapping[str, _Mounted]) -> _Mounted | None:
 
 def _hidden(
     change: DataChange, name: str, before: Mapping[str, _Mounted], after: Mapping[str, _Mounted]
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield a warning for each new mount that covers a part of the data in another one."""
     for target, new in after.items():
         old = _parent(target, before) if target not in before and new.data.is_written else None
         if old is not None and old.data.is_written and _has_data(old):
-            place = change.where(old.row) if old.row else ""
-            yield (
-                f"{target} of {name} starts on other data, or empty: {_name(new)}; the files that "
-                f"were at that path stay in {_name(old)}{place}; to keep using them, remove the "
-                "new mount and copy them first"
+            place = _name(old) + (change.where(old.row) if old.row else "")
+            yield storage.DATA_HIDDEN(
+                name,
+                previous=_source(old),
+                source=_source(new),
+                path=target,
+                source_text=_name(new),
+                place_text=place,
             )
 
 
@@ -132,6 +137,10 @@ def _is_same(old: _Mounted, new: _Mounted) -> bool:
     return old.identity[:size] == new.identity[:size]
 
 
+def _source(one: _Mounted) -> str:
+    return "/".join(filter(None, one.identity[:2]))
+
+
 def _name(one: _Mounted) -> str:
     if one.data.path:
         return one.data.path
@@ -142,7 +151,7 @@ def _name(one: _Mounted) -> str:
 
 def _source_changed(
     change: DataChange, name: str, target: str, old: _Mounted, mounts: Mapping[str, _Mounted]
-) -> str:
+) -> Finding:
     new = mounts.get(target) or _parent(target, mounts)
     has_data = new is not None and new.row is not None and new.row.node_ids and not new.data.path
     if new is None:
@@ -161,14 +170,10 @@ def _source_changed(
     else:
         remedy = f"mount a volume with `name: {old.data.key}`"
     place = change.where(old.row) if old.row else ""
-    return (
-        f"{target} of {name} {effect}; its earlier data stays in {_name(old)}{place}; to keep "
-        f"using that, {remedy}"
-    )
-
-
-def _mount_remedy(row: Volume) -> str:
-    return f"mount a volume with `external: true` and `name: {row.spec.name}`"
+    return storage.STARTS_EMPTY(
+        name, path=target, previous=_source(old), source=_source(new) if new else "",
+        effect_text=effect, place_text=_name(old) + place, remedy_text=remedy,
+    )  # fmt: skip
 
 
 def _is_needed(row: Volume) -> bool:
@@ -177,7 +182,7 @@ def _is_needed(row: Volume) -> bool:
 
 def _anonymous_left(
     change: DataChange, row: Volume, new: Iterable[str], after: _MountsByName
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Yield a warning if an anonymous volume loses its user, or may have a renamed one."""
     one, path = row.anonymous, path_of(row.anonymous.target)
     is_mounted = any(
@@ -186,17 +191,17 @@ def _anonymous_left(
     if not _is_needed(row) or is_mounted or one.slot > 1:
         return
     old, service = change.before.get(one.workload), change.after.get(one.workload)
-    kept = f"stays in volume {row.spec.name}{change.where(row)}"
+    where = change.where(row)
     if service is not None:
         was_used = old is None or may_mount(old.spec.task, one.target)
         is_dropped = old is not None and path in _declared(old) - _declared(service)
         is_other_mode = (concurrency(service) is None) == bool(one.slot)
+        is_other_mode &= old is None or (concurrency(old) is None) != bool(one.slot)
         if was_used and (
             is_dropped or is_other_mode or not may_mount(service.spec.task, one.target)
         ):
-            yield (
-                f"{path} of {one.workload} starts empty, or on other data; the data of its "
-                f"anonymous volume {kept}; to keep using that, {_mount_remedy(row)}"
+            yield storage.ANONYMOUS_DATA_LEFT(
+                one.workload, path=path, volume=row.spec.name, nodes_text=where
             )
         return
     heirs = [name for name in new if old is not None or path in _targets(change.after[name])]
@@ -204,12 +209,18 @@ def _anonymous_left(
     returning = {x.workload for x in own if path_of(x.target) == path}
     heirs = [name for name in heirs if name not in returning]
     if heirs:
-        yield (
-            f"if {' or '.join(heirs[:3])} replaces {one.workload}, {path} starts empty; the data "
-            f"of its anonymous volume {kept}; to keep using that, {_mount_remedy(row)}"
+        yield storage.SUCCESSOR_STARTS_EMPTY(
+            *heirs,
+            successors_text=" or ".join(heirs[:3]),
+            predecessor=one.workload,
+            path=path,
+            volume=row.spec.name,
+            nodes_text=where,
         )
     elif old is not None:
-        yield f"{one.workload} is removed; its data at {path} {kept}"
+        yield storage.REMOVED_WITH_DATA(
+            one.workload, path=path, volume=row.spec.name, nodes_text=where
+        )
 
 
 def _declared(service: Service) -> set[str]:
@@ -223,7 +234,7 @@ def _targets(service: Service) -> set[str]:
     return {mount_path(mount.target) for one in containers for mount in one.mounts}
 
 
-def _unused(change: DataChange, row: Volume, after: _MountsByName) -> Iterator[str]:
+def _unused(change: DataChange, row: Volume, after: _MountsByName) -> Iterator[Finding]:
     """Yield a warning if a stack has data that nothing uses, while a new mount starts empty."""
     key = row.host_path.path or row.spec.name
     mounts = [(name, *item) for name, found in after.items() for item in found.items()]
@@ -235,13 +246,13 @@ def _unused(change: DataChange, row: Volume, after: _MountsByName) -> Iterator[s
         for one in _mounts(old, change.find_before).values()
     }
     fresh = [
-        f"{target} of {name}"
+        (target, name)
         for name, target, one in mounts
         if one.data.is_written and one.data.key not in was
         if one.row is None or not (one.row.node_ids and (one.row.id or not one.data.path))
     ]
     fresh += (
-        f"{path} of {name}"
+        (path, name)
         for name, service in change.after.items()
         if name not in change.before
         for path in sorted(_declared(service))
@@ -250,13 +261,18 @@ def _unused(change: DataChange, row: Volume, after: _MountsByName) -> Iterator[s
         what, remedy = f"volume {key}", f"mount a volume with `name: {key}`"
         if is_derived(row):
             what, remedy = key, "mount that path"
-        yield (
-            f"{', '.join(fresh[:5])} may start empty, while the stack's earlier data stays in "
-            f"{what}{change.where(row)}, which nothing mounts; to keep using that, {remedy}"
+        paths = ", ".join(map(" of ".join, fresh[:5]))
+        names = sorted({name for _, name in fresh})
+        yield storage.EARLIER_DATA_UNUSED(
+            *names,
+            previous=key,
+            mounts_text=paths,
+            place_text=what + change.where(row),
+            remedy_text=remedy,
         )
 
 
-def _anonymous_limits(change: DataChange, service: Service) -> Iterator[str]:
+def _anonymous_limits(change: DataChange, service: Service) -> Iterator[Finding]:
     """Yield when the anonymous volumes of a new or changed workload can start empty."""
     name, spec, count = service.spec.name, service.spec, concurrency(service)
     rows = [
@@ -269,27 +285,19 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[str]:
     known = {path_of(row.anonymous.target) for row in rows if not row.anonymous.empty}
     if rules_of(spec).is_kubernetes or not (rows or _declared(service)):
         return
-    remedy = "use a named volume, or mark it as disposable in x-swarmpy.data"
     old = change.before.get(name)
     if rows and old is not None and old.spec.task != spec.task and _overlaps_in_updates(service):
-        yield (
-            f"{path_of(rows[0].anonymous.target)} of {name} starts empty in this update, because "
-            f"the old task still uses its anonymous volume; that data stays in volume "
-            f"{rows[0].spec.name}{change.where(rows[0])}; to keep using it, use the order "
-            f"stop-first, or {_mount_remedy(rows[0])}"
+        yield storage.UPDATE_STARTS_EMPTY(
+            name,
+            path=path_of(rows[0].anonymous.target),
+            volume=rows[0].spec.name,
+            nodes_text=change.where(rows[0]),
         )
     if count is not None and (paths := sorted(known | _declared(service))):
         when = "down" if count <= 1 else "down, drained or unable to run it"
-        yield (
-            f"{name} keeps {', '.join(paths)} in an anonymous volume: if a replica's node is "
-            f"{when}, it starts on another node without that data; {remedy}"
-        )
+        yield storage.ANONYMOUS_VOLUME(name, paths=", ".join(paths), state_text=when)
         if name in change.overlapping:
-            yield (
-                f"{', '.join(paths)} of {name} starts empty in a run that overlaps another, and "
-                "later runs have the data of only one of them; set concurrency: forbid, or use a "
-                "named volume"
-            )
+            yield storage.OVERLAPPING_RUN_STARTS_EMPTY(name, paths=", ".join(paths))
 
 
 def _overlaps_in_updates(service: Service) -> bool:

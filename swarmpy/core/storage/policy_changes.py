@@ -6,8 +6,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
+from swarmpy.core.findings.catalogue.protection import LESS_PROTECTION, ROLLBACK_KEEPS_PROTECTION
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.standby import interval_s
 from swarmpy.core.model.volumes import POLICY_FIELDS, VolumeLookup, copy_policy
@@ -15,17 +16,22 @@ from swarmpy.core.orchestrator.cron import parse
 from swarmpy.core.storage.backups.retention import PERIODS, expired_ids
 from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.pb.backups_pb2 import BackupPolicy
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import VOLUME_RETENTION_DELETE, StackSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, StandbyPolicy
 
 SCHEDULE_SAMPLES: Final = 200
 """That many hourly times cover a week, and so a schedule that leaves out weekends."""
+_Loss: TypeAlias = tuple[str, object, str]
+"""A setting, its new value, and the effect in words."""
 
 
-def with_current_protection(revision: StackSpec, find: VolumeLookup) -> tuple[StackSpec, list[str]]:
-    """Return the spec that a rollback to a revision deploys, and a warning for what it keeps."""
-    spec, warnings = StackSpec(), []
+def with_current_protection(
+    revision: StackSpec, find: VolumeLookup
+) -> tuple[StackSpec, list[Finding]]:
+    """Return the spec that a rollback to a revision deploys, and a note for what it keeps."""
+    spec, notes = StackSpec(), []
     spec.CopyFrom(revision)
     services = {service.name for service in spec.services}
     for volume in spec.volumes:
@@ -44,17 +50,14 @@ def with_current_protection(revision: StackSpec, find: VolumeLookup) -> tuple[St
         if volume.backup.command.service not in {"", *services}:  # the rollback undoes a rename
             volume.backup.command.service = earlier_service
         if kept:
-            text = kept_by_rollback(volume.name, kept)
-            lacking = " and no ".join(name for name in kept if not current.HasField(name))
-            warnings.append(f"{text}; it now has no {lacking}" if lacking else text)
-    return spec, warnings
+            lacking = [name for name in kept if not current.HasField(name)]
+            notes.append(kept_by_rollback(volume.name, kept, lacking))
+    return spec, notes
 
 
-def kept_by_rollback(name: str, fields: Sequence[str]) -> str:
-    return (
-        f"volume {name} keeps its current {' and '.join(fields)} settings, which a rollback never "
-        "changes; to change them, deploy a file"
-    )
+def kept_by_rollback(name: str, fields: Sequence[str], lacking: Sequence[str] = ()) -> Finding:
+    text = f"; it now has no {' and no '.join(lacking)}" if lacking else ""
+    return ROLLBACK_KEEPS_PROTECTION(name, settings=" and ".join(fields), lacking_text=text)
 
 
 def _policy(spec: VolumeSpec, field: str) -> object:
@@ -88,35 +91,40 @@ def expiry(histories: Sequence[Sequence[Snapshot]], old: VolumeSpec, new: Volume
 
 def reduced_protection(
     stored: Volume, new: VolumeSpec, expiring: Expiry | None, now_ms: int
-) -> str:
-    """Return a warning about what new settings delete or no longer save, or "".
+) -> Finding | None:
+    """Return the risk, if new settings delete data or no longer save it.
 
     `expiring` is None if the repository was not listed.
     """
-    old, losses = stored.spec, list[str]()
+    old, losses = stored.spec, list[_Loss]()
     if old.HasField("backup"):
         losses += _backup_losses(old.backup, new, now_ms)
     has_snapshots = expiring.deleted if expiring else stored.backup.snapshot_id
     if keeps_less(old, new) and (old.HasField("backup") or has_snapshots):
-        losses.append(_deletion(expiring))
+        rules = ",".join(f"{rule.name}={count}" for rule, count in new.backup.keep.ListFields())
+        losses.append(("keep", rules, _deletion(expiring)))
     if old.HasField("standby"):
         losses += _standby_losses(old.standby, new)
-    return f"volume {new.name} gets less protection: {'; '.join(losses)}" if losses else ""
+    facts, text = {key: value for key, value, _ in losses}, "; ".join(one[2] for one in losses)
+    return LESS_PROTECTION(new.name, **facts, losses_text=text) if losses else None
 
 
-def _backup_losses(old: BackupPolicy, spec: VolumeSpec, now_ms: int) -> Iterator[str]:
+def _backup_losses(old: BackupPolicy, spec: VolumeSpec, now_ms: int) -> Iterator[_Loss]:
     new = spec.backup
     if not spec.HasField("backup"):
-        yield "it is no longer backed up, and its snapshots stay"
+        yield "backup", "none", "it is no longer backed up, and its snapshots stay"
         return
     if new.HasField("command") and not old.HasField("command"):
-        yield "its backups no longer have its files, but only the output of the command"
+        text = "its backups no longer have its files, but only the output of the command"
+        yield "backup", "command", text
     if new.repository != old.repository:
         source = f"repository {old.repository}" if old.repository else "the default repository"
-        yield f"its earlier snapshots stay in {source}, where a restore needs --repository"
+        text = f"its earlier snapshots stay in {source}, where a restore needs --repository"
+        yield "repository", new.repository, text
     is_same = (new.schedule, new.time_zone) == (old.schedule, old.time_zone)
     if not is_same and _longest_gap_ms(new, now_ms) > _longest_gap_ms(old, now_ms):
-        yield f"it is backed up less often, {new.schedule} instead of {old.schedule}"
+        text = f"it is backed up less often, {new.schedule} instead of {old.schedule}"
+        yield "schedule", new.schedule, text
 
 
 def _longest_gap_ms(policy: BackupPolicy, now_ms: int) -> int:
@@ -139,12 +147,13 @@ def _deletion(expiring: Expiry | None) -> str:
     )
 
 
-def _standby_losses(old: StandbyPolicy, spec: VolumeSpec) -> Iterator[str]:
+def _standby_losses(old: StandbyPolicy, spec: VolumeSpec) -> Iterator[_Loss]:
     new = spec.standby
     if not spec.HasField("standby"):
-        yield "its standby copy is deleted, and it can no longer fail over"
+        yield "standby", "none", "its standby copy is deleted, and it can no longer fail over"
         return
     if old.failover == FAILOVER_MODE_AUTO != new.failover:
-        yield "it no longer fails over automatically"
+        yield "failover", "manual", "it no longer fails over automatically"
     if interval_s(new) > interval_s(old):
-        yield f"a failover loses up to {interval_s(new):g} s of writes, not {interval_s(old):g} s"
+        text = f"a failover loses up to {interval_s(new):g} s of writes, not {interval_s(old):g} s"
+        yield "interval_s", interval_s(new), text

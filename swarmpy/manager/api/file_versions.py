@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TypeVar
 
+from swarmpy.core.findings.catalogue.rollout import FILE_KEYS_MISSING
 from swarmpy.core.model.file_versions import (
     family_of,
     follow_newest,
@@ -138,10 +139,7 @@ def _with_new_version(
         return None
     if rules_of(spec).is_kubernetes:
         if not row.spec.template and (keys := missing_keys(spec.task, row)):
-            warn(
-                f"new pods of {spec.name} cannot start until {kind} {family!r} has these keys "
-                f"again, or their template no longer needs them: {', '.join(keys)}"
-            )
+            warn(FILE_KEYS_MISSING(spec.name, kind=kind, file=family, keys=", ".join(keys)))
         return None
     after = ServiceSpec()
     after.CopyFrom(spec)

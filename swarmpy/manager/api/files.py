@@ -167,8 +167,8 @@ class VersionedFiles(Generic[R]):
 
 def _check_if_secret(spec: Spec, stored: Any, *, refuse: bool) -> None:
     if isinstance(spec, SecretSpec):
-        for text in check_empty_secret(spec, stored, refuse=refuse):
-            warn(text)
+        for finding in check_empty_secret(spec, stored, refuse=refuse):
+            warn(finding)
 
 
 def _is_taken(table: Table[Any], name: str) -> bool:

@@ -10,6 +10,7 @@ from swarmpy.core.container.logins import logins_for
 from swarmpy.core.container.platforms import node_platforms
 from swarmpy.core.container.pull_secrets import pull_credentials
 from swarmpy.core.container.pushed_images import find_pushed
+from swarmpy.core.findings.catalogue.rollout import IMAGE_IN_OTHER_NAMESPACE
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import EngineUnavailable, ImageMissing, InvalidInput, SwarmPyError
@@ -130,7 +131,4 @@ def _resolve_pushed(view: View, request: ResolveImagesRequest) -> ResolveImagesR
 def _warn_of_default_namespace(view: View, image: str, namespace: str) -> None:
     """It is easy to forget --namespace when pushing."""
     if find_pushed(view.pushed_images.by("namespace", NO_STACK), image, {}) is not None:
-        call_warnings.warn(
-            f"{image} was pushed to namespace {NO_STACK}, so {namespace} does not use it; "
-            f"run: swarmpy image push {image} --namespace {namespace}"
-        )
+        call_warnings.warn(IMAGE_IN_OTHER_NAMESPACE(image, pushed_to=NO_STACK, namespace=namespace))

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from swarmpy.core.auth.service_accounts import DEFAULT_ACCOUNT, drop_account_files, file_keys
+from swarmpy.core.findings.catalogue.protection import VOLUME_KEEPS_PROTECTION
 from swarmpy.core.model.volumes import POLICY_FIELDS, copy_policy
 from swarmpy.core.routes.route_parts import is_further_part
 from swarmpy.core.stack.services import FIELDS, apply_service_policies, keep_service_policies
@@ -288,7 +289,7 @@ def _keep_protection(view: View, spec: StackSpec) -> None:
             for field in POLICY_FIELDS:
                 if stored.spec.HasField(field) and not volume.HasField(field):
                     copy_policy(field, stored.spec, volume)
-                    warn(f"volume {volume.name} keeps its {field}; to end that, deploy a file")
+                    warn(VOLUME_KEEPS_PROTECTION(volume.name, setting=field))
 
 
 def _services_of(

@@ -214,8 +214,8 @@ class Volumes:
         volume_id = await self._ctx.write(decide)
         view = self._ctx.store.view
         attached = view.volumes.get(volume_id)
-        for text in undated_data_warnings(view, attached, "chosen copy"):
-            warn(text)
+        for finding in undated_data_warnings(view, attached, "chosen copy"):
+            warn(finding)
         warn_of_new_source(view, [attached], owner_id(attached))
         return attached
 

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 from swarmpy.core.auth.rbac import EVERYTHING, Authorizer, describe_request, remedy_for
 from swarmpy.core.container.template import STACK_LABEL
+from swarmpy.core.findings.catalogue import admission
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import task_spec
@@ -238,10 +239,7 @@ def _warn_of_nested_namespaces(cluster: Cluster) -> None:
         for other in cluster.view.stacks:
             is_nested = stack.name.startswith(f"{other.name}_")
             if is_nested and cluster.view.role_bindings.by("stack_id", other.id):
-                warn(
-                    f"accounts in namespace {other.name!r} may already use names that start with "
-                    f"{stack.name}_; prefer a namespace name that does not start with {other.name}_"
-                )
+                warn(admission.NAMESPACE_NESTED(stack.name, parent=other.name))
 
 
 def _warn_of_reserved_ports(cluster: Cluster) -> None:
@@ -253,9 +251,9 @@ def _warn_of_reserved_ports(cluster: Cluster) -> None:
             for key in sorted(added):
                 if purpose := cluster.reserved_ports.purpose(key):
                     warn(
-                        f"{row.spec.name}: port {port_name(*key)} is reserved for {purpose}; it "
-                        "may not open on nodes that use it, and on the others the service gets "
-                        "its traffic"
+                        admission.PORT_RESERVED(
+                            row.spec.name, port=port_name(*key), purpose_text=purpose
+                        )
                     )
 
 
@@ -267,6 +265,7 @@ def _warn_of_stack_labels(cluster: Cluster) -> None:
             stack = cluster.namespaces.find(row.stack_id)
             if stack is not None and stack.name != claimed:
                 warn(
-                    f"{row.spec.name}: the label {STACK_LABEL}={claimed} has no effect; the "
-                    f"service stays in stack {stack.name!r}"
+                    admission.STACK_LABEL_IGNORED(
+                        row.spec.name, label=STACK_LABEL, value=claimed, stack=stack.name
+                    )
                 )

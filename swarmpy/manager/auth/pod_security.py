@@ -22,6 +22,7 @@ from swarmpy.core.auth.pod_security import (
     violations,
     volume_violations,
 )
+from swarmpy.core.findings.catalogue.admission import POD_SECURITY_WARNED, RUN_AS_NON_ROOT_IGNORED
 from swarmpy.core.model.binds import bind_mounts, stack_of
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.references import file_references
@@ -159,13 +160,10 @@ def _check(cluster: Cluster, row: Checked, *, is_administrator: bool) -> str:
         )
     warned = level_of(namespace.labels, WARN_LABEL)
     if found := _violations(cluster, row, warned):
-        warn(f'{name} would violate PodSecurity "{warned}:latest": {"; ".join(found)}')
+        warn(POD_SECURITY_WARNED(name, level=warned, violations_text="; ".join(found)))
     containers = () if isinstance(row, Volume | Network) else all_containers(_spec(row).task)
     if level != RESTRICTED and any(container.run_as_non_root for container in containers):
-        warn(
-            f"{name}: runAsNonRoot without runAsUser has no effect: the image's user is checked "
-            "only where the restricted level is enforced"
-        )
+        warn(RUN_AS_NON_ROOT_IGNORED(name))
     return level
 
 

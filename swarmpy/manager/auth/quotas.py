@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from swarmpy.core.findings.catalogue.admission import DEFAULT_LIMITS_APPLIED
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.requests import effective_task_spec
 from swarmpy.errors import PermissionDenied
@@ -61,10 +62,7 @@ def _set_defaults(cluster: Cluster, backend: KubernetesBackend) -> None:
                 if effective_task_spec(row) != task_spec(row):
                     changed.append(row.spec.name)
     if changed:
-        warn(
-            "the namespace's LimitRange sets default limits or reservations for "
-            f"{', '.join(changed)}; see kubectl describe limitrange, or set deploy.resources"
-        )
+        warn(DEFAULT_LIMITS_APPLIED(*changed))
 
 
 class ScheduledRuns:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.findings.catalogue.rollout import FOLLOWING_ENDED
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -13,7 +14,7 @@ def stop_following(tx: Transaction, stack: Stack) -> None:
     for row in tx.view.git_sources.by("name", stack.name):
         if tx.git_sources.find(row.id):
             tx.git_sources.delete(row.id)
-            warn(f"{stack.name} no longer follows {row.spec.url}")
+            warn(FOLLOWING_ENDED(stack.name, url=row.spec.url))
 
 
 def git_state(view: View, stack: Stack) -> str:

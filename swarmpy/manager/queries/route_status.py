@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from functools import partial
 
+from swarmpy.core.findings.catalogue.traffic import WILDCARD_NEEDS_DNS_PROVIDER
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.routes.hosts.dns_challenge import is_wildcard, missing_provider
 from swarmpy.core.routes.hosts.host_certificates import certificates_in_use
@@ -66,8 +67,8 @@ def validate_route_certificates(view: View, spec: StackSpec, now_s: float) -> No
     errors = ErrorList()
     deployed = {secret.name: secret for secret in spec.secrets}
     for route in spec.routes:
-        for message in _wildcard_problems(view, route):
-            warn(f"route {route.name} {message}")
+        if message := "; ".join(_wildcard_problems(view, route)):
+            warn(WILDCARD_NEEDS_DNS_PROVIDER(route.name, reason_text=message))
         secret = deployed.get(route.tls.secret) or _stored_secret(view, route.tls.secret)
         if secret is not None and (problem := _secret_problem(route, secret, now_s)) is not None:
             message, remedy = problem

@@ -9,6 +9,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from typing import ClassVar
 
+from swarmpy.core.findings.catalogue.storage import ANONYMOUS_VOLUME_KEPT
+from swarmpy.core.findings.finding import merged
 from swarmpy.core.model.actions import Action, Decision, batch_steps
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import has_unfinished_update
@@ -24,11 +26,10 @@ from swarmpy.manager.storage.users import (
     workload_name,
 )
 from swarmpy.pb.dispatcher_pb2 import VolumeInventory
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.store.view import View
 from swarmpy.store.watch import RowChange
-
-NOTES_MAX = 20
 
 
 def reported_changes(view: View, node_id: str, inventory: VolumeInventory) -> Iterator[Action]:
@@ -49,17 +50,15 @@ def reported_changes(view: View, node_id: str, inventory: VolumeInventory) -> It
             yield action
 
 
-def kept_notes(view: View, stack: str) -> list[str]:
-    """Return a message for each anonymous volume that stays when its stack is removed."""
+def kept_notes(view: View, stack: str) -> list[Finding]:
+    """Name the anonymous volumes that stay when their stack is removed."""
     rows = (row for row in view.volumes.by("kind", "anonymous") if row.anonymous.stack == stack)
     kept = [row for row in rows if not (row.removing or row.anonymous.disposable)]
-    notes = [
-        f"anonymous volume {row.spec.name} stays on "
-        f"{node_name(view.nodes.find(owner_id(row)), owner_id(row))}, unless it is empty"
-        for row in kept[:NOTES_MAX]
-    ]
-    return notes + [f"and {len(kept) - NOTES_MAX} more: swarmpy volume ls"] * (
-        len(kept) > NOTES_MAX
+    return merged(
+        ANONYMOUS_VOLUME_KEPT(
+            row.spec.name, node=node_name(view.nodes.find(owner_id(row)), owner_id(row))
+        )
+        for row in kept
     )
 
 

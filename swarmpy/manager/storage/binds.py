@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from swarmpy.core.auth.pod_security import may_inspect, runs_host_processes
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import BIND_DIRECTORIES, DEVICE_NODES, STACK_DIRECTORIES
+from swarmpy.core.findings.catalogue.binds import DIRECTORY_KEPT, PROJECT_FILES_KEPT
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_one_off
@@ -32,6 +33,7 @@ from swarmpy.manager.queries.selectors import scheduling_context
 from swarmpy.manager.queries.stack_revisions import history
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.binds_pb2 import BindSource, PathState
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Stack
 from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
 from swarmpy.rpc.call_warnings import warn
@@ -52,10 +54,7 @@ def deployed_sources(view: View, spec: StackSpec) -> list[BindSource]:
     names = {one.name for one in recorded(view.nodes, spec.name)}
     described = describe_deployed(spec, deployed, names, view.secrets.find)
     if kept := sorted(one.name for one in described if one.content.entries):
-        warn(
-            f"the client sent no project files, so the deployed content of {', '.join(kept)} is "
-            "kept; to update it, use swarmpy stack deploy, or pass bind_sources in the SDK"
-        )
+        warn(PROJECT_FILES_KEPT(*kept))
     return described
 
 
@@ -147,14 +146,12 @@ def record_directories(
     return directories
 
 
-def removal_notes(view: View, directories: Collection[Directory]) -> list[str]:
-    """Return a message for each path that stays on the nodes when its stack is removed."""
+def removal_notes(view: View, directories: Collection[Directory]) -> list[Finding]:
+    """Return a note for each path that stays on the nodes when its stack is removed."""
     names: dict[str, set[str]] = {}
     for node_id, path, _ in directories:
         names.setdefault(path, set()).add(node_name(view.nodes.find(node_id), node_id))
-    return [
-        f"bind directory {path} stays on {', '.join(sorted(names[path]))}" for path in sorted(names)
-    ]
+    return [DIRECTORY_KEPT(path, nodes=", ".join(sorted(names[path]))) for path in sorted(names)]
 
 
 def _deployed(view: View, stack: str) -> tuple[dict[str, TaskSpec], set[str]]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 
+from swarmpy.core.findings.catalogue import protection, storage
+from swarmpy.core.findings.finding import demoted, is_risk
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import has_node, is_live
@@ -18,13 +20,14 @@ from swarmpy.core.model.volumes import (
     mounted_volumes,
     workloads_using,
 )
+from swarmpy.core.scheduler.node_info import host_ports
 from swarmpy.core.storage import notes
 from swarmpy.core.storage.affinity import AffinityState, group_of
 from swarmpy.core.storage.anonymous import assign_volumes
 from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.core.storage.host_paths import locate_paths, path_uses
-from swarmpy.core.storage.model import written_keys
-from swarmpy.core.storage.protection import unprotected
+from swarmpy.core.storage.model import data_of, written_keys
+from swarmpy.core.storage.protection import is_protected, unprotected
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.storage.volumes.binding import VolumeUsers
@@ -41,10 +44,29 @@ from swarmpy.manager.storage.users import (
     volume_users,
     workloads_mounting,
 )
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, StackSpec
-from swarmpy.rpc.call_warnings import Risk, warn
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
+
+_CONDITIONS = {
+    kind.code
+    for kind in (
+        storage.VOLUME_BOUND, storage.REPLICAS_SHARE_NODE, storage.VOLUME_PER_NODE,
+        storage.VOLUME_SPLIT, storage.PATH_SHARED, storage.PATH_SPLIT, storage.PATH_BOUND,
+        storage.PATH_NOT_SHARED, storage.PATH_NOT_BOUND, storage.ANONYMOUS_VOLUME,
+        protection.PER_NODE_UNPROTECTED, protection.FAILOVER_NEEDS_OTHER_DATA,
+        protection.BACKUP_SERVICE_AMBIGUOUS, protection.STANDBY_CONSTRAINED,
+        protection.BACKUP_NEEDS_REPOSITORY, protection.BACKUP_PLANNED, protection.STANDBY_PLANNED,
+    )
+}  # fmt: skip
+"""The findings that describe a state, which every later deployment finds again."""
+_FIRST_USE = {
+    storage.EXTERNAL_VOLUME_MISSING.code, storage.NODES_NOT_SURVEYED.code,
+    storage.OUTSIDE_WRITER.code, storage.PATH_DATA_ELSEWHERE.code,
+}  # fmt: skip
+"""These are risks for a new workload too. They are found again until it has had a task."""
 
 
 class Preview:
@@ -163,13 +185,43 @@ class Preview:
         errors += (one for one in self._outside_writers() if isinstance(one, WrongState))
         notes.raise_any(errors)
 
-    def _outside_writers(self) -> Iterator[WrongState | notes.Note]:
+    def _outside_writers(self) -> Iterator[WrongState | Finding]:
         """Only data that a workload gets for the first time has been surveyed."""
         written = (written_keys(row.spec.task, self.find) for row in self._after.values())
         keys = set[str]().union(*written)
         return notes.outside_writers(keys, self._stack, self._survey, self._view.nodes.by_id())
 
-    def notes(self) -> Iterator[notes.Note]:
+    def findings(self) -> Iterator[Finding]:
+        """Yield what the deployment means for data. Lasting conditions are demoted."""
+        changed, at_risk = self._changed()
+        writers = (one for one in self._outside_writers() if isinstance(one, Finding))
+        for one in (*self._locations(), *writers, *self.data_warnings(self._after)):
+            names = at_risk if is_risk(one) and one.code in _CONDITIONS else changed
+            is_lasting = one.code in _CONDITIONS | _FIRST_USE and names.isdisjoint(one.objects)
+            yield demoted(one, unless=not is_lasting)
+        before = unprotected(self._before.values(), self._stored)
+        yield from notes.no_backup_notes(before, unprotected(self._after.values(), self.find))
+
+    def _changed(self) -> tuple[set[str], set[str]]:
+        """Return the workloads, volumes and paths that change, and those that may have data."""
+        changed = {
+            name
+            for name, row in self._after.items()
+            if name not in self._before
+            or _storage_inputs(self._before[name]) != _storage_inputs(row)
+        }
+        tasks = (self._after[name].spec.task for name in changed)
+        keys = {data.key for task in tasks for data in data_of(task, self.find)}
+        at_risk = changed & self._before.keys()
+        for one in self._volumes:
+            spec, users = one.after.spec, (row.spec.name for row in one.users.services)
+            stored = self._stored(spec.name) or Volume()
+            if stored.spec != spec or not changed.isdisjoint(users):
+                keys.add(spec.name)
+                at_risk.update([spec.name] if one.after.node_ids else ())
+        return changed | keys, at_risk
+
+    def _locations(self) -> Iterator[Finding]:
         view, state = self._view, AffinityState((), self.find, self.users_of)
         nodes = view.nodes.by_id()
         for one in self._volumes:
@@ -177,10 +229,12 @@ class Preview:
             yield from notes.volume_notes(one, will_move=will_move)
             seeds = [one.after] if one.after.spec.HasField("standby") else []
             group = filter(None, map(self.find, group_of(seeds, state).keys))
-            yield from notes.policy_notes(
+            policies = notes.policy_notes(
                 one.after, nodes.values(), view.repositories, group, users, will_move=will_move
             )
-            yield from notes.command_notes(one.after, self._after.values())
+            was_protected = is_protected(self._stored(one.after.spec.name))
+            for found in (*policies, *notes.command_notes(one.after, self._after.values())):
+                yield demoted(found, unless=was_protected or not is_risk(found))
         if self._paths is not None:
             uses = [
                 use for key, use in path_uses(self._path_state).items() if key[0] in self._after
@@ -188,12 +242,8 @@ class Preview:
             yield from notes.path_notes(uses, self._paths, self._survey, self._path_state.nodes)
             is_recorded = records_locations(view) or not self._path_state.nodes
             yield from notes.unrecorded_path_notes(self._after.values(), self.find, is_recorded)
-        yield from (one for one in self._outside_writers() if isinstance(one, notes.Note))
-        yield from map(notes.warning, self.data_warnings(self._after))
-        before = unprotected(self._before.values(), self._stored)
-        yield from notes.no_backup_notes(before, unprotected(self._after.values(), self.find))
 
-    def data_warnings(self, names: Container[str]) -> Iterator[str]:
+    def data_warnings(self, names: Container[str]) -> Iterator[Finding]:
         """Yield the warnings about mounts, as if only these workloads remained."""
         after = {name: row for name, row in self._after.items() if name in names}
         kept, nodes = self._kept(), self._view.nodes.by_id()
@@ -219,6 +269,12 @@ class Preview:
         return found
 
 
+def _storage_inputs(service: Service) -> tuple[object, ...]:
+    """Return the parts of a spec that decide where its data is."""
+    task, ports = service.spec.task, host_ports(service.spec.endpoint.ports)
+    return list(data_of(task)), task.placement, binding.concurrency(service), set(ports)
+
+
 def check_update(view: View, old: Service, new: Service) -> None:
     """Give the warnings of `data_warnings` for a change to one service.
 
@@ -234,8 +290,9 @@ def check_update(view: View, old: Service, new: Service) -> None:
         notes.check_constraints(row, old, new, nodes)
     if (rules := list(all_constraints(new.spec.task))) != list(all_constraints(old.spec.task)):
         for row in filter(None, map(find, sorted(mounted_volumes(new.spec.task)))):
-            if text := notes.constrained_standby(row, rules, nodes.values()):
-                warn(Risk(text))
+            if finding := notes.constrained_standby(row, rules, nodes.values()):
+                warn(finding)
     anonymous = [row for row in rows if data_kind(row).is_anonymous]
-    for text in data_warnings(DataChange({name: old}, {name: new}, find, find, anonymous, nodes)):
-        warn(Risk(text))
+    change = DataChange({name: old}, {name: new}, find, find, anonymous, nodes)
+    for finding in data_warnings(change):
+        warn(finding)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarmpy.core.findings.catalogue.protection import FAILOVER_NEEDS_QUORUM
 from swarmpy.core.model.volumes import follows_tasks
-from swarmpy.core.storage.protection import name_list, quorum_obstacle
+from swarmpy.core.storage.protection import quorum_obstacle
 from swarmpy.pb.control_pb2 import UpdateNodeRequest
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN, NODE_ROLE_MANAGER
@@ -19,7 +20,10 @@ def warn_of_new_source(view: View, volumes: Iterable[Volume], node_id: str) -> N
     if len(view.nodes) < 2 or not protected or (node := view.nodes.find(node_id)) is None:
         return
     if obstacle := quorum_obstacle([node], list(view.nodes)):
-        warn(f"volume {name_list(row.spec.name for row in protected)}: {'; '.join(obstacle)}")
+        names, (reason, remedy) = sorted(row.spec.name for row in protected), obstacle
+        warn(
+            FAILOVER_NEEDS_QUORUM(*names, condition_text="", reason_text=reason, remedy_text=remedy)
+        )
 
 
 def warn_of_node_update(view: View, node_id: str, request: UpdateNodeRequest) -> None:

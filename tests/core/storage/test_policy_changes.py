@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.storage.policy_changes import reduced_protection, with_current_protection
 from swarmpy.core.storage.recovery.rewinds import record_rewind, undoing
 from swarmpy.pb.objects_pb2 import Volume
@@ -25,7 +26,7 @@ def rolled_back(earlier, current):
     )
     stored = {"data": Volume(spec=VolumeSpec(name="data", **current))}
     spec, warnings = with_current_protection(revision, stored.get)
-    return spec.volumes[0], warnings
+    return spec.volumes[0], list(map(sentence, warnings))
 
 
 @pytest.mark.parametrize(
@@ -72,14 +73,15 @@ def test_a_backup_command_follows_the_rollback_of_a_renamed_service():
     ],
 )
 def test_only_less_protection_is_a_warning(old, new, expected):
-    text = reduced_protection(Volume(spec=old), VolumeSpec(**new), None, NOW_MS)
+    risk = reduced_protection(Volume(spec=old), VolumeSpec(**new), None, NOW_MS)
+    text = sentence(risk) if risk else ""
     assert expected in text
     assert bool(text) == bool(expected)
 
 
 def test_a_first_keep_is_a_warning_if_there_are_manual_snapshots():
     stored, new = Volume(backup={"snapshot_id": "a"}), VolumeSpec(**backup(keep={"last": 1}))
-    assert "deletes the snapshots" in reduced_protection(stored, new, None, NOW_MS)
+    assert "deletes the snapshots" in reduced_protection(stored, new, None, NOW_MS).message
 
 
 @pytest.mark.parametrize(

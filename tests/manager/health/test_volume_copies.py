@@ -2,10 +2,12 @@
 
 import pytest
 
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.storage.notes import policy_notes
 from swarmpy.manager.health.metrics import RestartCounter, cluster_metrics
 from swarmpy.manager.health.summary import health_of
 from swarmpy.pb.backups_pb2 import Repository
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL as CRITICAL
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING as WARNING
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE, Volume
@@ -115,8 +117,8 @@ def test_the_metrics_have_the_times_of_both_copies():
 )
 def test_the_plan_explains_the_settings(row, nodes, expected):
     for note, (ending, is_warning) in zip(policy_notes(row, nodes, [MAIN]), expected, strict=True):
-        assert note.text.endswith(ending)
-        assert note.is_warning == is_warning
+        assert sentence(note).endswith(ending)
+        assert (note.severity > FINDING_SEVERITY_NOTE) == is_warning
 
 
 def test_a_failed_check_and_failed_retention_are_problems_of_the_repository():
@@ -131,9 +133,11 @@ def test_a_failed_check_and_failed_retention_are_problems_of_the_repository():
 
 def test_a_deployment_warns_if_the_repository_does_not_exist():
     [note] = policy_notes(backed_up(0), NODES, [])
-    assert note.is_warning
-    assert note.text.startswith("volume data is not backed up: the swarm has no backup repository")
-    assert "swarmpy repository add" in note.text
+    assert note.code == "BackupNeedsRepository"
+    assert sentence(note).startswith(
+        "volume data is not backed up: the swarm has no backup repository"
+    )
+    assert "swarmpy repository add" in sentence(note)
 
 
 def test_a_plan_says_that_keep_has_no_effect_in_an_append_only_repository():
@@ -141,4 +145,4 @@ def test_a_plan_says_that_keep_has_no_effect_in_an_append_only_repository():
     volume = backed_up(0)
     volume.spec.backup.keep.last = 3
     [note] = policy_notes(volume, NODES, [repository])
-    assert "append-only, so backup.keep has no effect" in note.text
+    assert "append-only, so backup.keep has no effect" in sentence(note)

@@ -13,6 +13,7 @@ from swarmpy.cli.output import render
 from swarmpy.cli.output.table import format_size
 from swarmpy.cli.output.time import format_duration
 from swarmpy.cli.output.volumes import warn_about_old_hosts
+from swarmpy.core.findings.catalogue.protection import FAILOVER_LOSES_WRITES
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.volumes import has_external_storage, is_bound
 from swarmpy.errors import SwarmPyError
@@ -28,6 +29,7 @@ from swarmpy.pb.volume_move_pb2 import (
     MOVE_PHASE_SYNCING,
     VolumeMove,
 )
+from swarmpy.rpc.call_warnings import warn
 
 _PHASES = {
     MOVE_PHASE_COPYING: "copying from {source} to {target}",
@@ -110,7 +112,11 @@ def failover(
         started = client.failover_volume(volume, force=force, wait=False)
         if started.snapshot_at_ms:
             age = format_duration((started.started_at_ms - started.snapshot_at_ms) / 1000)
-            render.warn(f"the copy on {started.target_hostname} is {age} old; {_loss(started)}")
+            warn(
+                FAILOVER_LOSES_WRITES(
+                    volume, node=started.target_hostname, age_text=age, loss_text=_loss(started)
+                )
+            )
             warn_about_old_hosts(started.source_hostname)
         if detach:
             render.echo(f"{_names(started)}: failing over to {started.target_hostname}")

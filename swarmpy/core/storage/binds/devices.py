@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.container.devices import parse_device
+from swarmpy.core.findings.catalogue.binds import DEVICE_FOUND, DEVICE_MISSING
+from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.task import is_running
 from swarmpy.core.storage.binds.resolve import is_global
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.binds.state import BindState
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
 
@@ -24,11 +27,9 @@ def device_paths(container: ContainerSpec) -> list[str]:
     return sorted({parse_device(text).path for text in container.devices})
 
 
-def locate_devices(
-    spec: StackSpec, state: BindState, tasks: Iterable[Task]
-) -> tuple[list[str], list[str]]:
-    """Set the `device_node_ids` in a spec, and return the notes and the warnings."""
-    notes, warnings = [], []
+def locate_devices(spec: StackSpec, state: BindState, tasks: Iterable[Task]) -> list[Finding]:
+    """Set the `device_node_ids` in a spec, and return where the devices are."""
+    findings = []
     running = [task for task in tasks if task.service_name in state.deployed and is_running(task)]
     for name, workload, container in with_devices(spec):
         paths, eligible = device_paths(container), state.eligible(workload)
@@ -49,13 +50,11 @@ def locate_devices(
         container.device_node_ids[:] = sorted(node_ids)
         subject, allowed = " and ".join(paths), eligible & node_ids or eligible
         if node_ids and having & allowed:
-            notes.append(f"{name} will run on {state.names(allowed - lacking)}, for {subject}")
+            note = DEVICE_FOUND(name, nodes=state.names(allowed - lacking), devices=subject)
+            findings.append(demoted(note, unless=node_ids != set(old.device_node_ids)))
         if lacking and (allowed & lacking or not having):
-            warnings.append(
-                f"{name} needs {subject}, and cannot start on {state.names(lacking)}; attach the "
-                "device there, or exclude nodes without it with a placement constraint"
-            )
-    return notes, warnings
+            findings.append(DEVICE_MISSING(name, devices=subject, nodes=state.names(lacking)))
+    return findings
 
 
 def _restarts_anyway(old: ContainerSpec, new: ContainerSpec) -> bool:

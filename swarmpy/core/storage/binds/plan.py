@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from swarmpy.core.auth.pod_security import BASELINE, bind_errors, may_inspect
+from swarmpy.core.findings.catalogue import binds
+from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.binds import DIRECTORY_KEY, bind_mounts, stack_of
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.stack.forecast import ClusterSnapshot
@@ -25,7 +27,6 @@ from swarmpy.core.storage.binds.resolve import (
     is_global,
     require_response,
     resolve,
-    unused_data_warning,
 )
 from swarmpy.core.storage.binds.sources import Source, sources_of, workloads_of
 from swarmpy.core.storage.binds.state import BindState
@@ -33,6 +34,7 @@ from swarmpy.core.storage.binds.tree import is_directory, with_directories
 from swarmpy.core.storage.volumes.binding import concurrency, sharing_obstacle
 from swarmpy.errors import InvalidInput, PermissionDenied, SwarmPyError
 from swarmpy.pb.binds_pb2 import BindSource, FileTree, NewPath
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import FileReference
@@ -47,12 +49,17 @@ class BindPlan:
     """The spec to deploy."""
     create: dict[str, dict[str, NewPath]] = field(default_factory=dict)
     """Node id -> the paths that it must create first, parents before their children."""
-    notes: list[str] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
+    findings: list[Finding] = field(default_factory=list)
     directories: set[Directory] = field(default_factory=set)
     """The stack's bind directories after the deployment, including those of removed services."""
     digests: dict[str, str] = field(default_factory=dict)
     """Source name -> `Source.digest`, where that differs from the recorded one."""
+
+    def findings_for(self, updated: Container[str]) -> Iterator[Finding]:
+        """Yield the findings. A missing source is a risk only for the `updated` services."""
+        for one in self.findings:
+            is_missing = one.code in {binds.BIND_SOURCE_MISSING.code, binds.DEVICE_MISSING.code}
+            yield demoted(one, unless=not is_missing or any(x in updated for x in one.objects))
 
 
 def plan_binds(
@@ -76,9 +83,7 @@ def plan_binds(
                     _add_secret(plan, source)
                 case OnNodes() as case:
                     on_nodes.append((source, case))
-    notes, warnings = locate_devices(plan.spec, state, cluster.tasks)
-    plan.notes.extend(notes)
-    plan.warnings.extend(warnings)
+    plan.findings.extend(locate_devices(plan.spec, state, cluster.tasks))
     locator = _Locator(plan, workloads, state, NodeChooser(workloads, state, cluster))
     # Existing data restricts the nodes first, so that new directories are created beside it.
     unplaced: dict[str, list[str]] = {}
@@ -158,12 +163,9 @@ def _add_secret(plan: BindPlan, source: Source) -> None:
         secret.data = root.data
         reference.uid, reference.gid = root.uid, root.gid
         reference.mode, reference.no_permissions = root.mode, not root.mode
-    plan.notes.append(f"{source.name} travels with the stack, as the secret {secret.name}")
+    plan.findings.append(binds.PROJECT_FILE_SENT(source.name, secret=secret.name))
     if source.is_writable:
-        plan.warnings.append(
-            f"{source.name} travels with the stack, so it is mounted read-only; add :ro to confirm "
-            "this, or keep a file that tasks change in a named volume"
-        )
+        plan.findings.append(binds.PROJECT_FILE_READ_ONLY(source.name))
     for _, container, mount in source.uses:
         reference.target = mount.target
         container.secrets.append(reference)
@@ -322,8 +324,7 @@ class _Locator:
     def describe(self, source: Source, case: OnNodes) -> None:
         """Add the note about a source, and a warning for the tasks that will not find it."""
         state, path = self.state, source.uses[0].mount.source
-        if case.warning:
-            self.plan.warnings.append(f"{source.name}: {case.warning}")
+        self.plan.findings.extend(case.findings)
         if not (state.allows_host_paths or may_inspect(path, source.stack)):
             return
         created = {key for key, paths in self.plan.create.items() if path in paths}
@@ -334,22 +335,33 @@ class _Locator:
         nodes = set[str]().union(*allowed.values())
         having = nodes & (state.holders(path) | created)
         restricted = sorted({use.workload for use in source.uses if use.mount.node_ids})
+        in_use = state.in_use.get(path, ())
+        is_new = bool(created) or any(use.mount not in in_use for use in source.uses)
         if having and (created or restricted or source.project.name):
             at = "" if path == source.name else f" at {path}"
             what = f"is created{at}" if created else f"is used as it exists{at}"
             what += " with the project's files" if created and source.can_seed else ""
             stays = f"; {', '.join(restricted)} will run there" if restricted else ""
-            self.plan.notes.append(f"{source.name} {what} on {state.names(having)}{stays}")
+            note = binds.BIND_SOURCE_LOCATED(
+                source.name,
+                path=path,
+                state_text=what,
+                nodes=state.names(having),
+                services_text=stays,
+            )
+            self.plan.findings.append(demoted(note, unless=is_new))
         if created and len(having) > 1:
             reason = next(filter(None, map(self._obstacle, source.workloads)), "")
-            self.plan.warnings.append(
-                f"{source.name} is a separate directory on each of {state.names(having)}, because "
-                f"{reason or 'its services cannot share a node'}"
+            self.plan.findings.append(
+                binds.DIRECTORY_SPLIT(
+                    source.name,
+                    nodes=state.names(having),
+                    reason_text=reason or "its services cannot share a node",
+                )
             )
         if path == source.stable_path and (unused := state.with_data(path) - nodes):
-            self.plan.warnings.append(
-                f"the other copies of {path} on {state.names(unused)} are not used"
-            )
+            risk = binds.OTHER_COPIES_UNUSED(path, nodes=state.names(unused))
+            self.plan.findings.append(demoted(risk, unless=is_new))
         if not all(use.mount.create for use in source.uses):
             self._warn_if_missing(source, case, allowed, having)
         if having and is_data(source):
@@ -375,14 +387,16 @@ class _Locator:
             is_empty = node_id in state.holders(old) - state.with_data(old)
             if node_id in state.lacking(old):
                 if is_created:
-                    self.plan.warnings.append(
-                        f"{source.name} starts empty, because {old} on {state.names([node_id])} no "
-                        f"longer exists; if it was moved or unmounted, stop the services and "
-                        f"restore its data to {path} on their node"
+                    self.plan.findings.append(
+                        binds.DIRECTORY_STARTS_EMPTY(
+                            source.name, previous=old, node=state.names([node_id]), path=path
+                        )
                     )
             elif not (is_used or is_shared or is_reported or is_empty):
-                warning = unused_data_warning(old, state.names([node_id]), path)
-                self.plan.warnings.append(f"{source.name}: {warning}")
+                risk = binds.EARLIER_DIRECTORY_UNUSED(
+                    source.name, previous=old, nodes=state.names([node_id]), path=path
+                )
+                self.plan.findings.append(risk)
         kept = {one.node_id for one in earlier if one.path == path} & nodes
         directories -= earlier
         if source.project.name or any(use.mount.node_ids for use in source.uses):
@@ -397,21 +411,20 @@ class _Locator:
         missing -= having
         if not having and not state.has_existed(path) and (unable := nodes & state.unable(path)):
             if source.project.name or missing:
-                self.plan.warnings.append(
-                    f"{source.name} is neither created nor sent, because {state.names(unable)} "
-                    f"cannot look for it; create {path} on the nodes, or upgrade and start all "
-                    "nodes, as root on their engine's host"
+                self.plan.findings.append(
+                    binds.BIND_SOURCE_UNCHECKED(source.name, nodes=state.names(unable), path=path)
                 )
         elif missing or not nodes:
-            names = ", ".join(name for name, ids in allowed.items() if ids & missing or not ids)
+            names = [name for name, ids in allowed.items() if ids & missing or not ids]
             reason = case.why_not_created or (
                 "a directory is created only by its first deployment"
                 if state.has_existed(path)
                 else "no node can run the tasks now, so deploy again when one can"
             )
-            self.plan.warnings.append(
-                f"{path} is missing on {state.names(missing) or 'all nodes'}, so {names} cannot "
-                f"start there; {reason}; restore or create it, or add a placement constraint"
+            self.plan.findings.append(
+                binds.BIND_SOURCE_MISSING(
+                    *names, path=path, nodes=state.names(missing) or "all nodes", reason_text=reason
+                )
             )
 
 

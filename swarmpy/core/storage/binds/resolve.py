@@ -20,17 +20,16 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
 
 from swarmpy.core.cluster.capabilities import STACK_DIRECTORIES
+from swarmpy.core.findings.catalogue import binds
 from swarmpy.core.model.binds import is_below
 from swarmpy.core.storage.binds.directories import recorded
 from swarmpy.core.storage.binds.sources import Source
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.errors import InvalidInput, WrongState
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import ServiceSpec
-
-NOT_SENT: Final = "its local content is not sent, because the stack keeps the data on the node"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +44,7 @@ class OnNodes:
     path: str
     why_not_created: str = ""
     """Why a workload whose nodes lack it does not get a new one. Empty if it does."""
-    warning: str = ""
+    findings: Sequence[Finding] = ()
 
 
 def resolve(
@@ -100,8 +99,10 @@ def _earlier_data(
         earlier = [stable]
     elif state.with_data(source.path) & eligible:
         if unused := state.with_data(stable):
-            warning = unused_data_warning(stable, state.names(unused), source.path)
-            return _on_nodes(source, source.path, state, warning)
+            risk = binds.EARLIER_DIRECTORY_UNUSED(
+                source.name, previous=stable, nodes=state.names(unused), path=source.path
+            )
+            return _on_nodes(source, source.path, state, risk)
         return None
     elif not earlier and (left := _left_behind(source, eligible, state)):
         return left
@@ -109,13 +110,13 @@ def _earlier_data(
         earlier = [stable]
     if not earlier:
         return None
-    return _on_nodes(source, earlier[0], state, _not_sent(source, state))
+    return _on_nodes(source, earlier[0], state, *_not_sent(source, state))
 
 
-def _not_sent(source: Source, state: BindState) -> str:
-    if not state.has_new_files(source):
-        return ""
-    return NOT_SENT + ("; if no task writes to it, mount it with :ro" if source.can_seed else "")
+def _not_sent(source: Source, state: BindState) -> list[Finding]:
+    remedy = "if no task writes to it, mount it with :ro" if source.can_seed else ""
+    finding = binds.LOCAL_FILES_NOT_SENT(source.name, remedy_text=remedy)
+    return [finding] if state.has_new_files(source) else []
 
 
 def _left_behind(source: Source, eligible: set[str], state: BindState) -> OnNodes | None:
@@ -125,21 +126,15 @@ def _left_behind(source: Source, eligible: set[str], state: BindState) -> OnNode
     for node_id, path, _ in directories:
         is_in_use = path in state.in_use
         if is_in_use or node_id in state.with_data(path):
-            warnings = [_not_sent(source, state)]
+            findings = _not_sent(source, state)
             if not is_in_use and path not in {source.path, source.stable_path}:
-                warnings.append(
-                    f"it is {path} on {state.names([node_id])}, where an earlier deployment left "
-                    "data; to start without that data, remove the stack and rename the directory"
+                findings.append(
+                    binds.EARLIER_DIRECTORY_REUSED(
+                        source.name, path=path, node=state.names([node_id])
+                    )
                 )
-            return _on_nodes(source, path, state, "; ".join(filter(None, warnings)))
+            return _on_nodes(source, path, state, *findings)
     return None
-
-
-def unused_data_warning(path: str, nodes: str, used_path: str) -> str:
-    return (
-        f"the earlier data in {path} on {nodes} is not used; if you need it, stop the services "
-        f"and copy it to {used_path} on their node"
-    )
 
 
 def _is_needed_elsewhere(
@@ -195,7 +190,7 @@ def _cannot_travel(source: Source, state: BindState, *, is_parent: bool) -> Inva
     )
 
 
-def _on_nodes(source: Source, path: str, state: BindState, warning: str = "") -> OnNodes:
+def _on_nodes(source: Source, path: str, state: BindState, *findings: Finding) -> OnNodes:
     if state.has_existed(path) and not state.holders(path):
         reason = "the stack has mounted it before, so no empty directory replaces it"
     elif source.has_local_data:
@@ -209,7 +204,7 @@ def _on_nodes(source: Source, path: str, state: BindState, warning: str = "") ->
         reason = "it seems to be a file or a socket, so no directory is created"
     else:
         reason = "" if source.project.create else "only the short syntax creates a directory"
-    return OnNodes(path, reason, warning)
+    return OnNodes(path, reason, findings)
 
 
 def is_global(workload: ServiceSpec) -> bool:

@@ -10,6 +10,8 @@ from dataclasses import replace
 
 from swarmpy.core.allocator.ports import dropped_ports
 from swarmpy.core.cluster.capabilities import DEFERRED_REMOVAL
+from swarmpy.core.findings.catalogue import rollout
+from swarmpy.core.findings.catalogue.traffic import CALLERS_LOSE_NAME
 from swarmpy.core.model.actions import DeleteRow
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.file_versions import family_of
@@ -26,10 +28,11 @@ from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.retirement import handovers
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.version_gate import may_use
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Retirement, Route, Service
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PortConfig
-from swarmpy.rpc.call_warnings import Risk, warn
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 
 
@@ -114,13 +117,7 @@ class Deferral:
         for old in (row for row in declared if row.retiring_ports and desired_replicas(row) == 0):
             had_tasks = desired_replicas(self._view.services.get(old.id)) != 0
             if had_tasks and self._hands_over_traffic(old, declared):
-                warn(
-                    Risk(
-                        f"{old.spec.name} is scaled to 0 at once, so the ports and routes that it "
-                        "hands over stay down if this deployment fails; to avoid that, scale it "
-                        "down with a later deployment"
-                    )
-                )
+                warn(rollout.HANDOVER_WITHOUT_FALLBACK(old.spec.name))
 
     def _hands_over_traffic(self, old: Service, declared: Sequence[Service]) -> bool:
         """Return whether another service gets one of its published ports or routes."""
@@ -157,10 +154,7 @@ class Deferral:
                 if port in new.retiring_ports and port.published not in numbers
             )
         if left:
-            warn(
-                f"the removal of {', '.join(left)} still waits for a deployment of this stack to "
-                "succeed; to remove without waiting, deploy with --remove-now"
-            )
+            warn(rollout.REMOVAL_PENDING(self._spec.name, items=", ".join(left)))
 
     def _retiring_ports(self, old: Service) -> list[PortConfig]:
         """A port closes at once if the file publishes its number in another mode or elsewhere."""
@@ -222,24 +216,18 @@ class Deferral:
             row.spec.name for row in self._view.services.by("depends_on", old.spec.name)
         )
         if callers and not has_alias:
-            warn(
-                f"requests from {', '.join(callers)} to {short} fail until they are updated, also "
-                f"if the deployment fails; to avoid that, give {new.spec.name} the network alias "
-                f"{short}"
-            )
+            warn(CALLERS_LOSE_NAME(*callers, alias=short, successor=new.spec.name))
 
-    def _handover_warning(self, old: Service, state: Retirement, new: Service, claim: str) -> str:
+    def _handover_warning(
+        self, old: Service, state: Retirement, new: Service, claim: str
+    ) -> Finding:
         before, after = old.spec.name, new.spec.name
-        text = f"{before} stops before {after} starts, because both use {claim}; "
         is_rolled_back = new.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
         if is_rolled_back or not shared_source(
             state.claims, written_keys(new.spec.task, self._find)
         ):
-            return f"{text}it starts again if {after} fails"
-        return Risk(
-            f"{text}if {after} starts and then fails, {before} stays down, unless {after} has "
-            "failure_action: rollback"
-        )
+            return rollout.STOPS_BEFORE_SUCCESSOR(before, successor=after, claim=claim)
+        return rollout.SUCCESSOR_TAKES_DATA(before, successor=after, claim=claim)
 
     def _write_routes(self, ids: IdSource) -> None:
         tx, view = self._tx, self._view

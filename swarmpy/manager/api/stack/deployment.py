@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Protocol
 
+from swarmpy.core.findings.catalogue.rollout import KUBERNETES_OBJECT_REPLACED
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
@@ -38,7 +39,6 @@ from swarmpy.manager.api.stack.stack_warnings import (
     encrypted_values,
     hidden_ipv6_clients,
     immediate_removals,
-    missing_fallbacks,
     released_hosts,
     shared_hosts,
     unawaited_outcome,
@@ -70,7 +70,7 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import DroppedObjects, Stack
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import Risk, reported_to, warn
+from swarmpy.rpc.call_warnings import reported_to, warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -158,13 +158,9 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     preview = preview_data(tx, spec, intent.survey)
     if request.services:
         partial_deployment.check(tx.view, intent.file, spec, request.services, preview)
-    notes = list(dict.fromkeys(preview.notes()))
-    listed = [one.text for one in notes if one.is_news or (one.is_listed and request.dry_run)]
-    for text in (
-        *(() if binds is None else binds.warnings),
-        *(x.text for x in notes if x.is_warning and x.text not in listed),
-    ):
-        warn(Risk(text))
+    updated = {one.name for _, one in planned.update_services}
+    for finding in (*(binds.findings_for(updated) if binds else ()), *preview.findings()):
+        warn(finding)
     is_needed = request.dry_run or may_change_order(planned)
     forecasts = forecast_tasks(tx, planned, preview, ctx.now_ms) if is_needed else []
     return DeployStackResponse(
@@ -172,8 +168,6 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
         changes=planned.changes,
         index=index,
         forecasts=forecasts if request.dry_run else (),
-        volume_notes=listed,
-        bind_notes=() if binds is None else binds.notes,
         revision=number,
     )
 
@@ -255,7 +249,7 @@ def _apply(
         spec, pruning = selected(whole, request.services), Pruning(lambda *_: False, ())
         partial_deployment.reject_pending_removals(view, stack.id, spec)
     warnings = [
-        *map(Risk, check_secrets(view, request, stack.id)),
+        *check_secrets(view, request, stack.id),
         *encrypted_values(request),
         *undone_scales(spec, previous, view.services.by("stack_id", stack.id)),
     ]
@@ -289,7 +283,6 @@ def _apply(
         *broken_calls(view, planned),
         *unawaited_outcome(request, planned),
         *(() if request.remove_now else immediate_removals(planned)),
-        *map(Risk, missing_fallbacks(view, spec, planned)),
         *hidden_ipv6_clients(view, planned),
     ):
         warn(finding)
@@ -300,7 +293,7 @@ def _take_ownership(tx: Transaction, stack: Stack, spec: StackSpec, previous: St
     """Record that `spec` now defines the stack, and return what its deployment removes."""
     declared, listed = declared_objects(tx.view, stack), listed_in(spec)
     for kind, name in sorted(from_kubernetes(tx.view, listed - declared.keys())):
-        warn(f"{kind} {name} was created with Helm or kubectl, and this deployment replaces it")
+        warn(KUBERNETES_OBJECT_REPLACED(name, kind=kind))
     may_remove = deployment_pruning(tx.view, stack.id, spec, previous).accepts
     dropped = {key for key in declared.keys() - listed if may_remove(*key)}
     ids = sorted(row_id for key in dropped for row_id in declared[key])

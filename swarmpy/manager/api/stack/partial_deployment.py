@@ -5,12 +5,13 @@ The revision still describes the whole stack: the selected services, and the oth
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from itertools import product
 
+from swarmpy.core.findings.catalogue.rollout import EARLIER_FAILURE_REMAINS, SHARED_FILE_CHANGES
+from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.references import file_references
 from swarmpy.core.model.service import dependency_wait, phase, with_current_scale
@@ -29,6 +30,7 @@ from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.preview import Preview
 from swarmpy.pb.control_pb2 import DeployStackRequest, SetStoppedRequest, StackChange
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, Service, StackRevision, Volume
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
@@ -121,10 +123,10 @@ def reject_shared_writes(view: View, file: StackSpec, part: StackSpec, whole: St
             )
 
 
-def data_warnings(preview: Preview, file: StackSpec, part: StackSpec) -> Iterator[str]:
-    """Yield the warnings that name the part once the workloads that the file lacks are gone."""
-    own, texts = set(workloads_of(part)), preview.data_warnings(workloads_of(file))
-    return (text for text in texts if not own.isdisjoint(re.split("[ ,;:]", text)))
+def data_warnings(preview: Preview, file: StackSpec, part: StackSpec) -> Iterator[Finding]:
+    """Yield the risks for the part once the workloads that the file lacks are gone."""
+    own, found = set(workloads_of(part)), preview.data_warnings(workloads_of(file))
+    return (one for one in found if is_risk(one) and not own.isdisjoint(one.objects))
 
 
 def _dependencies(view: View, stack_id: str, part: StackSpec) -> dict[str, Service]:
@@ -156,10 +158,7 @@ def warn_of_earlier_failures(view: View, stack_id: str, part: StackSpec, plan: S
     if names := sorted(
         row.spec.name for row in failed if not (row.removing or dependency_wait(row))
     ):
-        warn(
-            f"{', '.join(names)} failed in an earlier deployment; the selected services are "
-            "deployed, but until that is corrected, the command and the history report a failure"
-        )
+        warn(EARLIER_FAILURE_REMAINS(*names))
 
 
 def with_effects(tx: Transaction, part: StackSpec, whole: StackSpec, plan: StackPlan) -> StackPlan:
@@ -168,7 +167,7 @@ def with_effects(tx: Transaction, part: StackSpec, whole: StackSpec, plan: Stack
     for family in (*map(family_of, plan.create_configs), *map(family_of, plan.create_secrets)):
         files = {x: file_references(y.task) for x, y in workloads_of(whole).items() if x not in own}
         if users := [name for name in files if any(one.name == family for one in files[name])]:
-            warn(f"{family} also changes for {', '.join(users)}")
+            warn(SHARED_FILE_CHANGES(*users, file=family))
     written = (new for old, new in tx.services.written() if old and old.spec != new.spec)
     others = [x for x in written if x.stack_id == last.stack_id and x.spec.name not in own]
     names = {x.spec.name for x in others} - {x.name for x in plan.changes if x.kind == "service"}

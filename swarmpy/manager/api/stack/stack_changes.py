@@ -51,7 +51,7 @@ from swarmpy.manager.queries.stack_state import (
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import Network, Service, Stack, Volume
 from swarmpy.pb.specs_pb2 import NetworkSpec, ServiceSpec, StackSpec
-from swarmpy.rpc.call_warnings import Risk, warn
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -119,8 +119,8 @@ class StackChanges:
         _check_ports(self.tx.view, planned)
         for volume_id, new in planned.update_volumes:
             old = self.tx.view.volumes.get(volume_id)
-            if text := reduced_protection(old, new, self.expiring.get(new.name), self.ctx.now_ms):
-                warn(Risk(text))
+            if risk := reduced_protection(old, new, self.expiring.get(new.name), self.ctx.now_ms):
+                warn(risk)
         tasks_of = partial(self.tx.view.tasks.by, "service_id")
         stored = [
             row for one in spec.services for row in self.tx.view.services.by("name", one.name)

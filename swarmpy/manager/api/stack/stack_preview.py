@@ -7,6 +7,7 @@ from copy import deepcopy
 
 from swarmpy.core.auth.pod_security import may_inspect
 from swarmpy.core.container.images import validate_digests
+from swarmpy.core.findings.catalogue.traffic import STOPS_FIRST
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
@@ -51,9 +52,9 @@ def requested(view: View, request: DeployStackRequest) -> tuple[StackSpec, dict[
     if not request.revision:
         return whole_stack(view, request.spec) if request.services else request.spec, digests
     spec, recorded = stack_revisions.find(view, request.spec.name, request.revision)
-    spec, warnings = with_current_protection(spec, volume_finder(view))
-    for text in warnings:
-        warn(text)
+    spec, notes = with_current_protection(spec, volume_finder(view))
+    for note in notes:
+        warn(note)
     return spec, {**recorded, **digests}
 
 
@@ -145,13 +146,10 @@ def forecast_tasks(
         ),
     )
     forecasts = forecast(
-        [row for row in rows if row is not None and not phase(row).is_stopped], swarm
+        [row for row in rows if row is not None and not phase(row).is_stopped], swarm, warn
     )
     for name in (one.service for one in forecasts if one.stops_first):
-        warn(
-            f"{name} stops first despite start-first, because its new task needs the host port or "
-            "the resources of the old one; requests to it wait or fail meanwhile"
-        )
+        warn(STOPS_FIRST(name))
     return forecasts
 
 

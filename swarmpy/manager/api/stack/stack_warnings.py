@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from copy import deepcopy
 
+from swarmpy.core.findings.catalogue import rollout, traffic
+from swarmpy.core.findings.catalogue.storage import VOLUMES_DELETED
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.model.kubernetes.kubernetes_index import TEMPLATE_PATHS
 from swarmpy.core.model.references import networks_of
@@ -14,7 +16,6 @@ from swarmpy.core.routes.reports.status import match_keys, shadowed_matches
 from swarmpy.core.stack.files import check_empty_secret
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import is_running_migration
-from swarmpy.core.status.fallback import stays_down
 from swarmpy.errors import InUse, StateConflict
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.namespaces import Namespaces, name_of
@@ -23,17 +24,15 @@ from swarmpy.manager.queries.stack_ownership import removed_undeclared
 from swarmpy.manager.queries.stack_revisions import revisions_of
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import DeployStackRequest
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import Route, Stack
-from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
-NAMES_PER_WARNING = 7
-"""That many long names fit into `call_warnings.TEXT_MAX_BYTES`."""
 
-
-def check_secrets(view: View, request: DeployStackRequest, stack_id: str) -> Iterator[str]:
+def check_secrets(view: View, request: DeployStackRequest, stack_id: str) -> Iterator[Finding]:
     """Yield the warnings of `check_empty_secret`, and raise as it does. A rollback is exempt."""
     kept = {item.name for item in request.keep_content if item.kind == "secret"}
     for spec in () if request.revision else request.spec.secrets:
@@ -43,7 +42,7 @@ def check_secrets(view: View, request: DeployStackRequest, stack_id: str) -> Ite
             yield from check_empty_secret(spec, stored, refuse=request.refuse_emptied_secrets)
 
 
-def shared_hosts(tx: Transaction, spec: StackSpec, stack_id: str, now_ms: int) -> Iterator[str]:
+def shared_hosts(tx: Transaction, spec: StackSpec, stack_id: str, now_ms: int) -> Iterator[Finding]:
     """Yield a warning for each other stack that has a route for one of the spec's hosts."""
     view = tx.view
     own = {pattern for route in spec.routes for pattern, _ in patterns_of(route)}
@@ -54,15 +53,18 @@ def shared_hosts(tx: Transaction, spec: StackSpec, stack_id: str, now_ms: int) -
         shared = view.cluster.spec.shared_hosts
         if hosts := {one for new in spec.routes for one in common_hosts(new, other.spec, shared)}:
             hosts_by_stack.setdefault(_owner(view, other), set()).update(hosts)
-    effects = _shadowing(tx, stack_id, now_ms) if hosts_by_stack else {}
+    won, lost = _shadowing(tx, stack_id, now_ms) if hosts_by_stack else ({}, {})
     for owner, hosts in sorted(hosts_by_stack.items()):
         names = ", ".join("any host" if host == ANY_HOST else host for host in sorted(hosts))
-        effect = effects.get(owner, "a request that both match goes to only one of them")
-        yield f"{owner} also serves {names}; {effect}"
+        urls = ", ".join(lost.get(owner) or won.get(owner, ()))
+        effect = "a request that both match goes to only one of them"
+        effect = f"this stack gets the requests for {urls}" if urls else effect
+        kind = traffic.ROUTE_GETS_NO_REQUESTS if owner in lost else traffic.HOST_SHARED
+        yield kind(*sorted(hosts), owner=owner, urls=urls, hosts_text=names, effect_text=effect)
 
 
-def _shadowing(tx: Transaction, stack_id: str, now_ms: int) -> dict[str, str]:
-    """Say for each other stack which requests it gets instead of this one, or loses to it."""
+def _shadowing(tx: Transaction, stack_id: str, now_ms: int) -> tuple[dict[str, list[str]], ...]:
+    """Return the URLs that this stack takes from each other stack, and those that it loses."""
     view, own = tx.view, deepcopy(_declared_routes(tx, stack_id))
     for row in own:
         row.created_at_ms = row.created_at_ms or now_ms
@@ -74,15 +76,10 @@ def _shadowing(tx: Transaction, stack_id: str, now_ms: int) -> dict[str, str]:
             won.setdefault(_owner(view, loser), []).append(where)
         elif loser.stack_id == stack_id != winner.stack_id:
             lost.setdefault(_owner(view, winner), []).append(where)
-    effects = {key: f"this stack gets the requests for {', '.join(won[key])}" for key in won}
-    return effects | {
-        owner: f"this stack gets no requests for {', '.join(urls)} until that route is removed, or "
-        "its own has a higher priority"
-        for owner, urls in lost.items()
-    }
+    return won, lost
 
 
-def released_hosts(tx: Transaction, stack_id: str) -> Iterator[str]:
+def released_hosts(tx: Transaction, stack_id: str) -> Iterator[Finding]:
     """Name the requests that go to another stack because a deployment drops their route."""
     view = tx.view
     changed = (*tx.routes.removed(), *(old for old, _ in tx.routes.written() if old))
@@ -91,10 +88,7 @@ def released_hosts(tx: Transaction, stack_id: str) -> Iterator[str]:
         if winner.stack_id == stack_id != loser.stack_id:
             kept = {key for row in _declared_routes(tx, stack_id) for key in match_keys(row)}
             if kept.isdisjoint(match_keys(winner) & match_keys(loser)):
-                yield (
-                    f"{_owner(view, loser)} also has a route for {where}; once this stack's route "
-                    "is removed, a rollback does not get these requests back"
-                )
+                yield traffic.HOST_RELEASED(where, owner=_owner(view, loser))
 
 
 def _declared_routes(tx: Transaction, stack_id: str) -> list[Route]:
@@ -113,7 +107,7 @@ def _owner(view: View, route: Route) -> str:
 
 def check_migrations(
     view: View, request: DeployStackRequest, stack_id: str, planned: StackPlan, now_ms: int
-) -> Iterator[str]:
+) -> Iterator[Finding]:
     """Check a deployment against the stack's running migrations. A plan only warns.
 
     Raises:
@@ -141,31 +135,10 @@ def check_migrations(
                 raise InUse(
                     cause, remedy=remedy, fields={"migration": name, "waiting_since_ms": since}
                 )
-            yield f"{cause}; a deployment waits for it"
+            yield rollout.WAITS_FOR_MIGRATION(name)
 
 
-def missing_fallbacks(view: View, spec: StackSpec, planned: StackPlan) -> Iterator[str]:
-    """Name the services that a failed update would leave down, the first time that this is so."""
-    migrations = {
-        one.service
-        for service in spec.services
-        for one in service.depends_on
-        if one.condition == DEPENDENCY_CONDITION_COMPLETED
-    }
-    specs = [row.spec for row in planned.create_services]
-    specs += (
-        new for key, new in planned.update_services if not stays_down(view.services.get(key).spec)
-    )
-    names = [one.name for one in specs if stays_down(one) and one.name not in migrations]
-    for start in range(0, len(names), NAMES_PER_WARNING):
-        yield (
-            f"{', '.join(names[start : start + NAMES_PER_WARNING])}: if a new version starts and "
-            "then fails, the service stays down, because its data may have changed; where the "
-            "previous version can safely return, set deploy.update_config.failure_action: rollback"
-        )
-
-
-def hidden_ipv6_clients(view: View, planned: StackPlan) -> Iterator[str]:
+def hidden_ipv6_clients(view: View, planned: StackPlan) -> Iterator[Finding]:
     """Name the services that will not see IPv6 clients' addresses, the first time this is so."""
     specs = [row.spec for row in planned.create_services]
     specs += (
@@ -174,15 +147,11 @@ def hidden_ipv6_clients(view: View, planned: StackPlan) -> Iterator[str]:
         if not hides_ipv6_clients(view.services.get(key).spec)
     )
     names = [one.name for one in specs if hides_ipv6_clients(one)]
-    for start in range(0, len(names) if any(map(has_ipv6, view.nodes)) else 0, NAMES_PER_WARNING):
-        yield (
-            f"{', '.join(names[start : start + NAMES_PER_WARNING])}: IPv6 clients of published "
-            "ports appear with a private address of the node, so rules that trust private ranges "
-            "admit them; use an ingress route, or set x-swarmpy.proxy_protocol on the port"
-        )
+    if names and any(map(has_ipv6, view.nodes)):
+        yield traffic.IPV6_CLIENTS_HIDDEN(*names)
 
 
-def broken_calls(view: View, planned: StackPlan) -> Iterator[str]:
+def broken_calls(view: View, planned: StackPlan) -> Iterator[Finding]:
     """Name the changes that old tasks of other services cannot follow."""
     moved = [
         spec.name
@@ -191,34 +160,24 @@ def broken_calls(view: View, planned: StackPlan) -> Iterator[str]:
         and old.isdisjoint(networks_of([spec]))
     ]
     if len(moved) > 1:
-        yield (
-            f"{', '.join(moved[:NAMES_PER_WARNING])} move to another network, so requests between "
-            "them fail until all are updated; to avoid that, first add the new network, and remove "
-            "the old one with a later deployment"
-        )
+        yield traffic.NETWORK_CHANGED(*moved)
 
 
-def immediate_removals(planned: StackPlan) -> Iterator[str]:
+def immediate_removals(planned: StackPlan) -> Iterator[Finding]:
     """Name the workloads that a deployment removes although it can still fail."""
     removed = (one for one in planned.changes if one.action == "removed" and not one.deferred)
     names = [one.name for one in removed if one.kind in {"service", "cron job"}]
     if names and (planned.create_services or planned.update_services):
-        yield (
-            f"{', '.join(names[:NAMES_PER_WARNING])}: removed at once, also if this deployment "
-            "fails; swarmpy stack rollback undoes that"
-        )
+        yield rollout.REMOVED_AT_ONCE(*names)
 
 
-def unawaited_outcome(request: DeployStackRequest, planned: StackPlan) -> Iterator[str]:
+def unawaited_outcome(request: DeployStackRequest, planned: StackPlan) -> Iterator[Finding]:
     """Warn a client that reports success as soon as the tasks of a new service run."""
     if planned.create_services and not (request.reads_outcome or request.dry_run):
-        yield (
-            "a client before 0.4 reports success while a new service can still fail; upgrade it, "
-            f"or see the outcome with swarmpy stack history {request.spec.name}"
-        )
+        yield rollout.OUTCOME_NOT_AWAITED(request.spec.name)
 
 
-def encrypted_values(request: DeployStackRequest) -> Iterator[str]:
+def encrypted_values(request: DeployStackRequest) -> Iterator[Finding]:
     """Warn of ciphertext from a client that is too old to decrypt it."""
     if request.refuse_emptied_secrets:
         return
@@ -230,7 +189,7 @@ def encrypted_values(request: DeployStackRequest) -> Iterator[str]:
         for value in container.environment.values()
     )
     for name in sorted({name for name, data in values if b"ENC[AES256_GCM," in data}):
-        yield f"{name} gets a value that is still encrypted with sops; upgrade the client"
+        yield rollout.VALUE_STILL_ENCRYPTED(name)
 
 
 def warn_of_removed_objects(view: View, stack: Stack, *, keeps_namespace: bool) -> None:
@@ -250,7 +209,8 @@ def warn_of_removed_objects(view: View, stack: Stack, *, keeps_namespace: bool) 
         if caller_may(view, AccessQuestion(verb="list", resource=resource, namespace=stack.name)):
             removed[f"{kind}s"] = sorted(names_of(kind))
     for noun, names in removed.items():
-        _warn_with_names(f"also removing {noun} that are not from the stack's file", names)
+        if names:
+            warn(rollout.UNDECLARED_OBJECTS_REMOVED(*names, kind=noun))
 
 
 def warn_of_erased_volumes(tx: Transaction, stack: Stack) -> None:
@@ -260,9 +220,5 @@ def warn_of_erased_volumes(tx: Transaction, stack: Stack) -> None:
         for _, row in tx.volumes.written()
         if row.stack_id == stack.id and row.removing and not row.HasField("claim")
     )
-    _warn_with_names("also deleting volumes and their data", names)
-
-
-def _warn_with_names(text: str, names: list[str]) -> None:
-    for start in range(0, len(names), NAMES_PER_WARNING):
-        warn(f"{text}: {', '.join(names[start : start + NAMES_PER_WARNING])}")
+    if names:
+        warn(VOLUMES_DELETED(*names))

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.model.service import phase
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.stack.deployment import ApiCall, Origin, deploy
+from swarmpy.manager.api.stack.older_clients import for_older_clients
 from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.api.stack.stack_warnings import (
     warn_of_removed_objects,
@@ -41,7 +43,6 @@ from swarmpy.pb.control_pb2 import (
     StackSummary,
 )
 from swarmpy.pb.objects_pb2 import Stack
-from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -67,8 +68,7 @@ class Stacks:
         """
         broker = None if self._broker is None else self._broker()
         response = await deploy(self._ctx, broker, request, origin or ApiCall(request))
-        for finding in () if request.reads_findings else response.findings:
-            warn(finding)
+        for_older_clients(request, response)
         return response
 
     async def list_stack_revisions(
@@ -108,10 +108,13 @@ class Stacks:
                     retain_claims(tx, row)
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
+            binds = removal_notes(tx.view, directories)
+            volumes = [] if request.volumes else kept_notes(tx.view, found.name)
             return RemoveStackResponse(
                 namespace_kept=is_kept,
-                bind_notes=removal_notes(tx.view, directories),
-                volume_notes=() if request.volumes else kept_notes(tx.view, found.name),
+                bind_notes=map(sentence, binds),
+                volume_notes=map(sentence, volumes),
+                findings=(*volumes, *binds),
             )
 
         return await self._ctx.write(decide)

@@ -7,6 +7,7 @@ from copy import deepcopy
 from dataclasses import replace
 
 from swarmpy.core.container.images import cron_digests
+from swarmpy.core.findings.catalogue.rollout import RUNS_OVERLAP
 from swarmpy.core.model.service import active_runs, forbidden_overlap
 from swarmpy.core.orchestrator.cron import new_run, next_ms
 from swarmpy.core.stack.images import digest_change
@@ -89,7 +90,7 @@ class CronJobs:
             cron_job = _resolve_active(tx.view, request.cron_job)
             runs = tx.view.services.by("cron_job_id", cron_job.id)
             if overlap := forbidden_overlap(cron_job, runs):
-                warn(f"{overlap}; both run at once")
+                warn(RUNS_OVERLAP(cron_job.spec.name, reason_text=overlap))
             run = new_run(cron_job, name=run_id[:8])
             run.id = run_id
             tx.services.create(run)

@@ -17,6 +17,7 @@ from swarmpy.core.container.images import (
     restored_pins,
     set_pins,
 )
+from swarmpy.core.findings.catalogue.traffic import IDLE_INGRESS_PORTS_TAKEN, INGRESS_PORTS_TAKEN
 from swarmpy.core.model.canary import has_active_canary
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.service import (
@@ -30,9 +31,10 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.orchestrator.depends_on import is_awaited_to_completion
 from swarmpy.core.orchestrator.task_factory import changes_tasks
-from swarmpy.core.routes.takeover import takeover_notice
+from swarmpy.core.routes.takeover import taken_ports
 from swarmpy.core.update.status import has_working_task, is_known_bad, is_known_good
 from swarmpy.errors import InUse
+from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_BLOCKED,
@@ -86,8 +88,10 @@ def _mesh_ports(ports: Iterable[PortConfig]) -> Iterator[PortConfig]:
 def warn_of_takeover(view: View, spec: ServiceSpec) -> None:
     """Warn the caller if writing `spec` takes ports over from the built-in ingress."""
     old = next((row.spec for row in view.services.by("name", spec.name)), None)
-    if notice := takeover_notice(old, spec, view.nodes):
-        warn(notice)
+    if ports := list(map(str, taken_ports(old, spec, view.nodes))):
+        kind = INGRESS_PORTS_TAKEN if served_routes(view) else IDLE_INGRESS_PORTS_TAKEN
+        text = f"{'port' if len(ports) == 1 else 'ports'} {' and '.join(ports)}"
+        warn(kind(spec.name, ports=",".join(ports), ports_text=text))
 
 
 def init_service(service: Service, resolved: Mapping[str, str] = NO_DIGESTS) -> Service:

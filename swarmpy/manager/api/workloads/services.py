@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarmpy.core.container.images import changed_digests, validate_digests
+from swarmpy.core.findings.catalogue import rollout
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import (
     can_be_scaled,
@@ -124,7 +125,7 @@ class Services:
             tasks, digests = tx.view.tasks.by("service_id", service.id), request.image_digests
             is_changed = spec != service.spec or changed_digests(service, spec, digests, tasks)
             if spec.task != service.spec.task and is_running_migration(service, tasks):
-                warn(f"this update stops the migration {spec.name}, which is still running")
+                warn(rollout.UPDATE_INTERRUPTS_MIGRATION(spec.name))
             if request.always_keep_previous:
                 reject_if_stopped(service)
                 replace_spec(service, spec, tx.view, digests)
@@ -207,7 +208,7 @@ async def edit_service(
         with tx.services.edit(found.id) as service:
             change(tx, service)
         if phase(found).is_stopped:
-            warn(f"{found.spec.name} stays stopped until: swarmpy service start {found.spec.name}")
+            warn(rollout.SERVICE_STAYS_STOPPED(found.spec.name))
         return found.id
 
     service_id = await (ctx.dry_run(decide) if dry_run else ctx.write(decide))

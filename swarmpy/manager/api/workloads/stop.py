@@ -8,6 +8,8 @@ from __future__ import annotations
 from copy import deepcopy
 from typing import TypeAlias
 
+from swarmpy.core.findings.catalogue import rollout
+from swarmpy.core.findings.catalogue.protection import BACKUP_STOPPED
 from swarmpy.core.model.service import has_unfinished_update, is_bare, is_job_finished, is_one_off
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import is_running_migration
@@ -51,10 +53,7 @@ class Stops:
         names = {row.spec.name for row in rows}
         for volume in view.volumes:
             if names.intersection(stopped_backup_services(view, volume)):
-                warn(
-                    f"{volume.spec.name} is not backed up until the start, because its backup "
-                    "command needs a running container; the writes since its last backup have none"
-                )
+                warn(BACKUP_STOPPED(volume.spec.name))
         found = filter(None, (view.services.find(row.id) for row in rows))
         # A service that a deployment has dropped is removed as soon as the others run.
         services = [row for row in found if request.stopped or not row.HasField("retirement")]
@@ -97,7 +96,7 @@ def _can_stop(view: View, row: Workload, request: SetStoppedRequest) -> bool:
         return True
     if request.services:
         raise WrongState(f"{name} cannot be stopped, because {reason}")
-    warn(f"{name} keeps running, because {reason}")
+    warn(rollout.NOT_STOPPED(name, reason_text=reason))
     return False
 
 
@@ -112,12 +111,9 @@ def stop(tx: Transaction, row: Workload, now_ms: int) -> None:
     elif not row.stopped:
         name, tasks = row.spec.name, tx.view.tasks.by("service_id", row.id)
         if is_running_migration(row, tasks):
-            warn(f"this interrupts the migration {name}; a start runs it again")
+            warn(rollout.STOP_INTERRUPTS_MIGRATION(name))
         elif has_unfinished_update(row) and any(x.spec_version < row.spec_version for x in tasks):
-            warn(
-                f"the update of {name} has not finished, and a start runs the new version in every "
-                f"replica; to avoid that: swarmpy service rollback {name}"
-            )
+            warn(rollout.STOP_DURING_UPDATE(name))
         with tx.services.edit(row.id) as service:
             service.stopped = True
             _end_rollout(service)
@@ -177,7 +173,7 @@ def keep_stopped(tx: Transaction, stack_id: str) -> None:
     """Let a rollback or a commit start nothing. What it creates is stopped if all the rest is."""
     rows = workloads_in(tx.view, stack_id)
     if names := sorted(row.spec.name for row in rows if row.stopped):
-        warn(f"{', '.join(names)} will stay stopped until: swarmpy stack start")
+        warn(rollout.STACK_STAYS_STOPPED(*names))
     for table in ("services", "cron_jobs") if 0 < len(names) == len(rows) else ():
         for old, new in tx.table(table).written():
             new.stopped |= old is None

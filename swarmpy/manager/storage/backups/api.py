@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.findings.catalogue import protection
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import is_discarded
@@ -27,7 +28,6 @@ from swarmpy.core.storage.backups.snapshots import (
     volume_selector,
     volume_snapshot,
 )
-from swarmpy.core.storage.protection import name_list
 from swarmpy.core.storage.recovery.state_snapshots import (
     needs_recovery_key,
     set_state_backups,
@@ -127,10 +127,7 @@ class Repositories:
         row_id = await ctx.write(decide)
         row = ctx.store.view.repositories.get(row_id)
         if path := local_path(access.location):
-            call_warnings.warn(
-                f"{path} is a directory: it outlives its host only if it is on other storage, and "
-                "every manager and every node that backs up a volume needs the same storage there"
-            )
+            call_warnings.warn(protection.REPOSITORY_IS_LOCAL(path))
         for problem in await self._node_problems(row):
             call_warnings.warn(problem)
         return AddRepositoryResponse(
@@ -312,8 +309,9 @@ def _replace_default(tx: Transaction, default: Repository, successor: str) -> No
     users = (one.spec for one in tx.view.volumes if is_scheduled_to(one, default))
     if moved := [spec.name for spec in users if not spec.backup.repository]:
         call_warnings.warn(
-            f"the next backups of {name_list(moved)} go to {successor}; the earlier snapshots "
-            f"stay in {default.name}, and no longer expire"
+            protection.DEFAULT_REPOSITORY_CHANGED(
+                *sorted(moved), repository=successor, previous=default.name
+            )
         )
 
 
@@ -324,11 +322,8 @@ def _forget_backups_in(tx: Transaction, repository: Repository) -> None:
         with tx.volumes.edit(row.id) as volume:
             for field in ("repository", "snapshot_id", "snapshot_at_ms"):
                 volume.backup.ClearField(field)
-    if rows:
-        call_warnings.warn(
-            f"{repository.name} has the last backup of {name_list(row.spec.name for row in rows)}; "
-            "to restore that, add it again, or make a new one with swarmpy volume backup"
-        )
+    if names := sorted(row.spec.name for row in rows):
+        call_warnings.warn(protection.LAST_BACKUP_REMOVED(*names, repository=repository.name))
 
 
 def _users(view: View, repository: Repository) -> Iterator[Volume]:

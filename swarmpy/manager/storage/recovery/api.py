@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Final
 
+from swarmpy.core.findings.catalogue.protection import RESTORED_TO_DEFAULT_NAMESPACE
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.core.storage.backups.repositories import repository_to_read
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE, Snapshot, volume_snapshot
@@ -184,10 +185,7 @@ def _warn_if_in_default(view: View, row: Volume, snapshot: Snapshot) -> None:
     name, source = row.spec.name, snapshot.tags.get("namespace", NO_STACK)
     has_namespace = row.stack_id or origin_stack(row, snapshot, Namespaces(view).owner(name))
     if source != NO_STACK and not has_namespace:
-        warn(
-            f"volume {name} is created in the namespace {NO_STACK}, whose members can read it; "
-            "to restore into another stack, declare the volume there and deploy that stack first"
-        )
+        warn(RESTORED_TO_DEFAULT_NAMESPACE(name, namespace=NO_STACK))
 
 
 def _selection(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarmpy.core.findings.catalogue.protection import DATA_MAY_PREDATE_MIGRATION
 from swarmpy.core.model.events import format_utc_time
 from swarmpy.core.model.volumes import is_derived
 from swarmpy.core.orchestrator.depends_on import dependencies_of
@@ -11,6 +12,7 @@ from swarmpy.core.status.problem import Problem
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.recovery.rewinds import migrated_at_ms, undoing
 from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import Service, Volume
 from swarmpy.store.view import View
@@ -33,14 +35,16 @@ def undone_migration(view: View, service: Service) -> list[Problem]:
     return []
 
 
-def undated_data_warnings(view: View, volume: Volume, source: str) -> Iterator[str]:
+def undated_data_warnings(view: View, volume: Volume, source: str) -> Iterator[Finding]:
     """Name the migrations of a volume that gets data of an unknown age."""
     for service in view.services.by("stack_id", volume.stack_id) if volume.stack_id else ():
         done_ms = migrated_at_ms(service, view.tasks.by("service_id", service.id))
         if done_ms and any(row.id == volume.id for row in _migrated_volumes(view, service)):
-            yield (
-                f"if the {source} is older than the migration {service.spec.name}, which completed "
-                f"at {format_utc_time(done_ms)}, run that again: {_rerun_command(service)}"
+            yield DATA_MAY_PREDATE_MIGRATION(
+                service.spec.name,
+                source=source,
+                completed_at=format_utc_time(done_ms),
+                command=_rerun_command(service),
             )
 
 

@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
+from swarmpy.core.findings.catalogue.protection import NO_ROOM_FOR_POOL
+from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.kubernetes.kubernetes_index import kind_term
 from swarmpy.core.storage.standby.quota import PoolLimit
 from swarmpy.core.storage.standby.sizing import host_room_bytes, initial_bytes
@@ -16,7 +18,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import Risk, warn
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -63,9 +65,9 @@ async def warn_of_missing_room(view: View, broker: StorageBroker, stack: StackSp
     for spec in (spec for spec in stack.volumes if spec.HasField("standby")):
         row, size_bytes = find(spec.name) or Volume(), initial_bytes(spec.standby.pool_bytes)
         if row.standby.source_pool.total_bytes < size_bytes:
-            wanted.append((spec.name, row, size_bytes))
+            wanted.append((spec.name, spec.standby, row, size_bytes))
     disks = await broker.engine_disks(list(view.nodes)) if wanted else {}
-    for name, row, size_bytes in wanted if disks else ():
+    for name, policy, row, size_bytes in wanted if disks else ():
         rooms = {
             key: host_room_bytes(one.free_bytes, one.total_bytes) for key, one in disks.items()
         }
@@ -80,9 +82,5 @@ async def warn_of_missing_room(view: View, broker: StorageBroker, stack: StackSp
             cause = "no second node has room for it"
         else:
             continue
-        warn(
-            Risk(
-                f"volume {name} needs a pool of {size_bytes >> 20} MiB, and {cause}; set a smaller "
-                "standby.pool_size, or free disk space"
-            )
-        )
+        finding = NO_ROOM_FOR_POOL(name, size_mib=size_bytes >> 20, reason_text=cause)
+        warn(demoted(finding, unless=bool(row.node_ids) and row.spec.standby != policy))

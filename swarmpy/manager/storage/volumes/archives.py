@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.volumes import ANY_IDENTITY, is_per_node, mounted_volumes
@@ -199,7 +200,7 @@ class _Session:
             identity = (await self._ask(b"")).decode() or ANY_IDENTITY
             await self._ctx.write(partial(self._record_restore, identity))
             self.summary.warnings.extend(
-                undated_data_warnings(self._ctx.store.view, self._row, "archive")
+                map(sentence, undated_data_warnings(self._ctx.store.view, self._row, "archive"))
             )
         except Unavailable as error:
             raise OutcomeUnknown(

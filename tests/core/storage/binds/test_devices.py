@@ -7,7 +7,16 @@ from swarmpy.core.storage.binds.plan import without_node_ids
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT as PRESENT
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
-from tests.core.storage.binds.test_plan import GLOBAL, STABLE, World, created, on, service
+from tests.core.storage.binds.test_plan import (
+    GLOBAL,
+    STABLE,
+    World,
+    created,
+    notes,
+    on,
+    service,
+    warnings,
+)
 
 USB = ", devices: ['/dev/ttyUSB0:/dev/stick']"
 STICK = service("", USB)
@@ -51,8 +60,8 @@ def test_a_new_service(world, holders, more, expected, warned):
     attach(world, *holders)
     plan = world.plan(service("", USB + more))
     assert nodes(plan.spec) == expected
-    assert [f"cannot start on {warned};" in one for one in plan.warnings] == [True] * bool(warned)
-    assert plan.notes == [f"shop_web will run on {', '.join(expected)}, for /dev/ttyUSB0"] * bool(
+    assert [f"cannot start on {warned};" in one for one in warnings(plan)] == [True] * bool(warned)
+    assert notes(plan) == [f"shop_web will run on {', '.join(expected)}, for /dev/ttyUSB0"] * bool(
         expected
     )
     assert nodes(without_node_ids(plan.spec)) == []
@@ -86,7 +95,7 @@ def test_a_running_service_moves_only_with_its_device(world, holders, expected):
     run_on(world, "n2")
     attach(world, *holders)
     plan = world.plan(STICK)
-    assert (nodes(plan.spec), bool(plan.warnings)) == ([expected], not holders)
+    assert (nodes(plan.spec), bool(warnings(plan))) == ([expected], not holders)
 
 
 def test_a_service_waits_for_a_silent_node_that_had_its_device(world):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.model.binds import DIRECTORY_KEY, bind_mounts
 from swarmpy.core.scheduler.context import EMPTY_CONTEXT
 from swarmpy.core.stack.forecast import ClusterSnapshot
@@ -21,6 +22,7 @@ from swarmpy.manifest.load import load_stack
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY as EMPTY
 from swarmpy.pb.binds_pb2 import PATH_STATE_MISSING as MISSING
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT as PRESENT
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Volume
 from swarmpy.pb.types_pb2 import AVAILABILITY_DRAIN
 from swarmpy.testing.builders import node
@@ -122,6 +124,14 @@ def world(tmp_path):
     return World(tmp_path)
 
 
+def notes(plan):
+    return [sentence(one) for one in plan.findings if one.severity == FINDING_SEVERITY_NOTE]
+
+
+def warnings(plan):
+    return [sentence(one) for one in plan.findings if one.severity > FINDING_SEVERITY_NOTE]
+
+
 def mounts(plan):
     """Return service -> (source, nodes) of its bind mounts."""
     return {
@@ -149,8 +159,8 @@ def test_a_missing_directory_is_created_on_one_node_for_all_its_users(world, sou
     )
     assert created(plan) == {path: ["n2"]}
     assert mounts(plan) == {"a": [(path, "n2")], "b": [(path, "n2")]}
-    assert plan.notes[0].endswith("on n2; shop_a, shop_b will run there")
-    assert not plan.warnings
+    assert notes(plan)[0].endswith("on n2; shop_a, shop_b will run there")
+    assert not warnings(plan)
 
 
 def test_a_task_goes_to_the_node_that_has_the_path_even_if_that_is_drained(world):
@@ -164,7 +174,7 @@ def test_a_path_that_all_nodes_have_restricts_nothing(world):
     for paths in world.paths.values():
         paths["/mnt/nas"] = PRESENT
     plan = world.plan(service("'/mnt/nas:/d'"))
-    assert (mounts(plan), plan.notes, plan.warnings) == ({"web": [("/mnt/nas",)]}, [], [])
+    assert (mounts(plan), notes(plan), warnings(plan)) == ({"web": [("/mnt/nas",)]}, [], [])
 
 
 @pytest.mark.parametrize(
@@ -180,7 +190,7 @@ def test_a_path_that_all_nodes_have_restricts_nothing(world):
 )
 def test_what_is_not_created_gets_a_warning(world, mount, reason):
     plan = world.plan(service(mount))
-    [warning] = plan.warnings
+    [warning] = warnings(plan)
     assert "is missing on n1, n2, n3, so shop_web cannot start there" in warning
     assert reason in warning
     assert not plan.create
@@ -191,7 +201,7 @@ def test_a_deployed_service_does_not_get_a_source_that_all_nodes_lack(world):
     with pytest.raises(InvalidInput, match="/srv/typo is missing on n1, n2, n3, so shop_web"):
         world.plan(service("'/srv/typo:/d:ro'"))
     del world.paths["n3"]  # it does not respond
-    assert "is missing on n1, n2" in world.plan(service("'/srv/typo:/d:ro'")).warnings[0]
+    assert "is missing on n1, n2" in warnings(world.plan(service("'/srv/typo:/d:ro'")))[0]
 
 
 @pytest.mark.parametrize("name", ["conf.d", ".db", "example.com", "v1.2"])
@@ -207,7 +217,7 @@ def test_a_directory_that_has_vanished_is_not_created_again(world, source, more)
         paths.clear()
     again = world.plan(service(f"'{source}:/d'", more))
     assert (again.spec, again.create) == (first.spec, {})
-    assert "no empty directory replaces it" in again.warnings[0]
+    assert "no empty directory replaces it" in warnings(again)[0]
 
 
 def test_an_empty_mount_point_on_another_node_does_not_replace_vanished_data(world):
@@ -228,7 +238,7 @@ def test_a_service_that_needs_several_nodes_gets_a_directory_on_each(world, more
     plan = world.plan(service("'./data:/d'", more))
     assert created(plan) == {STABLE: ["n1", "n2", "n3"]}
     assert mounts(plan) == {"web": [(STABLE, *nodes)]}
-    assert "a separate directory on each of n1, n2, n3, because shop_web needs" in plan.warnings[0]
+    assert "a separate directory on each of n1, n2, n3, because shop_web needs" in warnings(plan)[0]
 
 
 def test_a_new_directory_is_created_beside_the_other_data_of_its_services(world):
@@ -256,7 +266,7 @@ def test_the_scheduler_chooses_the_node(world):
     assert created(world.plan(service("'./data:/d'", big % 8))) == {STABLE: ["n2"]}
     unplaced = world.plan(service("'./data:/d'", big % 99))
     assert not unplaced.create
-    assert "no node can run the tasks now" in unplaced.warnings[0]
+    assert "no node can run the tasks now" in warnings(unplaced)[0]
 
 
 def test_nothing_is_created_while_a_node_that_may_have_the_data_is_silent(world):
@@ -273,7 +283,7 @@ def test_with_a_node_that_cannot_tell_the_mount_stays_as_it_is(world, mount):
     world.paths["n3"] = {}
     plan = world.plan(service(mount))
     assert (plan.spec, plan.create) == (world.load(service(mount)).spec, {})
-    assert "because n3 cannot look for it" in plan.warnings[0]
+    assert "because n3 cannot look for it" in warnings(plan)[0]
 
 
 def test_an_empty_source_keeps_its_modes_and_directories(world):
@@ -312,7 +322,7 @@ def test_another_checkout_finds_the_same_data(world, first_host, local):
         world.paths["n3"][str(world.project / "data")] = EMPTY
     again = world.plan(service("'./data:/d'"))
     assert (again.spec, again.create) == (first.spec, {})
-    assert any("local content is not sent" in text for text in again.warnings) == (local == "full")
+    assert any("local content is not sent" in text for text in warnings(again)) == (local == "full")
 
 
 @pytest.mark.parametrize("host", [None, "n2"])
@@ -355,8 +365,8 @@ def test_another_checkout_finds_the_data_after_a_removal(world, first_host, seco
     again = world.deploy(service("'./data:/d'"))
     assert (again.spec, again.create) == (first.spec, {})
     warning = f"./data: it is {path} on {node_id}, where an earlier deployment left data"
-    assert [text.partition(";")[0] for text in again.warnings] == [warning] * bool(first_host)
-    assert world.plan(service("'./data:/d'")).warnings == []
+    assert [text.partition(";")[0] for text in warnings(again)] == [warning] * bool(first_host)
+    assert warnings(world.plan(service("'./data:/d'"))) == []
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
@@ -374,19 +384,19 @@ def test_a_checkout_with_its_own_data_gets_one_warning_about_the_earlier_data(
     own, again = str(world.project / "data"), world.plan(service("'./data:/d'"))
     if first_host or is_removed:
         assert again.directories == {Directory("n3", own, "./data")}
-        assert again.warnings == [
+        assert warnings(again) == [
             f"./data: the earlier data in {path} on {node_id} is not used; if you need it, stop "
             f"the services and copy it to {own} on their node"
         ]
     else:
-        assert (mounts(again), again.warnings) == ({"web": [(STABLE, node_id)]}, [])
+        assert (mounts(again), warnings(again)) == ({"web": [(STABLE, node_id)]}, [])
 
 
 def test_a_directory_that_was_deleted_after_a_removal_is_named_once(world):
     path = world.leave_data_in_project()
     del world.paths["n2"][path]
     again = world.deploy(service("'./data:/d'"))
-    [warning] = again.warnings
+    [warning] = warnings(again)
     assert warning.startswith(f"./data starts empty, because {path} on n2 no longer exists")
     assert [one.path for one in again.directories] == [STABLE]
 
@@ -400,14 +410,14 @@ def test_data_that_was_left_on_an_excluded_or_silent_node_is_not_replaced_silent
     world.paths["n1"][str(world.project / "data")] = EMPTY
     with pytest.raises(WrongState, match="no response from n2"):
         world.plan(service("'./data:/d'"))
-    [warning] = world.plan(service("'./data:/d'", on("n1"))).warnings
+    [warning] = warnings(world.plan(service("'./data:/d'", on("n1"))))
     assert f"the earlier data in {path} on n2 is not used" in warning
 
 
 def test_an_absolute_path_that_is_created_again_on_another_node_gets_a_warning(world):
     world.deploy(service("'/srv/data:/d'", on("n1")))
     world.remove_stack()
-    [warning] = world.plan(service("'/srv/data:/d'", on("n2"))).warnings
+    [warning] = warnings(world.plan(service("'/srv/data:/d'", on("n2"))))
     assert "the earlier data in /srv/data on n1 is not used" in warning
 
 
@@ -416,7 +426,7 @@ def test_a_directory_without_a_known_relative_path_is_named_but_not_used(world):
         world.paths["n2"][path] = PRESENT
     world.record([Directory("n2", path, path) for path in world.paths["n2"]])
     plan = world.plan(service("'./data:/d'"))
-    [warning] = plan.warnings
+    [warning] = warnings(plan)
     assert list(created(plan)) == [STABLE]
     assert "the earlier data in /old/data on n2 is not used" in warning
 
@@ -436,7 +446,7 @@ def test_services_agree_on_one_of_several_copies(world):
     world.paths["n3"][STABLE] = PRESENT
     plan = world.plan(service("'./data:/d'", name="a"), service("'./data:/d'", name="b"))
     assert mounts(plan)["a"] == mounts(plan)["b"] != [(STABLE, "n1")]
-    assert any("other copies" in text for text in plan.warnings)
+    assert any("other copies" in text for text in warnings(plan))
 
 
 def test_data_moves_only_when_another_eligible_node_has_it(world):
@@ -447,7 +457,7 @@ def test_data_moves_only_when_another_eligible_node_has_it(world):
     del world.nodes["n1"], world.paths["n2"][STABLE]
     lost = world.plan(service("'./data:/d'"))
     assert (mounts(lost), lost.create) == ({"web": [(STABLE, "n1")]}, {})
-    assert "is missing on n1" in lost.warnings[0]
+    assert "is missing on n1" in warnings(lost)[0]
     world.paths["n2"][STABLE] = PRESENT
     assert mounts(world.plan(service("'./data:/d'"))) == {"web": [(STABLE, "n2")]}
 
@@ -461,7 +471,7 @@ def test_a_stack_of_an_earlier_release_is_not_changed(world, mount):
     world.run(spec)
     plan = world.plan(service(mount))
     assert (plan.spec, plan.create) == (spec, {})
-    assert "is missing on n2, n3" in plan.warnings[0]
+    assert "is missing on n2, n3" in warnings(plan)[0]
 
 
 # --- project files
@@ -480,7 +490,7 @@ def test_a_file_and_a_read_only_directory_travel_with_their_modes(world):
     ]
     last = parse_directory(directory.entries[DIRECTORY_KEY]).entries[-1]
     assert (file.data, last.path, last.data, last.mode) == (b"echo", "css/site.css", b"body", 0o640)
-    [warning] = plan.warnings
+    [warning] = warnings(plan)
     assert warning.startswith("./run.sh travels with the stack, so it is mounted read-only")
 
 
@@ -521,7 +531,7 @@ def test_a_file_that_one_node_has(world, mount, more, is_project_host, travels):
         world.host_project("n1")
     plan = world.plan(service(mount, more))
     assert (len(plan.spec.secrets), len(mounts(plan)["web"])) == (travels, not travels)
-    assert not any("is missing" in text for text in plan.warnings)
+    assert not any("is missing" in text for text in warnings(plan))
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,17 @@ import pytest
 
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT as PRESENT
-from tests.core.storage.binds.test_plan import GLOBAL, STABLE, World, created, mounts, on, service
+from tests.core.storage.binds.test_plan import (
+    GLOBAL,
+    STABLE,
+    World,
+    created,
+    mounts,
+    notes,
+    on,
+    service,
+    warnings,
+)
 
 DATA = service("'./data:/d'")
 
@@ -29,17 +39,17 @@ def test_a_writable_directory_seeds_once_and_a_change_is_reported_once(world):
     [paths] = first.create.values()
     file = paths[STABLE].content.entries[-1]
     assert (file.path, file.data, file.mode) == ("sub/app.ini", b"a=1", 0o640)
-    assert "with the project's files" in first.notes[0]
-    assert not first.warnings
+    assert "with the project's files" in notes(first)[0]
+    assert not warnings(first)
     world.other_checkout()
     for text, mode, warns in (("a=1", 0o600, False), ("a=2", 0o600, True), ("a=2", 0o600, False)):
         world.write("data/sub/app.ini", text, mode)
         again = world.deploy(DATA)
         assert (again.spec, again.create) == (first.spec, {})
-        assert ["local content is not sent" in one for one in again.warnings] == [True] * warns
+        assert ["local content is not sent" in one for one in warnings(again)] == [True] * warns
     world.remove_stack()
     again = world.deploy(DATA)
-    assert (again.spec, again.create, again.warnings) == (first.spec, {}, [])
+    assert (again.spec, again.create, warnings(again)) == (first.spec, {}, [])
     assert len(world.plan(service("'./data:/d:ro'")).spec.secrets) == 1
 
 
@@ -93,7 +103,7 @@ def test_the_ordinary_file_of_a_member(member):
     long = "{type: bind, source: ./data, target: /d, bind: {create_host_path: true}}"
     plan = member.plan(service(f"'./a.conf:/a:ro', {long}, '/etc/localtime:/t:ro'", on("n2")))
     assert mounts(plan) == {"web": [(STABLE, "n2"), ("/etc/localtime",)]}
-    assert (len(plan.spec.secrets), created(plan), plan.warnings) == (1, {STABLE: ["n2"]}, [])
+    assert (len(plan.spec.secrets), created(plan), warnings(plan)) == (1, {STABLE: ["n2"]}, [])
 
 
 def test_a_member_gets_one_error_for_all_host_paths(member):

@@ -1,0 +1,61 @@
+"""Findings about the sources of bind mounts, and about devices."""
+
+from swarmpy.core.findings.finding import note, risk, warning
+
+LOCAL_FILES_NOT_SENT = warning(
+    "LocalFilesNotSent",
+    "{object}: its local content is not sent, because the stack keeps the data on the node",
+    "{remedy_text}",
+)
+EARLIER_DIRECTORY_UNUSED = risk(
+    "EarlierDirectoryUnused",
+    "{object}: the earlier data in {previous} on {nodes} is not used",
+    "if you need it, stop the services and copy it to {path} on their node",
+)
+EARLIER_DIRECTORY_REUSED = warning(
+    "EarlierDirectoryReused",
+    "{object}: it is {path} on {node}, where an earlier deployment left data",
+    "to start without that data, remove the stack and rename the directory",
+)
+DEVICE_FOUND = note("DeviceFound", "{object} will run on {nodes}, for {devices}")
+DEVICE_MISSING = risk(
+    "DeviceMissing",
+    "{object} needs {devices}, and cannot start on {nodes}",
+    "attach the device there, or exclude nodes without it with a placement constraint",
+)
+PROJECT_FILE_SENT = note(
+    "ProjectFileSent", "{object} travels with the stack, as the secret {secret}", verbose=True
+)
+PROJECT_FILE_READ_ONLY = warning(
+    "ProjectFileReadOnly",
+    "{objects} will travel with the stack and be mounted read-only",
+    "add :ro to confirm this, or keep a file that tasks change in a named volume",
+)
+BIND_SOURCE_LOCATED = note("BindSourceLocated", "{object} {state_text} on {nodes}{services_text}")
+DIRECTORY_SPLIT = warning(
+    "DirectorySplit", "{object} is a separate directory on each of {nodes}, because {reason_text}"
+)
+OTHER_COPIES_UNUSED = risk(
+    "OtherCopiesUnused", "the other copies of {object} on {nodes} are not used"
+)
+DIRECTORY_STARTS_EMPTY = risk(
+    "DirectoryStartsEmpty",
+    "{object} starts empty, because {previous} on {node} no longer exists",
+    "if it was moved or unmounted, stop the services and restore its data to {path} on their node",
+)
+BIND_SOURCE_UNCHECKED = warning(
+    "BindSourceUnchecked",
+    "{object} is neither created nor sent, because {nodes} cannot look for it",
+    "create {path} on the nodes, or upgrade and start all nodes, as root on their engine's host",
+)
+BIND_SOURCE_MISSING = risk(
+    "BindSourceMissing",
+    "{path} is missing on {nodes}, so {objects} cannot start there; {reason_text}",
+    "restore or create it, or add a placement constraint",
+)
+PROJECT_FILES_KEPT = warning(
+    "ProjectFilesKept",
+    "the client sent no project files, so the deployed content of {objects} is kept",
+    "to update it, use swarmpy stack deploy, or pass bind_sources in the SDK",
+)
+DIRECTORY_KEPT = note("DirectoryKept", "bind directory {object} stays on {nodes}")

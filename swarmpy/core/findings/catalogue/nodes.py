@@ -1,0 +1,50 @@
+"""Findings of the commands that drain, stop or remove a node."""
+
+from swarmpy.core.findings.finding import note, risk, warning
+
+DRAIN_LEAVES_PATH = risk(
+    "DrainLeavesPath",
+    "{object} exists only on {node}: its tasks wait until the node is active again",
+)
+DRAIN_STARTS_EMPTY = risk(
+    "DrainStartsEmpty",
+    "volume {object} stays on {node}: on another node, {services} will start with an empty volume",
+)
+DRAIN_LEAVES_UNUSED_VOLUMES = warning(
+    "DrainLeavesUnusedVolumes",
+    "these volumes stay on {node}, because nothing mounts them: {objects}",
+)
+DRAIN_LEAVES_VOLUME = risk("DrainLeavesVolume", "volume {object} exists only on {node}{tasks_text}")
+OLD_HOSTS_MUST_STAY_OFF = risk(
+    "OldHostsMustStayOff",
+    "{objects} must stay off, or be able to reach this swarm: an isolated host does not know of "
+    "this recovery, and starts its last tasks again after a reboot",
+)
+REMOVED_NODE_NEEDS_FAILOVER = risk(
+    "RemovedNodeNeedsFailover",
+    "the current data of volume {object} is on {node}; its tasks wait until that host joins "
+    "again, or start on the standby copy: swarmpy volume failover {object}",
+)
+REMOVED_NODE_NEEDS_RESTORE = risk(
+    "RemovedNodeNeedsRestore",
+    "the current data of volume {object} is on {node}; its tasks wait until that host joins "
+    "again, or for its backup: swarmpy volume restore {object}",
+)
+REMOVED_NODE_HAS_ONLY_COPY = risk(
+    "RemovedNodeHasOnlyCopy",
+    "the only copy of volume {object} is on {node}; its tasks wait until that host joins again, "
+    "or for: swarmpy volume restore {object} FILE",
+)
+REMOVED_NODE_KEEPS_COPY = warning(
+    "RemovedNodeKeepsCopy", "a copy of volume {object} stays on {node}"
+)
+NODE_NEEDED_FOR_QUORUM = risk(
+    "NodeNeededForQuorum",
+    "without {object} the swarm has no quorum: no task is replaced or fails over",
+)
+NO_OTHER_NODE = risk("NoOtherNode", "no other node can run {objects}")
+ONLY_COPY_ON_NODE = note(
+    "OnlyCopyOnNode",
+    "no copy of {objects} exists outside {node}",
+    "see swarmpy node what-if {argument_text}",
+)

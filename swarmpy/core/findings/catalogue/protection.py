@@ -1,0 +1,104 @@
+"""Findings about backups and standby copies."""
+
+from swarmpy.core.findings.finding import note, risk, warning
+
+PER_NODE_UNPROTECTED = risk(
+    "PerNodeUnprotected",
+    "volume {object} gets no {settings}, because each node has its own copy",
+    "set its x-swarmpy.scope to pinned",
+)
+VOLUME_CONVERTED = note(
+    "VolumeConverted", "volume {object} is copied to its new storage, and its tasks restart once"
+)
+STANDBY_NEEDS_NODE = warning(
+    "StandbyNeedsNode", "volume {objects} gets no standby copy until a second node joins"
+)
+STANDBY_NAME_TAKEN = warning(
+    "StandbyNameTaken",
+    "volume {object} gets no standby copy, because every other node has other data under its name",
+    "if that can be lost, run there: docker volume rm {engine_name}",
+)
+FAILOVER_NEEDS_OTHER_DATA = risk(
+    "FailoverNeedsOtherData",
+    "volume {object} gets a standby copy, but {reason_text}",
+    "{remedy_text}",
+)
+FAILOVER_NEEDS_QUORUM = warning(
+    "FailoverNeedsQuorum", "volume {objects}{condition_text}: {reason_text}", "{remedy_text}"
+)
+BACKUP_SERVICE_AMBIGUOUS = risk(
+    "BackupServiceAmbiguous",
+    "volume {object} is not backed up while {services} mount it",
+    "set backup.service to the one that runs the command",
+)
+STANDBY_CONSTRAINED = risk(
+    "StandbyConstrained",
+    "volume {object} gets no usable standby copy, because no second node meets the constraints of "
+    "its services",
+    "remove them, or let another node meet them",
+)
+DATA_UNPROTECTED = note(
+    "DataUnprotected",
+    "no backup of {objects}: a failed disk loses this data",
+    "use a named volume with x-swarmpy.backup, or mark it as disposable in x-swarmpy.data",
+)
+BACKUP_NEEDS_REPOSITORY = risk(
+    "BackupNeedsRepository", "volume {object} is not backed up: {reason_text}", "{remedy_text}"
+)
+BACKUP_PLANNED = note(
+    "BackupPlanned",
+    "{command_text}volume {object} is backed up to {repository} ({schedule}){retention_text}",
+)
+STANDBY_PLANNED = note(
+    "StandbyPlanned",
+    "volume {object} is copied to a standby node every {interval_s} s, and fails over "
+    "{when_text}; if its node is lost, so are the writes after the last copy",
+)
+ROLLBACK_KEEPS_PROTECTION = note(
+    "RollbackKeepsProtection",
+    "volume {object} keeps its current {settings} settings, which a rollback never "
+    "changes{lacking_text}",
+    "to change them, deploy a file",
+)
+LESS_PROTECTION = risk("LessProtection", "volume {object} gets less protection: {losses_text}")
+NO_ROOM_FOR_POOL = risk(
+    "NoRoomForPool",
+    "volume {object} needs a pool of {size_mib} MiB, and {reason_text}",
+    "set a smaller standby.pool_size, or free disk space",
+)
+REPOSITORY_IS_LOCAL = warning(
+    "RepositoryIsLocal",
+    "{object} is a directory: it outlives its host only if it is on other storage, and every "
+    "manager and every node that backs up a volume needs the same storage there",
+)
+DEFAULT_REPOSITORY_CHANGED = warning(
+    "DefaultRepositoryChanged",
+    "the next backups of {objects} go to {repository}; the earlier snapshots stay in {previous}, "
+    "and no longer expire",
+)
+LAST_BACKUP_REMOVED = risk(
+    "LastBackupRemoved",
+    "{repository} has the last backup of {objects}",
+    "to restore that, add it again, or make a new one with swarmpy volume backup",
+)
+RESTORED_TO_DEFAULT_NAMESPACE = warning(
+    "RestoredToDefaultNamespace",
+    "volume {object} is created in the namespace {namespace}, whose members can read it",
+    "to restore into another stack, declare the volume there and deploy that stack first",
+)
+DATA_MAY_PREDATE_MIGRATION = warning(
+    "DataMayPredateMigration",
+    "if the {source} is older than the migration {object}, which completed at {completed_at}, run "
+    "that again: {command}",
+)
+VOLUME_KEEPS_PROTECTION = warning(
+    "VolumeKeepsProtection", "volume {object} keeps its {setting}", "to end that, deploy a file"
+)
+BACKUP_STOPPED = risk(
+    "BackupStopped",
+    "{object} is not backed up until the start, because its backup command needs a running "
+    "container; the writes since its last backup have none",
+)
+FAILOVER_LOSES_WRITES = risk(
+    "FailoverLosesWrites", "the copy on {node} is {age_text} old; {loss_text}"
+)

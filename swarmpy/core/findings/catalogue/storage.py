@@ -1,0 +1,142 @@
+"""Findings about where data is, and about mounts that lose sight of it."""
+
+from swarmpy.core.findings.finding import note, risk, warning
+
+STARTS_EMPTY = risk(
+    "StartsEmpty",
+    "{path} of {object} {effect_text}; its earlier data stays in {place_text}",
+    "to keep using that, {remedy_text}",
+)
+DATA_HIDDEN = risk(
+    "DataHidden",
+    "{path} of {object} starts on other data, or empty: {source_text}; the files that were at "
+    "that path stay in {place_text}",
+    "to keep using them, remove the new mount and copy them first",
+)
+ANONYMOUS_DATA_LEFT = risk(
+    "AnonymousDataLeft",
+    "{path} of {object} starts empty, or on other data; the data of its anonymous volume stays in "
+    "volume {volume}{nodes_text}",
+    "to keep using that, mount a volume with `external: true` and `name: {volume}`",
+)
+SUCCESSOR_STARTS_EMPTY = risk(
+    "SuccessorStartsEmpty",
+    "if {successors_text} replaces {predecessor}, {path} starts empty; the data of its anonymous "
+    "volume stays in volume {volume}{nodes_text}",
+    "to keep using that, mount a volume with `external: true` and `name: {volume}`",
+)
+REMOVED_WITH_DATA = risk(
+    "RemovedWithData",
+    "{object} is removed; its data at {path} stays in volume {volume}{nodes_text}",
+)
+EARLIER_DATA_UNUSED = risk(
+    "EarlierDataUnused",
+    "{mounts_text} may start empty, while the stack's earlier data stays in {place_text}, which "
+    "nothing mounts",
+    "to keep using that, {remedy_text}",
+)
+UPDATE_STARTS_EMPTY = risk(
+    "UpdateStartsEmpty",
+    "{path} of {object} starts empty in this update, because the old task still uses its "
+    "anonymous volume; that data stays in volume {volume}{nodes_text}",
+    "to keep using it, use the order stop-first, or mount a volume with `external: true` and "
+    "`name: {volume}`",
+)
+ANONYMOUS_VOLUME = note(
+    "AnonymousVolume",
+    "{object} keeps {paths} in an anonymous volume: if a replica's node is {state_text}, it "
+    "starts on another node without that data",
+    "use a named volume, or mark it as disposable in x-swarmpy.data",
+)
+OVERLAPPING_RUN_STARTS_EMPTY = warning(
+    "OverlappingRunStartsEmpty",
+    "{paths} of {object} starts empty in a run that overlaps another, and later runs have the "
+    "data of only one of them",
+    "set concurrency: forbid, or use a named volume",
+)
+EXTERNAL_VOLUME_MISSING = risk(
+    "ExternalVolumeMissing",
+    "no node has the external volume {object}, so it starts empty",
+    "check its name",
+)
+DATA_POLICY_IGNORED = warning(
+    "DataPolicyIgnored", "x-swarmpy.data has no effect on volume {objects}, whose scope binds it"
+)
+VOLUME_MOVES = note("VolumeMoves", "volume {object} moves away from {nodes_text}, with {services}")
+VOLUME_BOUND = note(
+    "VolumeBound", "volume {object} is bound to {nodes_text}; {services} will run there"
+)
+REPLICAS_SHARE_NODE = note(
+    "ReplicasShareNode",
+    "volume {object} is bound to {nodes_text}; {services} will run there, with all replicas",
+    "for a copy on each node, set its x-swarmpy to {{scope: node}}",
+)
+VOLUME_PER_NODE = note(
+    "VolumePerNode",
+    "volume {object} has a separate copy on each node that runs {services}{reason_text}",
+)
+VOLUME_SPLIT = risk(
+    "VolumeSplit",
+    "volume {object} has a separate copy on each node that runs {services}{reason_text}",
+    "set its x-swarmpy.scope to pinned for a single copy, or to node to confirm this",
+)
+OUTSIDE_WRITER = risk(
+    "OutsideWriter",
+    "container {container} on {node}, which is not a task, still writes to {object}",
+    "both will write at once, unless you stop it",
+)
+NODES_NOT_SURVEYED = risk(
+    "NodesNotSurveyed",
+    "cannot tell whether {nodes} already has data of {source_text}; any there is not used",
+)
+PATH_SHARED = note(
+    "PathShared", "{path_text} is the same on every node, so {objects} can run anywhere"
+)
+PATH_SPLIT = risk(
+    "PathSplit",
+    "{path_text} has a separate copy on each node that runs {objects}, because {reason_text}; a "
+    "task that changes its node finds other data",
+    "to accept that, mark it as disposable in x-swarmpy.data",
+)
+PATH_DATA_ELSEWHERE = risk(
+    "PathDataElsewhere",
+    "{objects} gets a separate copy of {path_text}; the data that other or earlier services wrote "
+    "there stays on {nodes}",
+    "to use that, let it run on that node",
+)
+PATH_BOUND = note(
+    "PathBound",
+    "{path_text} is kept on {nodes_text}; {objects} will run there, and wait for that node",
+)
+PATH_NOT_SHARED = risk(
+    "PathNotShared",
+    "{objects} and {others} each see a separate copy of {path_text}, because they are not on one "
+    "node",
+    "to share it, constrain them to the node that has the data",
+)
+PATH_AWAITS_RESTART = warning(
+    "PathAwaitsRestart",
+    "{object} sees a separate copy of {path_text} until it restarts on {nodes}",
+    "if this deployment does not change it: swarmpy service update --force {object}",
+)
+PATH_NOT_BOUND = risk(
+    "PathNotBound",
+    "{object} can start on another node and find other data in {path}, because {reason_text}",
+    "constrain it to one node",
+)
+ANONYMOUS_VOLUME_KEPT = note(
+    "AnonymousVolumeKept", "anonymous volume {objects} stays on {node}, unless it is empty"
+)
+DATA_NOT_BOUND = warning(
+    "DataNotBound",
+    "each node has a separate copy of {sources}, so a task of {object} that moves finds other "
+    "data or none",
+    "constrain it to one node, or use swarmpy stack deploy",
+)
+VOLUMES_DELETED = risk("VolumesDeleted", "also deleting volumes and their data: {objects}")
+STACK_MAY_BE_RENAMED = warning(
+    "StackMayBeRenamed",
+    "{object} is a new stack with its own volumes; if its directory was called {others}, the data "
+    "stays in that stack's volumes",
+    "to keep using it, add `name: {name}` to the Compose file",
+)

@@ -1,0 +1,72 @@
+"""Findings about ports, routes and requests during an update."""
+
+from swarmpy.core.findings.finding import note, risk, warning
+
+DIRECT_CLIENTS_NOT_HELD = warning(
+    "DirectClientsNotHeld",
+    "requests to {objects} can fail during this update, because its clients connect to the "
+    "addresses of its tasks",
+    "remove endpoint_mode: dnsrr",
+)
+PORTS_NOT_HELD = warning(
+    "PortsNotHeld",
+    "requests to {objects} can fail during this update, because host ports, UDP and SCTP are not "
+    "held while a task is replaced",
+)
+TARGET_PORT_CHANGED = warning(
+    "TargetPortChanged",
+    "requests to {objects} can fail during this update, because other services may still call "
+    "port {port}",
+    "listen on both ports at first",
+)
+START_EXCEEDS_HOLD = warning(
+    "StartExceedsHold",
+    "requests to {object} can fail during this update, because its last start took {seconds_text} "
+    "s, longer than they are held",
+    "raise x-swarmpy.hold",
+)
+HOST_SHARED = warning("HostShared", "{owner} also serves {hosts_text}; {effect_text}")
+ROUTE_GETS_NO_REQUESTS = warning(
+    "RouteGetsNoRequests",
+    "{owner} also serves {hosts_text}; this stack gets no requests for {urls} until that route is "
+    "removed, or its own has a higher priority",
+)
+HOST_RELEASED = warning(
+    "HostReleased",
+    "{owner} also has a route for {objects}; once this stack's route is removed, a rollback does "
+    "not get these requests back",
+)
+IPV6_CLIENTS_HIDDEN = note(
+    "Ipv6ClientsHidden",
+    "{objects}: IPv6 clients of published ports appear with a private address of the node, so "
+    "rules that trust private ranges admit them",
+    "use an ingress route, or set x-swarmpy.proxy_protocol on the port",
+)
+NETWORK_CHANGED = risk(
+    "NetworkChanged",
+    "{objects} move to another network, so requests between them fail until all are updated",
+    "to avoid that, first add the new network, and remove the old one with a later deployment",
+)
+CALLERS_LOSE_NAME = risk(
+    "CallersLoseName",
+    "requests from {objects} to {alias} fail until they are updated, also if the deployment fails",
+    "to avoid that, give {successor} the network alias {alias}",
+)
+WILDCARD_NEEDS_DNS_PROVIDER = warning("WildcardNeedsDnsProvider", "route {object} {reason_text}")
+INGRESS_PORTS_TAKEN = risk(
+    "IngressPortsTaken",
+    "service {object} takes {ports_text} over from the built-in ingress, which serves no routes "
+    "there while the service exists",
+)
+IDLE_INGRESS_PORTS_TAKEN = note(
+    "IdleIngressPortsTaken",
+    "service {object} takes {ports_text} over from the built-in ingress, which has no routes",
+    verbose=True,
+)
+LOOPBACK_PORT_PUBLISHED = note("LoopbackPortPublished", "ports of {object}: {ports_text}")
+LOOPBACK_PORT_TAKEN = warning("LoopbackPortTaken", "ports of {object}: {ports_text}")
+STOPS_FIRST = warning(
+    "StopsFirst",
+    "{object} stops first despite start-first, because its new task needs the host port or the "
+    "resources of the old one; requests to it wait or fail meanwhile",
+)
