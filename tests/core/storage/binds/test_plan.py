@@ -491,7 +491,7 @@ def test_a_file_and_a_read_only_directory_travel_with_their_modes(world):
     last = parse_directory(directory.entries[DIRECTORY_KEY]).entries[-1]
     assert (file.data, last.path, last.data, last.mode) == (b"echo", "css/site.css", b"body", 0o640)
     [warning] = warnings(plan)
-    assert warning.startswith("./run.sh travels with the stack, so it is mounted read-only")
+    assert warning.startswith("./run.sh will travel with the stack and be mounted read-only")
 
 
 def test_a_directory_gets_the_mount_points_that_it_lacks(world):
