@@ -25,6 +25,7 @@ from swarmpy.pb.dispatcher_pb2 import (
 )
 from swarmpy.pb.objects_pb2 import (
     Config,
+    DataChanges,
     Network,
     NodeDescription,
     RegistryCredential,
@@ -114,6 +115,17 @@ class DiskSpace:
     path: str
     free_bytes: int
     total_bytes: int
+
+
+class DataBaseline(Protocol):
+    """The state of a task's data at one time."""
+
+    async def compare(self, shared_targets: Collection[str]) -> DataChanges:
+        """Return what has changed since, except owners, modes and files added at `shared_targets`.
+
+        Raises:
+            OSError: the changes are unknown.
+        """
 
 
 class Runtime(Protocol):
@@ -216,6 +228,13 @@ class Runtime(Protocol):
 
         Raises:
             EngineUnavailable: the engine does not answer, or the task has no container.
+        """
+
+    async def data_baseline(self, task: Task) -> DataBaseline:
+        """Record the state of the data that a prepared task can write.
+
+        Raises:
+            OSError, WrongState, EngineUnavailable: its files cannot be observed.
         """
 
     async def start(self, task_id: str, container: str = "") -> Container:

@@ -235,6 +235,32 @@ VOLUME_BINDING_DISPOSABLE: VolumeBinding.ValueType  # 4
 """its tasks may start without its data"""
 Global___VolumeBinding: _TypeAlias = VolumeBinding  # noqa: Y015
 
+class _DataCheck:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _DataCheckEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_DataCheck.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    DATA_CHECK_UNSPECIFIED: _DataCheck.ValueType  # 0
+    """it does not observe them"""
+    DATA_CHECK_PENDING: _DataCheck.ValueType  # 1
+    DATA_CHECK_INTERIM: _DataCheck.ValueType  # 2
+    """compared while the task ran"""
+    DATA_CHECK_FINAL: _DataCheck.ValueType  # 3
+    """compared after its containers had exited"""
+
+class DataCheck(_DataCheck, metaclass=_DataCheckEnumTypeWrapper):
+    """How far a node has compared a task's files with their state before its start."""
+
+DATA_CHECK_UNSPECIFIED: DataCheck.ValueType  # 0
+"""it does not observe them"""
+DATA_CHECK_PENDING: DataCheck.ValueType  # 1
+DATA_CHECK_INTERIM: DataCheck.ValueType  # 2
+"""compared while the task ran"""
+DATA_CHECK_FINAL: DataCheck.ValueType  # 3
+"""compared after its containers had exited"""
+Global___DataCheck: _TypeAlias = DataCheck  # noqa: Y015
+
 @_typing.final
 class Cluster(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
@@ -1289,6 +1315,8 @@ class Service(_message.Message):
     RESOURCE_DEFAULTS_FIELD_NUMBER: _builtins.int
     VOLUME_ERROR_FIELD_NUMBER: _builtins.int
     PROVEN_VERSION_FIELD_NUMBER: _builtins.int
+    DATA_CHANGED_VERSION_FIELD_NUMBER: _builtins.int
+    DATA_CHANGES_FIELD_NUMBER: _builtins.int
     RESTORED_VERSION_FIELD_NUMBER: _builtins.int
     DEPENDENCIES_FIELD_NUMBER: _builtins.int
     AWAITED_TO_COMPLETION_FIELD_NUMBER: _builtins.int
@@ -1332,6 +1360,8 @@ class Service(_message.Message):
     """why its bound volume cannot move to a node that can run its tasks"""
     proven_version: _builtins.int
     """the spec_version of proven_revision; 0: unknown"""
+    data_changed_version: _builtins.int
+    """The newest spec_version of which a deleted task may have changed the data, and its changes."""
     restored_version: _builtins.int
     """the latest spec_version that a rollback produced"""
     awaited_to_completion: _builtins.bool
@@ -1380,6 +1410,8 @@ class Service(_message.Message):
     def resource_defaults(self) -> Global___ResourceDefaults:
         """set once, when an account creates the service"""
 
+    @_builtins.property
+    def data_changes(self) -> Global___DataChanges: ...
     @_builtins.property
     def dependencies(self) -> Global___DependencyStatus:
         """only if its spec has depends_on"""
@@ -1435,6 +1467,8 @@ class Service(_message.Message):
         resource_defaults: Global___ResourceDefaults | None = ...,
         volume_error: _builtins.str = ...,
         proven_version: _builtins.int = ...,
+        data_changed_version: _builtins.int = ...,
+        data_changes: Global___DataChanges | None = ...,
         restored_version: _builtins.int = ...,
         dependencies: Global___DependencyStatus | None = ...,
         awaited_to_completion: _builtins.bool = ...,
@@ -1448,9 +1482,9 @@ class Service(_message.Message):
         stopped: _builtins.bool = ...,
         gateway_error: _http_pb2.GatewayError.ValueType = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["crash_history", b"crash_history", "dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["crash_history", b"crash_history", "data_changes", b"data_changes", "dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "dependencies", b"dependencies", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "data_changed_version", b"data_changed_version", "data_changes", b"data_changes", "dependencies", b"dependencies", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1528,12 +1562,13 @@ class Retirement(_message.Message):
     SUCCESSORS_FIELD_NUMBER: _builtins.int
     STOPPED_FIELD_NUMBER: _builtins.int
     REPLACED_FIELD_NUMBER: _builtins.int
+    DATA_CHANGES_FIELD_NUMBER: _builtins.int
     OBSTACLE_FIELD_NUMBER: _builtins.int
     NETWORK_IDS_FIELD_NUMBER: _builtins.int
     stopped: _builtins.bool
     """it runs no tasks, so that its successors can"""
     replaced: _builtins.bool
-    """a successor may have changed its data, so it never starts again"""
+    """a successor may have changed its data, so it does not start again"""
     obstacle: _builtins.str
     """why it does not stop for a successor that waits"""
     @_builtins.property
@@ -1549,6 +1584,10 @@ class Retirement(_message.Message):
         """id -> spec_version, of the services that it has to stop for"""
 
     @_builtins.property
+    def data_changes(self) -> Global___DataChanges:
+        """those changes, once they are known"""
+
+    @_builtins.property
     def network_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """removed with it, unless they are in use again"""
 
@@ -1560,12 +1599,13 @@ class Retirement(_message.Message):
         successors: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         stopped: _builtins.bool = ...,
         replaced: _builtins.bool = ...,
+        data_changes: Global___DataChanges | None = ...,
         obstacle: _builtins.str = ...,
         network_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data_changes", b"data_changes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claims", b"claims", "network_ids", b"network_ids", "obstacle", b"obstacle", "replaced", b"replaced", "sharer_ids", b"sharer_ids", "stopped", b"stopped", "successors", b"successors"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claims", b"claims", "data_changes", b"data_changes", "network_ids", b"network_ids", "obstacle", b"obstacle", "replaced", b"replaced", "sharer_ids", b"sharer_ids", "stopped", b"stopped", "successors", b"successors"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1979,6 +2019,8 @@ class TaskStatus(_message.Message):
     LISTENING_FIELD_NUMBER: _builtins.int
     MEMORY_KILL_MS_FIELD_NUMBER: _builtins.int
     MEMORY_KILL_CONTAINER_FIELD_NUMBER: _builtins.int
+    DATA_CHECK_FIELD_NUMBER: _builtins.int
+    DATA_CHANGES_FIELD_NUMBER: _builtins.int
     state: _types_pb2.TaskState.ValueType
     """observed; written from the agent's reports only"""
     since_ms: _builtins.int
@@ -2007,6 +2049,7 @@ class TaskStatus(_message.Message):
     """When the kernel last killed a process in a container that kept running. On the node's clock."""
     memory_kill_container: _builtins.str
     """its name, in a pod"""
+    data_check: Global___DataCheck.ValueType
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.PortBinding]: ...
     @_builtins.property
@@ -2039,6 +2082,10 @@ class TaskStatus(_message.Message):
     def listening(self) -> Global___Listening:
         """set from RUNNING on if it has awaited ports and readable sockets"""
 
+    @_builtins.property
+    def data_changes(self) -> Global___DataChanges:
+        """the result of that check"""
+
     def __init__(
         self,
         *,
@@ -2066,10 +2113,12 @@ class TaskStatus(_message.Message):
         listening: Global___Listening | None = ...,
         memory_kill_ms: _builtins.int = ...,
         memory_kill_container: _builtins.str = ...,
+        data_check: Global___DataCheck.ValueType = ...,
+        data_changes: Global___DataChanges | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["listening", b"listening", "offline_restarts", b"offline_restarts"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data_changes", b"data_changes", "listening", b"listening", "offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2645,6 +2694,8 @@ class Task(_message.Message):
     PREVIOUS_LISTENING_FIELD_NUMBER: _builtins.int
     LEARNS_PORTS_FIELD_NUMBER: _builtins.int
     UNREADY_SINCE_MS_FIELD_NUMBER: _builtins.int
+    DATA_WATCH_FIELD_NUMBER: _builtins.int
+    SKIPS_IMAGE_HEALTH_CHECK_FIELD_NUMBER: _builtins.int
     FALLBACK_PORT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
@@ -2709,6 +2760,8 @@ class Task(_message.Message):
     """
     unready_since_ms: _builtins.int
     """Since when its predecessors have been starting without becoming ready; 0 once it is ready."""
+    skips_image_health_check: _builtins.bool
+    """It runs to completion, so its image's health check does not apply. Set only in assignments"""
     fallback_port: _builtins.int
     """copied from a RouteBackend of its service at creation"""
     @_builtins.property
@@ -2797,6 +2850,10 @@ class Task(_message.Message):
     def previous_listening(self) -> Global___Listening:
         """the latest result in its service at its creation"""
 
+    @_builtins.property
+    def data_watch(self) -> Global___DataWatch:
+        """if set, its node observes whether it changes its data"""
+
     def __init__(
         self,
         *,
@@ -2856,11 +2913,13 @@ class Task(_message.Message):
         previous_listening: Global___Listening | None = ...,
         learns_ports: _builtins.bool = ...,
         unready_since_ms: _builtins.int = ...,
+        data_watch: Global___DataWatch | None = ...,
+        skips_image_health_check: _builtins.bool = ...,
         fallback_port: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015
@@ -4601,3 +4660,79 @@ class OneOff(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___OneOff: _TypeAlias = OneOff  # noqa: Y015
+
+@_typing.final
+class DataWatch(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class PreviousVersionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PREVIOUS_VERSIONS_FIELD_NUMBER: _builtins.int
+    IS_REQUESTED_FIELD_NUMBER: _builtins.int
+    is_requested: _builtins.bool
+    """the leader asks for a comparison while the task runs"""
+    @_builtins.property
+    def previous_versions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """Service id -> its spec_version before this deployment. Files may be added to data on which a
+        task of such a version runs.
+        """
+
+    def __init__(
+        self,
+        *,
+        previous_versions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        is_requested: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_requested", b"is_requested", "previous_versions", b"previous_versions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DataWatch: _TypeAlias = DataWatch  # noqa: Y015
+
+@_typing.final
+class DataChanges(_message.Message):
+    """Empty if nothing has changed."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FILES_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    error: _builtins.str
+    """why the changes are unknown"""
+    @_builtins.property
+    def files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the first few that were changed, added or removed, as the task sees them"""
+
+    def __init__(
+        self,
+        *,
+        files: _abc.Iterable[_builtins.str] | None = ...,
+        error: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "files", b"files"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DataChanges: _TypeAlias = DataChanges  # noqa: Y015

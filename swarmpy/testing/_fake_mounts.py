@@ -15,6 +15,7 @@ from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
 from swarmpy.core.storage.binds.tree import PLACEHOLDERS, check_tree
+from swarmpy.core.storage.model import written_targets
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Clock
 from swarmpy.pb.binds_pb2 import (
@@ -25,6 +26,7 @@ from swarmpy.pb.binds_pb2 import (
     NewPath,
     PathState,
 )
+from swarmpy.pb.objects_pb2 import DataChanges
 from swarmpy.pb.storage_pb2 import DataFacts
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME, Mount
 from swarmpy.runtime.storage.anonymous_volumes import (
@@ -32,6 +34,7 @@ from swarmpy.runtime.storage.anonymous_volumes import (
     ContainerVolumes,
     VolumeRecord,
 )
+from swarmpy.runtime.storage.file_changes import MAX_NAMED_FILES
 from swarmpy.testing.fake_container import FakeContainer
 from swarmpy.testing.fake_volume_data import Files
 
@@ -191,6 +194,22 @@ class ContainerStorage:
     """By target."""
 
 
+class MemoryBaseline:
+    """Implements `DataBaseline`."""
+
+    def __init__(self, mounts: list[tuple[str, Files]]) -> None:
+        self._mounts = [(target, dict(files), files) for target, files in mounts]
+
+    async def compare(self, shared_targets: Collection[str]) -> DataChanges:
+        changed = [
+            f"{target}/{name}"
+            for target, before, now in self._mounts
+            for name in sorted(before if target in shared_targets else {*before, *now})
+            if before.get(name) != now.get(name)
+        ]
+        return DataChanges(files=changed[:MAX_NAMED_FILES])
+
+
 class FakeMounts:
     """Does for mounts what the Docker Engine does. Implements `VolumeEngine`."""
 
@@ -292,6 +311,15 @@ class FakeMounts:
             return files
         view = SubPath(files, mount.sub_path)
         return cast("Files", self._sub_paths.setdefault((id(files), mount.sub_path), view))
+
+    def baseline(self, fakes: list[FakeContainer]) -> MemoryBaseline:
+        mounts = [
+            (target, files)
+            for fake in fakes
+            for target in sorted(written_targets(fake.task.spec, self._containers[fake].anonymous))
+            if (files := self.files_at(fake, target)) is not None
+        ]
+        return MemoryBaseline(mounts)
 
     def sources(self, fake: FakeContainer) -> set[str]:
         """Return the engine names of a container's volumes, and its host paths."""

@@ -30,6 +30,7 @@ from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.core.storage.writers import MountConflict, is_same_slot, shared_source
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
+from swarmpy.interfaces.runtime import DataBaseline
 from swarmpy.pb.binds_pb2 import NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import (
     AnonymousVolumeReport,
@@ -288,6 +289,10 @@ class FakeRuntime:
             if fake.is_running(now) and fake.task.id != task_id and is_same_slot(task, fake.task)
             if (source := shared_source(own, self._mounts.sources(fake)))
         ]
+
+    async def data_baseline(self, task: Task) -> DataBaseline:
+        self._check_available()
+        return self._mounts.baseline(self._task_containers(task.id))
 
     async def start(self, task_id: str, container: str = "") -> Container:
         fake = self._require(task_id, container)

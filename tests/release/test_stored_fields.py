@@ -28,6 +28,18 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "ClusterSpec.store_secrets": "under such a leader, no node stores secrets",
     "Task.may_force_start": "it is set only in assignments",
     "NodeDescription.has_placeholders": "the node gets no restarts until its address is back",
+    "Task.skips_image_health_check": "it is set only in assignments",
+    **dict.fromkeys(
+        (
+            "Task.data_watch",
+            "TaskStatus.data_check",
+            "TaskStatus.data_changes",
+            "Service.data_changed_version",
+            "Service.data_changes",
+            "Retirement.data_changes",
+        ),
+        "such a leader assumes that every task which has started has changed its data",
+    ),
     "Task.last_node_id": "the restart is placed like a new task",
 }
 """New fields and enum values that a manager of the latest release may ignore -> why.

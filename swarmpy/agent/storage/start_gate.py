@@ -8,7 +8,7 @@ from typing import Protocol
 from swarmpy.core.model.slots import slot_id
 from swarmpy.core.storage.writers import is_same_slot, wait_reason
 from swarmpy.interfaces import Runtime
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.objects_pb2 import Task, TaskStatus
 
 
 class LocalTask(Protocol):
@@ -17,6 +17,10 @@ class LocalTask(Protocol):
     @property
     def assigned(self) -> Task:
         """The task as the managers last sent it."""
+
+    @property
+    def status(self) -> TaskStatus:
+        """The last reported status."""
 
     @property
     def is_wanted(self) -> bool:

@@ -18,6 +18,7 @@ from swarmpy.agent.storage.start_gate import StartGate
 from swarmpy.agent.storage.volume_guard import GUARDED_STEPS, VolumeGuard
 from swarmpy.agent.swarm_time import SwarmTime
 from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
+from swarmpy.agent.tasks.data_observer import DataObserver
 from swarmpy.agent.tasks.dependencies import DependencyCache, prepare
 from swarmpy.agent.tasks.drain import RequestCheck
 from swarmpy.agent.tasks.observer import TaskObserver, watch_container
@@ -40,14 +41,24 @@ from swarmpy.core.container.step import (
     Step,
     Stop,
     Wait,
+    keeps_anonymous_volumes,
     needs_drain,
     should_stop,
 )
 from swarmpy.core.model.pod import SANDBOX, needs_sandbox
+from swarmpy.core.model.task import may_have_started
+from swarmpy.core.storage.model import written_targets
 from swarmpy.interfaces import Clock, Runtime
 from swarmpy.interfaces.dataplane import ConnectionReader
 from swarmpy.pb.http_pb2 import TaskTraffic
-from swarmpy.pb.objects_pb2 import Task, TaskStatus
+from swarmpy.pb.objects_pb2 import (
+    DATA_CHECK_FINAL,
+    DATA_CHECK_INTERIM,
+    DATA_CHECK_PENDING,
+    DataChanges,
+    Task,
+    TaskStatus,
+)
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_PREPARING,
     TASK_STATE_READY,
@@ -65,6 +76,8 @@ RECOVERABLE_STATES = frozenset({TASK_STATE_PREPARING, TASK_STATE_READY, TASK_STA
 DISK_RETRY_S = 2.0
 """The delay before a failed disk write is retried."""
 HOLD_CHECK_MS = 1000
+UNROUTE_AFTER_S = 0.05
+"""An exited task loses its traffic if comparing its data delays its report by this long."""
 EARLY_CHECK_MIN_S = 0.25
 EARLY_CHECK_MAX_S = 2.0
 EARLY_CHECK_GROWTH = 1.1
@@ -117,6 +130,7 @@ class TaskRunner:
         self._is_disk_failing = False
         self._was_reopened = False
         self._wakeup = asyncio.Event()
+        self._data = DataObserver()
         self._requests = RequestCheck(context.read_connections)
         self._needs_sandbox = needs_sandbox(task.spec)
         self._pod_executor = PodExecutor(
@@ -211,6 +225,8 @@ class TaskRunner:
             while True:
                 self._wakeup.clear()
                 step = await self._next_step()
+                if self._task.HasField("data_watch") and await self._observe_data(step):
+                    continue
                 if self._task.volumes and isinstance(step, GUARDED_STEPS):
                     step = await self._check_volumes(step)
                 if step == Idle():
@@ -234,6 +250,7 @@ class TaskRunner:
         """Remove the task's secrets now: its exited containers stay, but only for their logs."""
         if self._has_files and self.status.state > TASK_STATE_RUNNING:
             self._has_files = False
+            self._data.end()
             self._context.runtime.remove_files(self._task.id)
 
     async def _next_step(self) -> Step:
@@ -278,6 +295,10 @@ class TaskRunner:
         since_ms = self._context.offline.offline_since_ms(self._task)
         if since_ms is None or self._was_reopened:
             return None
+        if self.status.data_check == DATA_CHECK_FINAL and not (
+            self.status.data_changes.ByteSize() or self.status.started_at_ms
+        ):
+            return None  # the leader may start the previous version because of that report
         if (status := reopened(self._task, self.status)) is None:
             return None
         if self._context.time.now_ms() < since_ms + OFFLINE_AFTER_MS:
@@ -309,7 +330,7 @@ class TaskRunner:
         runtime, observer, task_id = self._context.runtime, self._observer, self._task.id
         match step:
             case Report(status):
-                await self._report(status)
+                await self._report(await self._with_data_check(status))
             case Prepare():
                 await self._prepare_unless_stopped()
             case Start() | Stop() | Restart() | PostStart() | RunProbe() if step.container:
@@ -412,7 +433,61 @@ class TaskRunner:
                 # a pod's containers are watched; its timeouts are for probes
                 self._observer.invalidate()
 
+    # --- changes to the data
+
+    async def _observe_data(self, step: Step) -> bool:
+        """Take the baseline or answer the leader's request, if due. Return whether one was."""
+        task, observed = self._task, self._observer.observed
+        if isinstance(step, Start) and not self._data.has_begun:
+            has_run = any(one.run_id for one in self._containers() if one.name != SANDBOX)
+            has_data = written_targets(task.spec) or keeps_anonymous_volumes(task, observed)
+            if has_data and not has_run:
+                await self._data.begin(task, self._context.runtime)
+                return True
+        is_due = task.data_watch.is_requested and self.status.data_check == DATA_CHECK_PENDING
+        if not (is_due and self.is_wanted) or isinstance(step, Report | Stop):
+            return False
+        changes = await self._data_changes()
+        await self._amend(TaskStatus(data_check=DATA_CHECK_INTERIM, data_changes=changes))
+        return True
+
+    async def _with_data_check(self, status: TaskStatus) -> TaskStatus:
+        """Complete a status before it is reported. A terminal one gets the final comparison."""
+        before = self.status
+        if not (before.data_check or self._data.has_begun):
+            return status
+        status.data_check = before.data_check or DATA_CHECK_PENDING
+        status.data_changes.CopyFrom(before.data_changes)
+        if status.state <= TASK_STATE_RUNNING and before.data_check == DATA_CHECK_FINAL:
+            status.data_check = DATA_CHECK_PENDING  # it runs again
+        is_running = any(one.running for one in self._containers() if one.name != SANDBOX)
+        has_ended = before.state <= TASK_STATE_RUNNING < status.state and not is_running
+        if (
+            has_ended
+            and self._task.HasField("data_watch")
+            and may_have_started(Task(status=status))
+        ):
+            async with TaskGroup() as group:
+                comparison = group.create_task(self._data_changes())
+                await asyncio.wait([comparison], timeout=UNROUTE_AFTER_S)
+                if not comparison.done() and self.status.state == TASK_STATE_RUNNING:
+                    await self._amend(TaskStatus(unready=True))
+            status.data_check = DATA_CHECK_FINAL
+            status.data_changes.CopyFrom(comparison.result())
+            return max(status, self.status, key=lambda one: one.state)  # it may be orphaned by now
+        return status
+
+    async def _data_changes(self) -> DataChanges:
+        others = (one for one in self._context.gate.tasks.values() if one is not self)
+        running = [one.assigned for one in others if one.status.state == TASK_STATE_RUNNING]
+        return await self._data.changes(self._task, running)
+
     # --- reporting
+
+    async def _amend(self, fields: TaskStatus) -> None:
+        status = self.task.status
+        status.MergeFrom(fields)
+        await self._report(status)
 
     async def _report(self, status: TaskStatus) -> None:
         """Checkpoint a status, then send it. Only a new state waits for a failing disk."""

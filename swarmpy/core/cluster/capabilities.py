@@ -164,6 +164,7 @@ DATA_LOCATIONS: Final = _register(
         "VolumeBinding.VOLUME_BINDING_DISPOSABLE",
     ),
 )  # fmt: skip
+DATA_WATCH: Final = _register("data-watch", "observe whether a new version changes its data")
 DEFERRED_REMOVAL: Final = _register(
     "deferred-removal",
     "keep a service, port or route until a deployment has succeeded",

@@ -63,6 +63,13 @@ class StartAt:
 
 
 @dataclass(frozen=True, slots=True)
+class CompareData:
+    """Ask the node of a running task whether that has changed its data so far."""
+
+    task_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class AdoptTask:
     """Move a task to a newer spec version that would have produced an identical task."""
 
@@ -406,6 +413,7 @@ Action: TypeAlias = (
     | StartAt
     | SetNeedsSnapshots
     | AdoptTask
+    | CompareData
     | AllocateTask
     | AssignTask
     | SetPendingReason

@@ -24,6 +24,7 @@ from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import is_serving, occupies_slot, should_run
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import is_current, successor
+from swarmpy.core.status.fallback import assess
 from swarmpy.pb.objects_pb2 import ImagePins, Service, Task
 
 
@@ -65,6 +66,8 @@ def version_to_start(service: Service, tasks: Sequence[Task]) -> tuple[Service, 
     if not awaits_dependencies(service):
         return service, not is_skipped(service)
     previous = None if runs_to_completion(service) else previous_version(service, tasks)
+    if previous and not any(map(is_serving, tasks)) and not assess(service, tasks, {}).is_allowed:
+        previous = None
     return previous or service, previous is not None
 
 

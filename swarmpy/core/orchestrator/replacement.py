@@ -5,9 +5,9 @@ has no rollout. Like a job, each new version runs once, and a version that a rol
 not run at all.
 
 If a failed update leaves a service without a ready task, or with tasks that crash while they get
-traffic, those slots get the previous version again and the update stays paused. A service that
-writes data is left to its operator once the new version has started, because that may have
-converted the data. So is a Kubernetes workload, whose clients expect its failing pod to stay.
+traffic, those slots get the previous version again and the update stays paused. The data must be
+unchanged (status/fallback.py), both before the new tasks are stopped and after they have exited. A
+Kubernetes workload is left to its operator, because its clients expect its failing pod to stay.
 """
 
 from __future__ import annotations
@@ -23,10 +23,17 @@ from swarmpy.core.model.actions import (
     Decision,
     SetDesiredState,
     SetRollout,
+    StartAt,
     batch_steps,
 )
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import SETTLED_ROLLOUT_STATES, is_bare, is_skipped, rules_of
+from swarmpy.core.model.service import (
+    SETTLED_ROLLOUT_STATES,
+    awaits_dependencies,
+    is_bare,
+    is_skipped,
+    rules_of,
+)
 from swarmpy.core.model.slots import Slot, occupied_slots
 from swarmpy.core.model.task import (
     has_completed,
@@ -44,8 +51,10 @@ from swarmpy.core.model.task import (
 from swarmpy.core.orchestrator.previous_version import previous_version
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
 from swarmpy.core.orchestrator.stop_first import (
+    HELD_FOR_DATA_MS,
+    HELD_INDEFINITELY_MS,
     hold_for_predecessors,
-    may_be_running,
+    is_held_for_data,
     start_steps,
     stop_deadline_ms,
 )
@@ -55,7 +64,7 @@ from swarmpy.core.orchestrator.task_factory import (
     near_data_of,
     new_task,
 )
-from swarmpy.core.status.fallback import stays_down, written_data
+from swarmpy.core.status.fallback import assess, may_still_write
 from swarmpy.core.update.progress import SHORT_MONITOR_MS
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Node, RolloutStatus, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN
@@ -99,6 +108,8 @@ def fall_back(
     service: Service, tasks: Sequence[Task], nodes: Mapping[str, Node], now_ms: int
 ) -> Decision:
     """Return the actions that start the previous version where a failed update fails requests."""
+    if ended := _end_holds(service, tasks, nodes, now_ms):
+        return batch_steps(ended)
     rollout = service.rollout
     if rollout.state != ROLLOUT_STATE_PAUSED or service.removing or is_bare(service):
         return NO_ACTION
@@ -116,22 +127,61 @@ def fall_back(
     previous = previous_version(service, tasks) if failing else None
     if previous is None:
         return NO_ACTION
-    is_uncertain = any(may_be_running(t) and is_down(nodes.get(t.node_id)) for t in current)
-    may_return = not written_data(service, tasks) and not (
-        is_uncertain and stays_down(service.spec)
-    )
     steps: list[tuple[Action, ...]] = []
+    unserved = []
     for slot in failing:
         new = [task for task in slot.holders if is_current(service, task)]
         if not any(should_run(task) and task not in new for task in slot.holders):
-            steps += [_replace(previous, slot, now_ms)] if may_return else []
+            unserved.append(slot)
         elif not is_down_now:
             steps.append(tuple(SetDesiredState(task.id, TASK_STATE_SHUTDOWN) for task in new))
     if steps:
-        message = "the previous version takes over while the update stays paused"
-        event = events.service_event(service, "PreviousVersionStarted", message, warning=True)
-        steps[0] = (*steps[0], event)
-    return batch_steps(steps)
+        steps[0] = (*steps[0], _takeover_event(service))
+    return batch_steps((*steps, *start_previous(service, previous, unserved, tasks, nodes, now_ms)))
+
+
+def start_previous(
+    service: Service,
+    previous: Service,
+    slots: Sequence[Slot],
+    tasks: Sequence[Task],
+    nodes: Mapping[str, Node],
+    now_ms: int,
+) -> list[tuple[Action, ...]]:
+    """Return the next steps towards the previous version in these slots, if the data allows it."""
+    if not slots:
+        return []
+    found = assess(service, tasks, nodes)
+    if not found.is_allowed:
+        return [(request,) for request in found.requests]
+    if may_still_write(service, tasks):
+        return [_replace(previous, slot, now_ms, is_held=True) for slot in slots]
+    first, *others = (_replace(previous, slot, now_ms) for slot in slots)
+    return [(*first, _takeover_event(service)), *others]
+
+
+def _end_holds(
+    service: Service, tasks: Sequence[Task], nodes: Mapping[str, Node], now_ms: int
+) -> list[tuple[Action, ...]]:
+    """Start the held tasks of the previous version, or give their slots back to the current one."""
+    held = [task for task in tasks if is_held_for_data(task) and should_run(task) and is_live(task)]
+    if not held:
+        return []
+    releases = [(StartAt(task.id, HELD_INDEFINITELY_MS),) for task in held]  # see `start_steps`
+    if all(is_current(service, task) for task in held):
+        return [*releases]  # a user has rolled back
+    found = assess(service, tasks, nodes)
+    if found.is_allowed:
+        return [*releases, (_takeover_event(service),)]
+    if found.is_pending or awaits_dependencies(service) or not can_create_tasks(service):
+        return [(request,) for request in found.requests]
+    slots = (slot for slot in _reachable_slots(tasks, nodes) if slot.holders[-1] in held)
+    return [_replace(service, slot, now_ms) for slot in slots]
+
+
+def _takeover_event(service: Service) -> Action:
+    message = "the previous version takes over while the update stays paused"
+    return events.service_event(service, "PreviousVersionStarted", message, warning=True)
 
 
 def _crashed_under_traffic(service: Service, slot: Slot) -> bool:
@@ -149,7 +199,9 @@ def _reachable_slots(tasks: Sequence[Task], nodes: Mapping[str, Node]) -> Iterat
     return (slot for slot in occupied_slots(tasks).values() if not is_down(nodes.get(slot.node_id)))
 
 
-def _replace(version: Service, slot: Slot, now_ms: int) -> tuple[Action, ...]:
+def _replace(
+    version: Service, slot: Slot, now_ms: int, *, is_held: bool = False
+) -> tuple[Action, ...]:
     """Stop the slot's tasks, and create one of `version` that starts after they have terminated."""
     stopping = [task for task in slot.tasks if is_live(task) and has_node(task)]
     task = new_task(
@@ -159,6 +211,8 @@ def _replace(version: Service, slot: Slot, now_ms: int) -> tuple[Action, ...]:
         start_after_ms=stop_deadline_ms(stopping, now_ms) if stopping else 0,
         stop_first=bool(stopping),
     )
+    if is_held:
+        task.start_after_ms, task.stop_first = HELD_FOR_DATA_MS, True
     return (
         *(SetDesiredState(holder.id, TASK_STATE_SHUTDOWN) for holder in slot.holders),
         CreateTask(hold_for_predecessors(near_data_of(task, slot.tasks[-1]), slot.tasks)),

@@ -33,6 +33,8 @@ from swarmpy.pb.types_pb2 import NODE_STATE_DOWN, TASK_STATE_READY
 
 HELD_INDEFINITELY_MS = 1 << 53
 """A `start_after_ms` value that holds the task until the managers set a real time."""
+HELD_FOR_DATA_MS = HELD_INDEFINITELY_MS + 2
+"""The same for a previous version, until replacement.py knows that its data is unchanged."""
 
 
 def is_at_most_one(task: Task) -> bool:
@@ -44,6 +46,10 @@ def is_held_indefinitely(task: Task) -> bool:
     return task.start_after_ms >= HELD_INDEFINITELY_MS
 
 
+def is_held_for_data(task: Task) -> bool:
+    return task.start_after_ms == HELD_FOR_DATA_MS
+
+
 def may_be_running(task: Task) -> bool:
     """Return whether a node may be running the task, or be about to start it."""
     return has_node(task) and is_live(task) and not is_held_indefinitely(task)
@@ -53,7 +59,7 @@ def hold_for_predecessors(task: Task, others: Iterable[Task]) -> Task:
     """Return the new task, held if it is at-most-one and another task of its slot may be
     running.
     """
-    if is_at_most_one(task):
+    if is_at_most_one(task) and not is_held_for_data(task):
         if any(may_be_running(other) for other in others):
             task.start_after_ms, task.stop_first = HELD_INDEFINITELY_MS, True
         elif task.stop_first:
@@ -101,7 +107,7 @@ def _start_at_most_one(slot: Slot, now_ms: int) -> Iterator[tuple[Action, ...]]:
 
 
 def _is_waiting(task: Task, now_ms: int) -> bool:
-    may_start_yet = task.status.state <= TASK_STATE_READY
+    may_start_yet = task.status.state <= TASK_STATE_READY and not is_held_for_data(task)
     return (
         task.stop_first and occupies_slot(task) and may_start_yet and task.start_after_ms > now_ms
     )

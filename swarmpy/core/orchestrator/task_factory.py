@@ -23,6 +23,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.task import has_node
 from swarmpy.core.model.volumes import keeps_data_on_node, mount_sources
+from swarmpy.core.orchestrator.stop_first import is_held_for_data
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import (
@@ -119,6 +120,8 @@ def successor(task: Task, *, start_after_ms: int = 0) -> Task:
         pod_security=task.pod_security,
         resumes_on_node=bool(task.volumes) or task.resumes_on_node,  # the allocator confirms it
     )
+    if is_held_for_data(task):
+        replacement.start_after_ms, replacement.stop_first = task.start_after_ms, True
     replacement.status.state = _initial_state(replacement)
     for claim in task.loopback_ports:
         replacement.loopback_ports.add(port=claim.port)

@@ -38,11 +38,13 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.model.volumes import VolumeLookup, mount_sources
 from swarmpy.core.scheduler.place import Placement
+from swarmpy.core.status.fallback import Fallback, assess_tasks, describe_changes
 from swarmpy.core.storage.model import Location, data_of, written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
+    DataChanges,
     Node,
     Retirement,
     Service,
@@ -147,14 +149,34 @@ class Handover:
         return [task for task in allocated if _is_admitted(task)]
 
     @cached_property
-    def is_replaced(self) -> bool:
-        """Whether a successor may have changed the data, and its file does not allow a rollback."""
-        return self.service.retirement.replaced or any(
-            may_have_started(task)
-            and self._written_by(task)
-            and self.stack[task.service_id].spec.update.failure_action != FAILURE_ACTION_ROLLBACK
+    def writers(self) -> list[Task]:
+        """The successors that write to its data, and whose file does not allow a rollback."""
+        return [
+            task
             for task in self.successors
-        )
+            if self._written_by(task)
+            and self.stack[task.service_id].spec.update.failure_action != FAILURE_ACTION_ROLLBACK
+        ]
+
+    @cached_property
+    def fallback(self) -> Fallback:
+        """Whether the data allows it to start again."""
+        state = self.service.retirement
+        for key in sorted({*state.successors, *(task.service_id for task in self.writers)}):
+            if state.replaced and key not in self.stack:
+                return Fallback(DataChanges(error="its successor was removed"))
+            if state.replaced and self.stack[key].data_changed_version:
+                return Fallback(self.stack[key].data_changes)
+        if state.replaced and not any(map(may_have_started, self.writers)):
+            return Fallback(DataChanges(error="the tasks of its successor were removed"))
+        return assess_tasks(self.writers, self.find_node)
+
+    @cached_property
+    def is_replaced(self) -> bool:
+        """Whether a successor may have changed the data."""
+        started = list(filter(may_have_started, self.writers))
+        has_started = self.service.retirement.replaced or bool(started)
+        return has_started and (not self.fallback.is_allowed or any(map(is_live, started)))
 
     def contested(self, task: Task) -> str:
         """Return what another service's task cannot use beside the retiring service, or ""."""
@@ -200,10 +222,14 @@ def handover_steps(
     service, state = handover.service, Retirement()
     state.CopyFrom(service.retirement)
     state.replaced, state.obstacle = handover.is_replaced, ""
-    state.stopped |= state.replaced
+    state.ClearField("data_changes")
+    if state.replaced and (changes := handover.fallback.obstacle):
+        state.stopped = True
+        state.data_changes.CopyFrom(changes)
     if revision.outcome == REVISION_OUTCOME_FAILED:
-        if state.stopped and not state.replaced and _should_return(handover, revision, now_ms):
-            state.stopped = False
+        if state.stopped and _should_return(handover, revision, now_ms):
+            state.stopped = state.replaced and not handover.fallback.is_allowed
+            yield from handover.fallback.requests
         known = service.retirement.obstacle
         state.obstacle = known if _NO_NODE in known else _describe_failure(service.spec.name, state)
     elif revision.outcome == REVISION_OUTCOME_IN_PROGRESS:
@@ -221,8 +247,9 @@ def handover_steps(
 
 def _describe_failure(name: str, state: Retirement) -> str:
     cause = f"the deployment that removes {name} has failed"
-    if state.replaced:
-        return f"{cause}; it stays stopped, because its successor may have changed the data"
+    if state.HasField("data_changes"):
+        files = describe_changes(state.data_changes)
+        return f"{cause}; it stays stopped, because its successor may have changed {files}"
     return (
         f"{cause}; it stays stopped for its successor" if state.stopped else f"{cause}, so it stays"
     )

@@ -1,30 +1,94 @@
 """Decides whether a failed update may start the previous version again, and tells the user if not.
 
-core/orchestrator/replacement.py starts it.
+The previous version must not run on data that the failed one has converted. So a node compares the
+files of each new task with their state before its start: when the task ends, and once on request
+while it runs. A missing result counts as a change. core/orchestrator/replacement.py acts on this.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import NamedTuple
 
-from swarmpy.core.model.service import GLOBAL, REPLICATED, STATEFUL, rules_of
+from swarmpy.core.findings.catalogue.fallback import STAYS_DOWN
+from swarmpy.core.model.actions import CompareData
+from swarmpy.core.model.node import is_down
+from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.slots import oldest_first
-from swarmpy.core.model.task import may_have_started
+from swarmpy.core.model.task import is_being_stopped, is_terminated, may_have_started
+from swarmpy.core.orchestrator.stop_first import may_be_running
 from swarmpy.core.status.replicas import Replicas
-from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task
-from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
+from swarmpy.pb.findings_pb2 import Finding
+from swarmpy.pb.objects_pb2 import (
+    DATA_CHECK_FINAL,
+    DATA_CHECK_INTERIM,
+    ROLLOUT_STATE_PAUSED,
+    DataChanges,
+    Node,
+    Service,
+    Task,
+)
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK
 
 
-def written_data(service: Service, tasks: Collection[Task]) -> str:
-    """Name a volume or host path that a version after the proven one may have changed, or ""."""
-    started = last_started(service, tasks)
-    if started is None:
-        return ""
-    kept = (task.spec for task in tasks if task.spec_version >= service.proven_version)
-    if name := next(filter(None, map(_first_written, (started.spec, *kept))), ""):
-        return name
-    return "an anonymous volume" if any(task.status.has_anonymous_volumes for task in tasks) else ""
+class Fallback(NamedTuple):
+    """What is known about the data that the previous version would find."""
+
+    obstacle: DataChanges | None = None
+    is_pending: bool = False
+    """There is no obstacle so far, but a node has yet to report."""
+    requests: tuple[CompareData, ...] = ()
+    """The actions that ask for those reports."""
+
+    @property
+    def is_allowed(self) -> bool:
+        return self.obstacle is None and not self.is_pending
+
+
+def assess(service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node]) -> Fallback:
+    """Assess the versions of a service after the proven one. `tasks` are all its tasks."""
+    if service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK:
+        return Fallback()
+    if service.data_changed_version > service.proven_version:
+        return Fallback(service.data_changes)
+    return assess_tasks([x for x in tasks if x.spec_version > service.proven_version], nodes.get)
+
+
+def assess_tasks(tasks: Collection[Task], find_node: Callable[[str], Node | None]) -> Fallback:
+    is_pending, requests = False, []
+    for task in sorted(filter(_writes_data, tasks), key=oldest_first):
+        status, changes = task.status, None
+        if is_terminated(task):
+            changes = final_changes(task)
+        elif may_be_running(task) and is_down(find_node(task.node_id)):
+            changes = DataChanges(error="its node is down")
+        elif may_have_started(task) and not status.data_check:
+            changes = final_changes(task)
+        elif is_being_stopped(task):
+            is_pending |= may_be_running(task)
+        elif status.data_check == DATA_CHECK_INTERIM:
+            changes = status.data_changes if status.data_changes.ByteSize() else None
+        elif may_have_started(task):
+            is_pending = True
+            requests += [] if task.data_watch.is_requested else [CompareData(task.id)]
+        if changes:
+            return Fallback(changes)
+    return Fallback(None, is_pending, tuple(requests))
+
+
+def may_still_write(service: Service, tasks: Iterable[Task]) -> bool:
+    """Return whether a task of a version after the proven one can yet change the data."""
+    unproven = (task for task in tasks if task.spec_version > service.proven_version)
+    return any(not is_terminated(task) and _writes_data(task) for task in unproven)
+
+
+def final_changes(task: Task) -> DataChanges | None:
+    """Return what a task that will report nothing more may have changed, if anything."""
+    status = task.status
+    if status.data_check == DATA_CHECK_FINAL:
+        return status.data_changes if status.data_changes.ByteSize() else None
+    is_unknown = (may_have_started(task) or may_be_running(task)) and _writes_data(task)
+    return DataChanges(error="its node has not compared them") if is_unknown else None
 
 
 def last_started(service: Service, tasks: Iterable[Task]) -> Task | None:
@@ -34,31 +98,46 @@ def last_started(service: Service, tasks: Iterable[Task]) -> Task | None:
     return max(started, key=oldest_first, default=None)
 
 
-def _first_written(spec: TaskSpec) -> str:
+def _writes_data(task: Task) -> bool:
     from swarmpy.core.storage.model import data_of  # noqa: PLC0415  slow to import
 
-    mounts = (data.mount for data in data_of(spec) if data.is_written)
-    return next((mount.source or mount.target for mount in mounts), "")
+    has_anonymous = task.status.has_anonymous_volumes or any(task.anonymous_volumes.values())
+    return has_anonymous or any(data.is_written for data in data_of(task.spec))
 
 
-def stays_down(spec: ServiceSpec) -> bool:
-    """Return whether a failed update of a service would wait for a person, because of its data."""
-    return (
-        spec.WhichOneof("mode") in {REPLICATED, GLOBAL, STATEFUL}
-        and spec.update.failure_action != FAILURE_ACTION_ROLLBACK
-        and rules_of(spec).reverts_failures
-        and bool(_first_written(spec.task))
+def describe_changes(changes: DataChanges) -> str:
+    return ", ".join(changes.files) or f"unknown files ({changes.error})"
+
+
+def _is_down_after_failure(replicas: Replicas) -> bool:
+    service = replicas.service
+    has_previous = service.proven_version and not follows_kubernetes_rules(service.spec.task)
+    is_paused = service.rollout.state == ROLLOUT_STATE_PAUSED
+    return bool(has_previous) and is_paused and not replicas.ready
+
+
+def is_undecided(replicas: Replicas) -> bool:
+    """Return whether a service is down, and its nodes are about to tell whether it stays so."""
+    if not _is_down_after_failure(replicas):
+        return False
+    found = assess(replicas.service, replicas.all_tasks, replicas.nodes)
+    return found.is_pending or (
+        found.is_allowed and may_still_write(replicas.service, replicas.tasks)
     )
+
+
+def stays_down(replicas: Replicas) -> Finding | None:
+    """Return the finding for a service whose data keeps its previous version from returning."""
+    service, name = replicas.service, replicas.service.spec.name
+    if not _is_down_after_failure(replicas):
+        return None
+    if (changes := assess(service, replicas.all_tasks, replicas.nodes).obstacle) is None:
+        return None
+    command = f"swarmpy service rollback {name}"
+    return STAYS_DOWN(name, changes=describe_changes(changes), command=command)
 
 
 def pause_message(replicas: Replicas) -> str:
     """Return the rollout's message. If a paused update leaves the service down, also say why."""
-    service = replicas.service
-    message = service.rollout.message
-    is_down = service.rollout.state == ROLLOUT_STATE_PAUSED and not replicas.ready
-    if is_down and (data := written_data(service, replicas.all_tasks)):
-        return (
-            f"{message}; no task is ready, and the previous version is not started again because "
-            f"the new one may have changed the data in {data}"
-        )
-    return message
+    message, finding = replicas.service.rollout.message, stays_down(replicas)
+    return f"{message}; {finding.message}" if finding else message

@@ -131,6 +131,13 @@ def written_keys(spec: TaskSpec, find: VolumeLookup = no_volume) -> set[str]:
     return {data.key for data in data_of(spec, find) if data.is_written and data.key}
 
 
+def written_targets(spec: TaskSpec, anonymous: Iterable[str] = ()) -> set[str]:
+    """Return the mount paths at which a task writes data, given those of its anonymous volumes."""
+    policies = {path: one for x in all_containers(spec) for path, one in x.data.items()}
+    kept = (x for x in map(mount_path, anonymous) if policies.get(x) != DATA_POLICY_DISPOSABLE)
+    return {*kept, *(mount_path(data.mount.target) for data in data_of(spec) if data.is_written)}
+
+
 def overlaps(key: str, other: str) -> bool:
     """Compare two `Data.key`s. A host path also matches everything above and below it."""
     if not (key.startswith("/") and other.startswith("/")):

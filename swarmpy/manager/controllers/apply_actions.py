@@ -23,6 +23,7 @@ from swarmpy.core.model.actions import (
     AssignTask,
     BindVolume,
     CloseRetiringPorts,
+    CompareData,
     CreateRun,
     CreateTask,
     DeleteRow,
@@ -81,6 +82,7 @@ from swarmpy.manager.controllers.task_preparation import (
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
 from swarmpy.manager.queries.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.manager.storage.data_watch import end_watch, keep_changes
 from swarmpy.manager.storage.volumes.binding import claim_volumes, must_wait
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
@@ -154,6 +156,7 @@ def apply_actions(  # noqa: C901  # one case per group of actions
                 | StartAt()
                 | SetNeedsSnapshots()
                 | AdoptTask()
+                | CompareData()
                 | AllocateTask()
                 | SetPendingReason()
                 | Evict()
@@ -178,6 +181,8 @@ def _create(tx: Transaction, action: CreateRun | RecordEvent | BindVolume, ids: 
 
 def _delete(tx: Transaction, action: DeleteTask | DeleteRow) -> None:
     if isinstance(action, DeleteTask):
+        if task := tx.tasks.find(action.task_id):
+            keep_changes(tx, task)
         tx.tasks.delete(action.task_id)
         return
     if action.table == "stacks":  # volumes outlive their stack, and stay in its namespace
@@ -385,13 +390,14 @@ def _edit_service(  # noqa: C901  # one case per action
                 service.removing = True
 
 
-def _edit_task(
+def _edit_task(  # noqa: C901  one case for each action
     tx: Transaction,
     action: (
         SetDesiredState
         | StartAt
         | SetNeedsSnapshots
         | AdoptTask
+        | CompareData
         | AllocateTask
         | SetPendingReason
         | Evict
@@ -405,7 +411,10 @@ def _edit_task(
             case SetDesiredState(_, state):
                 assert task.desired_state <= state, "a desired state never decreases"
                 _extend_drain(tx, task, state)
+                end_watch(tx.view, task)
                 task.desired_state = state
+            case CompareData():
+                task.data_watch.is_requested = True
             case SetNeedsSnapshots(_, is_needed):
                 task.needs_snapshots = is_needed
             case StartAt(_, at_ms):

@@ -19,6 +19,7 @@ from swarmpy.core.routes.fallback_port import set_fallback_port
 from swarmpy.core.storage.anonymous import assign_volumes
 from swarmpy.ids import IdSource
 from swarmpy.manager.queries.deleted_files import deleted_file
+from swarmpy.manager.storage.data_watch import watch_data
 from swarmpy.manager.storage.users import records_locations, tasks_of, workload_name
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import (
@@ -59,6 +60,7 @@ def create_task(
     _copy_service_labels(tx, task)
     _set_pod_identity(tx, task)
     _name_data(tx, task)
+    watch_data(tx.view, task, now_ms)
     _set_awaited_ports(tx, task, inherited, now_ms)
     tx.tasks.create(task)
     if task.service_id:

@@ -21,6 +21,7 @@ from swarmpy.core.model.file_versions import (
     with_own_versions,
 )
 from swarmpy.core.model.pod import follows_kubernetes_rules
+from swarmpy.core.model.service import is_job, is_one_off, runs_to_completion
 from swarmpy.core.model.volumes import data_kind, engine_name, has_identity
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.core.storage.volumes.identity import with_discarded
@@ -140,6 +141,9 @@ def _as_assigned(task: Task, view: View) -> Task:
     banned.CopyFrom(assigned)
     banned.offline_restart_ban = ban
     banned.may_force_start = service is not None and not runs_once(service)
+    banned.skips_image_health_check = service is not None and (
+        is_job(service) or is_one_off(service) or runs_to_completion(service)
+    )
     return banned
 
 

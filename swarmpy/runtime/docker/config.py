@@ -222,8 +222,8 @@ def plan_container(
         body["OpenStdin"], body["StdinOnce"] = True, spec.stdin_once
     if spec.stop_signal:
         body["StopSignal"] = spec.stop_signal
-    if spec.health_check.ListFields():
-        body["Healthcheck"] = _health_check(spec.health_check)
+    if (has_check := spec.health_check.ListFields()) or task.skips_image_health_check:
+        body["Healthcheck"] = _health_check(spec.health_check) if has_check else {"Test": ["NONE"]}
     if on_host:
         return ContainerPlan(container_name(task), body, {})
     if not spec.host.uts:

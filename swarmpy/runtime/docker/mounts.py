@@ -1,4 +1,4 @@
-"""Finds running containers that use the same volume or host path as a task."""
+"""Finds a task's volumes and host paths, and the running containers that use them too."""
 
 from __future__ import annotations
 
@@ -6,10 +6,17 @@ from collections.abc import Collection, Iterable, Iterator
 
 from docker import APIClient
 
-from swarmpy.core.model.volumes import GENERATED_NAME
+from swarmpy.core.model.pod import mount_path
+from swarmpy.core.model.volumes import GENERATED_NAME, bound_path
+from swarmpy.core.storage.model import written_targets
 from swarmpy.core.storage.writers import MountConflict, shared_source, slots_overlap
+from swarmpy.errors import WrongState
+from swarmpy.pb.specs_pb2 import TaskSpec, VolumeSpec
 from swarmpy.pb.storage_pb2 import ComposeVolume
+from swarmpy.runtime.docker.anonymous_volumes.records import anonymous_mounts
+from swarmpy.runtime.docker.client import Engine
 from swarmpy.runtime.docker.config import NODE_LABEL, SERVICE_LABEL, SLOT_LABEL, TASK_LABEL, Json
+from swarmpy.runtime.docker.volumes import LOCAL, inspect_volume
 
 PROJECT_LABEL = "com.docker.compose.project"
 
@@ -33,6 +40,29 @@ def find_mount_conflicts(client: APIClient, own: list[Json]) -> list[MountConfli
             node_id = other_labels.get(NODE_LABEL, "")
             conflicts.append(MountConflict(other_labels[TASK_LABEL], node_id, other["Id"], source))
     return conflicts
+
+
+async def written_paths(engine: Engine, spec: TaskSpec, inspected: Json) -> list[tuple[str, str]]:
+    """Return the target and the host path of each mount at which a container writes data.
+
+    Raises:
+        WrongState: some of that data is not in a directory of this host.
+    """
+    targets, found = written_targets(spec, anonymous_mounts(inspected)), []
+    for mount in inspected["Mounts"] or ():
+        target, path = mount_path(mount["Destination"]), mount["Source"]
+        if target not in targets:
+            continue
+        if mount["Type"] == "volume" and (volume := await inspect_volume(engine, mount["Name"])):
+            declared = VolumeSpec(driver=volume["Driver"], options=volume["Options"])
+            if declared.options.get("type") == "tmpfs":
+                continue
+            is_plain = declared.driver == LOCAL and "device" not in declared.options
+            path = volume["Mountpoint"] if is_plain else bound_path(declared)
+        if not (path and engine.is_local):
+            raise WrongState(f"{target} is not a directory of the node")
+        found.append((target, path))
+    return found
 
 
 def outside_writers(running: Iterable[Json], key: str) -> Iterator[tuple[str, str]]:

@@ -27,6 +27,7 @@ from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.writers import MountConflict
 from swarmpy.errors import EngineUnavailable, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
+from swarmpy.interfaces.runtime import DataBaseline
 from swarmpy.interfaces.volume_snapshots import VolumeSnapshots
 from swarmpy.pb.binds_pb2 import NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import (
@@ -48,7 +49,12 @@ from swarmpy.runtime.docker.exec import attach, exec_body, kill_exec, run_exec
 from swarmpy.runtime.docker.exits import ExitCauses, parse_time_s
 from swarmpy.runtime.docker.images.store import DockerImageStore
 from swarmpy.runtime.docker.logs import read_logs, read_runs
-from swarmpy.runtime.docker.mounts import compose_volumes, find_mount_conflicts, outside_writers
+from swarmpy.runtime.docker.mounts import (
+    compose_volumes,
+    find_mount_conflicts,
+    outside_writers,
+    written_paths,
+)
 from swarmpy.runtime.docker.namespaces import connect_inside
 from swarmpy.runtime.docker.pod.pods import CONTAINER_LABEL, MESSAGE_FROM_LOG_LABEL
 from swarmpy.runtime.docker.state import container_of, read_usage, unbound_ipv6_ports, was_started
@@ -259,6 +265,15 @@ class DockerRuntime:
         return await self._engine.call(
             "list containers", lambda client: find_mount_conflicts(client, own)
         )
+
+    async def data_baseline(self, task: Task) -> DataBaseline:
+        from swarmpy.runtime.storage.file_changes import FileBaseline  # noqa: PLC0415
+
+        mounts = []
+        for name in await self._containers.names(task.id) or [""]:
+            inspected = await self._containers.inspect_existing(task.id, name)
+            mounts += await written_paths(self._engine, task.spec, inspected)
+        return await FileBaseline.take(mounts)
 
     async def start(self, task_id: str, container: str = "") -> Container:
         async with self._pauses.changing(task_id):

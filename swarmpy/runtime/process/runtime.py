@@ -26,10 +26,12 @@ from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name, mounted_volumes
+from swarmpy.core.storage.model import written_targets
 from swarmpy.core.storage.volumes.identity import is_removed_with
 from swarmpy.core.storage.writers import MountConflict, conflicting_source
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
+from swarmpy.interfaces.runtime import DataBaseline
 from swarmpy.pb.binds_pb2 import NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import (
     AnonymousVolumeReport,
@@ -300,6 +302,16 @@ class ProcessRuntime:
                     MountConflict(other.id, self._node_id, current.container_id, source)
                 )
         return conflicts
+
+    async def data_baseline(self, task: Task) -> DataBaseline:
+        from swarmpy.runtime.storage.file_changes import FileBaseline  # noqa: PLC0415
+
+        mounts = [
+            (target, f"{self._file_directories(directory)[0]}{target}")
+            for directory in directories_of(self._root, task.id)
+            for target in written_targets(directory.task().spec)
+        ]
+        return await FileBaseline.take(mounts)
 
     async def recreate(self, container: Container) -> bool:
         del container

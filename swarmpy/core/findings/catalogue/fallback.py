@@ -1,0 +1,14 @@
+"""Findings about versions that meet data of another version."""
+
+from swarmpy.core.findings.finding import risk, warning
+
+STAYS_DOWN = warning(
+    "StaysDown",
+    "{object} stays down, because the failed version may have converted its data: {changes}",
+    "if the previous version can use that data, run: {command}",
+)
+MIGRATION_SKIPPED = risk(
+    "MigrationSkipped",
+    "{object} awaits the migration {migration}, which has changed and is not deployed",
+    "to run it first: swarmpy stack deploy {options} {stack}",
+)
