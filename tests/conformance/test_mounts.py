@@ -396,3 +396,23 @@ async def docker_node(docker_runtime, engine, node_id, tmp_path, image):
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)
 async def test_docker_runtime(check, docker_node):
     await check(docker_node)
+
+
+@check
+async def test_changes_are_observed_at_every_kind_of_written_mount(host):
+    for name in ("path", "device"):
+        host.make_directory(f"{host.root}/{name}", ROW)
+    volume = host.volume({"type": "none", "o": "bind", "device": f"{host.root}/device"})
+    task = host.task(
+        Mount(type=MOUNT_TYPE_BIND, source=f"{host.root}/path", target="/path/"),
+        Mount(source=volume.spec.name, target="/volume"),
+        Mount(type=MOUNT_TYPE_TMPFS, target="/memory"),
+    )
+    baseline = await host.runtime.data_baseline(await host.prepare(task, volume=volume))
+    await host.runtime.start(task.id)
+    assert not (await baseline.compare(())).ByteSize()
+    for target in ("/image", "/path", "/volume", "/memory"):
+        await host.write(task, target, {"row": b"2"})
+    await host.stop(task)
+    assert sorted((await baseline.compare(())).files) == ["/image/row", "/path/row", "/volume/row"]
+    assert len((await baseline.compare(["/image", "/path"])).files) == 2

@@ -3,8 +3,10 @@
 import pytest
 
 from swarmpy.client.progress import progress_of
-from swarmpy.core.status.fallback import written_data
+from swarmpy.core.status.fallback import assess
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.pb import objects_pb2 as o
+from swarmpy.pb import types_pb2 as t
 from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, Service, Task
 from swarmpy.pb.types_pb2 import (
     MOUNT_TYPE_BIND,
@@ -17,24 +19,53 @@ from swarmpy.pb.types_pb2 import (
 @pytest.mark.parametrize(
     ("mount", "data"),
     [
-        ({"type": MOUNT_TYPE_VOLUME, "source": "shop_data"}, "shop_data"),
-        ({"type": MOUNT_TYPE_BIND, "source": "/srv/uploads"}, "/srv/uploads"),
-        ({"type": MOUNT_TYPE_VOLUME, "source": "shop_data", "read_only": True}, ""),
-        ({"type": MOUNT_TYPE_BIND, "source": "/var/run/docker.sock"}, ""),
-        ({"type": MOUNT_TYPE_BIND, "source": "/etc/localtime"}, ""),
+        ({"type": MOUNT_TYPE_VOLUME, "source": "shop_data"}, True),
+        ({"type": MOUNT_TYPE_BIND, "source": "/srv/uploads"}, True),
+        ({"type": MOUNT_TYPE_VOLUME, "source": "shop_data", "read_only": True}, False),
+        ({"type": MOUNT_TYPE_BIND, "source": "/var/run/docker.sock"}, False),
+        ({"type": MOUNT_TYPE_BIND, "source": "/etc/localtime"}, False),
     ],
 )
-def test_only_writable_data_prevents_the_fallback_and_is_named(mount, data):
+def test_only_writable_data_prevents_the_fallback(mount, data):
     service = Service(
         spec={"replicated": {"replicas": 1}, "task": {"containers": [{"mounts": [mount]}]}},
         rollout={"state": ROLLOUT_STATE_PAUSED, "message": "a task failed"},
+        proven_version=1,
     )
-    task = Task(spec=service.spec.task, spec_version=1, status={"state": TASK_STATE_REJECTED})
-    assert written_data(service, [task]) == ""
+    task = Task(spec=service.spec.task, spec_version=2, status={"state": TASK_STATE_REJECTED})
+    assert assess(service, [task], {}).is_allowed
     task.status.state = TASK_STATE_FAILED
-    assert written_data(service, [task]) == data
+    assert assess(service, [task], {}).is_allowed != data
     progress = progress_of(Replicas(service, [task], {}), since_version=0, asked_spec_version=0)
     if data:
-        assert progress.rollout_message.endswith(f"may have changed the data in {data}")
+        assert "its node has not compared them" in progress.rollout_message
     else:
         assert progress.rollout_message == "a task failed"
+
+
+@pytest.mark.parametrize(
+    ("state", "check", "changes", "expected"),
+    [
+        ("FAILED", "FINAL", {}, "allowed"),
+        ("FAILED", "FINAL", {"files": ["/data/db"]}, "forbidden"),
+        ("FAILED", "FINAL", {"error": "the daemon has restarted"}, "forbidden"),
+        ("ORPHANED", "INTERIM", {}, "forbidden"),
+        ("RUNNING", "UNSPECIFIED", {}, "forbidden"),
+        ("RUNNING", "PENDING", {}, "pending"),
+        ("RUNNING", "INTERIM", {}, "allowed"),
+        ("READY", "UNSPECIFIED", {}, "allowed"),
+    ],
+)
+def test_a_retry_counts_although_the_first_task_changed_nothing(state, check, changes, expected):
+    first = Task(spec_version=2, node_id="n1", anonymous_volumes={"/data": "a"})
+    retry = Task(spec_version=2, node_id="n1", anonymous_volumes={"/data": "a"})
+    first.status.state, first.status.data_check = TASK_STATE_FAILED, o.DATA_CHECK_FINAL
+    names = {"state": f"TASK_STATE_{state}", "data_check": f"DATA_CHECK_{check}"}
+    retry.status.CopyFrom(o.TaskStatus(**names, data_changes=changes))
+    service = Service(proven_version=1)
+    found = assess(service, [first, retry], {})
+    assert (found.is_allowed, found.is_pending) == (expected == "allowed", expected == "pending")
+    down = {"n1": o.Node(status={"state": t.NODE_STATE_DOWN})}
+    assert state == "FAILED" or assess(service, [first, retry], down).obstacle
+    service.spec.update.failure_action = t.FAILURE_ACTION_ROLLBACK
+    assert assess(service, [first, retry], down).is_allowed

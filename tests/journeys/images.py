@@ -19,7 +19,7 @@ from tests.e2e.program_image import libraries_of
 
 UNUSED_MODULES = shutil.ignore_patterns(
     "*-packages", "config-*", "test", "_test*", "*.opt-?.pyc", "ensurepip", "idlelib", "lib2to3",
-    "pydoc_data", "*tkinter*", "turtle*", "distutils", "*sqlite3*", "*curses*", "*dbm*", "nis.*",
+    "pydoc_data", "*tkinter*", "turtle*", "distutils", "*curses*", "*dbm*", "nis.*",
     "sitecustomize.*",
 )  # fmt: skip
 NGINX_CONF = """

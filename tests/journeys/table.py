@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.journeys import events, failover, restarts, small_faults, without_leader
+from tests.journeys import conversions, events, failover, restarts, small_faults, without_leader
 from tests.journeys.daemon_faults import on_a_worker, prevent_start
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
@@ -53,8 +53,6 @@ JOURNEYS = [
         swarmpy=RECOVERS,
         compose=DOWN,
         cause="shop_web",
-        # The previous version does not return, because web has a volume.
-        known_violations={Violation.NOT_SERVING},
     ),
     Journey(
         "bad-worker",
@@ -76,8 +74,14 @@ JOURNEYS = [
         swarmpy=RECOVERS,
         compose=DOWN,
         cause="shop_db",
-        # The previous version does not return, although the failed one changed no file.
-        known_violations={Violation.NOT_SERVING},
+    ),
+    Journey(
+        "bad-web-converts-sqlite",
+        conversions.migrate_and_crash,
+        Promise.DATA | Promise.DEPLOYMENTS,
+        swarmpy=RECOVERS,
+        compose=None,
+        edits=conversions.SQLITE,
     ),
     Journey(
         "all-pages-500",

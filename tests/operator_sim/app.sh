@@ -1,7 +1,7 @@
 # Prints the records that it finds below /mnt, adds one every second, and serves its id.
 # Lines start with the uptime, because the engine's timestamps are late after an outage.
 say() { read -r now _ </proc/uptime; echo "$now $*"; }
-write() { for d in /mnt/*; do echo 2>/dev/null >>"$d/$id.${d##*/}.rec"; done; say wrote; }
+write() { for d in /mnt/*; do [ "$ONLY_READS" ] || echo 2>/dev/null >>"$d/$id.${d##*/}.rec"; done; say wrote; }
 trap 'sleep "${STOP_S:-0}"; exit 143' TERM
 id=$(cut -c-8 /proc/sys/kernel/random/uuid)
 say "start $id"

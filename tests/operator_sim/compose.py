@@ -90,6 +90,8 @@ def _environment(service: Service) -> dict:
         variables |= {"EXIT_AFTER_S": CRASH_AFTER_S[service.flaw], "EXIT_CODE": 1}
     if service.flaw == "dependency":
         variables["NEEDS"] = "/ready/flag"
+    if service.only_reads:
+        variables["ONLY_READS"] = 1
     if service.needs:
         variables["DEPENDS"] = service.needs
     if service.stop_s:

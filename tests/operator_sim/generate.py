@@ -98,20 +98,26 @@ def without_commits(seed: int) -> Scenario:
     rng = random.Random(seed)
     managers, workers = _draw(rng, SIZES)
     scenario = Scenario((), managers, workers, seed)
-    steps = (_with_paths(seed, step) for step in _Operator(rng, scenario).history())
+    steps = (_with_variants(seed, step) for step in _Operator(rng, scenario).history())
     return with_versions(replace(scenario, steps=tuple(steps)))
 
 
-def _with_paths(seed: int, step: Step) -> Step:
-    """Give half of the routes `path: /`. The choice goes by name, so a rename can change it."""
+def _with_variants(seed: int, step: Step) -> Step:
+    """Give half of the routes `path: /`. The choice goes by name, so a rename can change it.
 
-    def with_path(service: Service) -> Service:
+    Two of three flawed versions fail without writing to their data.
+    """
+
+    def varied(service: Service) -> Service:
+        rng = random.Random(f"writes {seed} {service.key} {service.release} {service.flaw}")
+        if service.flaw and service.role == "server":
+            service = replace(service, only_reads=rng.random() < 2 / 3)
         path = random.Random(f"path {seed} {step.stack} {service.name}").choice(("", "/"))
         return replace(service, path=path) if service.host else service
 
     if step.file is None:
         return step
-    services = tuple(map(with_path, step.file.services))
+    services = tuple(map(varied, step.file.services))
     return replace(step, file=replace(step.file, services=services))
 
 

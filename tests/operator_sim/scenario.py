@@ -60,6 +60,8 @@ class Service:
     flaw: str = ""
     """One of `CRASH_AFTER_S`; "dependency", which exits at once until that is provided; "too-big"
     or "missing-bind", which start no container; or "wrong-port": healthy, but unreachable."""
+    only_reads: bool = False
+    """It writes no records, although its mounts are writable."""
     needs: str = ""
     """The name of a service. While that is lost with its node, each task exits after a while."""
     start_s: int = 0

@@ -369,7 +369,7 @@ class _App:
     def _append(self, now_s: float) -> None:
         self.seen.writes_s.append(now_s)
         for mount in self._mounts:
-            if not mount.read_only:
+            if not (mount.read_only or "ONLY_READS" in self._variables):
                 files = self.host.runtime.files_at(self._task_id, mount.target)
                 name = record_file(self.seen.id, mount.target)
                 files[name] = files.get(name, b"") + b"\n"

@@ -81,6 +81,7 @@ def test_a_good_deployment_fails_no_request(base, change):
         ({}, RENAMED),
         ({}, RENAMED | {"published": 8180, "host": "new.example"}),
         (WITH_DATA | {"failure_action": "rollback"}, RENAMED),
+        (WITH_DATA, RENAMED | {"only_reads": True}),
     ],
 )
 def test_the_old_entries_serve_after_a_failed_deployment(base, change):

@@ -119,40 +119,6 @@ async def test_a_version_that_exits_after_4_s_fails(client, swarm, replicas, is_
     assert await history(client) == await verdicts(client) == ["succeeded", "failed"]
 
 
-@pytest.mark.sample(1)
-@pytest.mark.parametrize(
-    ("flaw", "action", "returns"),
-    [
-        ({"refuse_start": "command not found"}, FAILURE_ACTION_PAUSE, True),
-        ({"life_s": 0.1}, FAILURE_ACTION_PAUSE, False),
-        ({"life_s": 0.1}, FAILURE_ACTION_ROLLBACK, True),
-    ],
-)
-@simulated
-async def test_data_keeps_the_previous_version_away_only_if_the_new_one_has_started(
-    client, swarm, flaw, action, returns
-):
-    warnings = []
-    with call_warnings.handled_by(warnings.append):
-        await deploy(client, app(1, data=True, action=action))
-        with pytest.raises(Unhealthy):
-            await deploy(client, app(2, data=True, action=action, **flaw))
-    await swarm.run_for(20)
-    assert (serving(swarm) == ["web:1"]) == returns
-    announced = [text for text in warnings if "shop_web" in text and "failure_action" in text]
-    assert len(announced) == (action != FAILURE_ACTION_ROLLBACK)
-
-
-@simulated
-async def test_a_later_version_that_cannot_start_does_not_hide_one_that_did(client, swarm):
-    await deploy(client, app(1, data=True))
-    for bad in (app(2, data=True, life_s=0.1), app(3, data=True, refuse_start="not found")):
-        with pytest.raises(Unhealthy):
-            await deploy(client, bad)
-    await swarm.run_for(60)
-    assert serving(swarm) == []
-
-
 # --- probation
 
 

@@ -11,6 +11,7 @@ from tests.operator_sim.oracle import (
     commits,
     data,
     deployments,
+    fallback,
     migrations,
     plans,
     protection,
@@ -32,6 +33,7 @@ def check(run: Run) -> list[Violation]:
     history = History(run)
     promises = (
         data, deployments, protection, migrations, what_if, status, plans, stops, commits, serving,
+        fallback,
     )  # fmt: skip
     found = (violation for promise in promises for violation in promise.violations(history))
     return sorted((one for one in found if not one.is_excused(run)), key=lambda one: one.at_s)

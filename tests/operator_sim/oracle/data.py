@@ -44,7 +44,7 @@ class Use:
 
     @property
     def writes_s(self) -> list[float]:
-        return [] if self.mount.read_only else self.task.writes_s
+        return [] if self.mount.read_only or self.service.only_reads else self.task.writes_s
 
     @property
     def names(self) -> tuple[str, ...]:

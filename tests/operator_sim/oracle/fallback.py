@@ -1,0 +1,62 @@
+"""Promises 1 and 2: the previous version returns only if the failed one has left its data alone.
+
+A flawed version converts data by writing to it while no working version does. Only a later
+command, or `failure_action: rollback`, may then start an earlier version on it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from tests.operator_sim.oracle.data import Use, uses_by_data
+from tests.operator_sim.oracle.history import History
+from tests.operator_sim.oracle.violation import Violation
+from tests.operator_sim.scenario import STACK
+
+
+def violations(history: History) -> Iterator[Violation]:
+    by_data = uses_by_data(history)
+    for uses in by_data.values():
+        for failed in (one for one in uses if _converts(history, one, uses)):
+            if old := next((one for one in uses if _returns(history, one, failed)), None):
+                message = f"{old} is an earlier version, and runs on data that {failed} converted"
+                yield Violation(1, "old-version-on-converted-data", old.task.started_s, message)
+                break
+    yield from _needless_outages(history, list(by_data.values()))
+
+
+def _converts(history: History, use: Use, uses: list[Use]) -> bool:
+    task, service = use.task, use.service
+    if not (use.writes_s and service.flaw and service.role == "server" and task.stack == STACK):
+        return False
+    working = (one.task for one in uses if one.writes_s and one.service != service)
+    return not any(x.started_s < task.ended_s and task.started_s < x.ended_s for x in working)
+
+
+def _returns(history: History, old: Use, failed: Use) -> bool:
+    is_same = (old.task.stack, old.service.key) == (STACK, failed.service.key)
+    if not is_same or old.service.flaw or failed.file not in old.found:
+        return False
+    for period in history.between(failed.task.started_s, old.task.started_s):
+        wanted = period.after.file and period.after.file.service(old.service.key)
+        if not (wanted and period.after.is_certain) or period.step.action.endswith("rollback"):
+            return False
+        if wanted.failure_action == "rollback" or not period.after.flaw(wanted):
+            return False
+    return True
+
+
+def _needless_outages(history: History, groups: list[list[Use]]) -> Iterator[Violation]:
+    for period in history.periods:
+        if period.file is None or history.faults(0, period.ended_s):
+            continue
+        for service in period.file.active:
+            if f"{STACK}_{service.name} stays down" not in period.command.stderr:
+                continue
+            shared = (x for x in groups if any(one.service.key == service.key for one in x))
+            uses = [one for x in shared for one in x if one.task.started_s < period.ended_s]
+            new = [x.task for x in uses if x.service.flaw or x.task.started_s > period.started_s]
+            writes_s = (at_s for one in uses for at_s in one.writes_s)
+            if not any(x.started_s <= at_s <= x.ended_s for at_s in writes_s for x in new):
+                message = f"{service.name} stays down, although its data has not changed"
+                yield Violation(2, "needless-outage", period.started_s, message)

@@ -1,0 +1,107 @@
+"""After a failed update, the previous version returns unless its data may have been converted."""
+
+import asyncio
+
+import pytest
+
+from swarmpy.core.model.task import is_live
+from swarmpy.errors import Unhealthy
+from swarmpy.pb.objects_pb2 import DATA_CHECK_PENDING
+from swarmpy.rpc import call_warnings
+from tests.client.test_wait import simulated
+from tests.simulation.test_verdicts import app, deploy, serving
+
+pytestmark = pytest.mark.slow
+
+
+def writes(swarm, *, run=1, name="row", after_s=0):
+    """Let web:1 create /data/row, and one run of web:2 write a file."""
+    runs = []
+
+    def install(runtime, check):
+        def on_start(task):
+            check(task)
+            files = runtime.files_at(task.id, "/data")
+            files.setdefault("row", b"1")
+            if task.spec.containers[0].image == "web:2":
+                runs.append(task.id)
+                if len(runs) == run:
+                    asyncio.get_running_loop().call_later(after_s, files.update, {name: b"2"})
+
+        runtime.on_start = on_start
+
+    for host in swarm.hosts.values():
+        install(host.runtime, host.runtime.on_start)
+
+
+async def fail(client, swarm, *services):
+    """Deploy a bad version, and return the warnings that a service stays down."""
+    warnings = []
+    with call_warnings.handled_by(warnings.append), pytest.raises(Unhealthy):
+        await deploy(client, *services)
+    await swarm.run_for(30)
+    return [text for text in warnings if "stays down" in text]
+
+
+def never_ready(**options):
+    spec = app(2, data=True, healthy_after_s=9000, **options)
+    spec.task.containers[0].health_check.test[:] = ["CMD", "true"]
+    spec.task.containers[0].health_check.start_period_s = 9000
+    spec.update.progress_deadline_s = 10
+    return spec
+
+
+@pytest.mark.parametrize(
+    "bad", [app(2, data=True, life_s=0.1), never_ready()], ids=["exit", "hang"]
+)
+@simulated
+async def test_the_previous_version_returns_to_unchanged_data(client, swarm, bad):
+    await deploy(client, app(1, data=True))
+    assert await fail(client, swarm, bad) == []
+    assert serving(swarm) == ["web:1"]
+
+
+@simulated
+async def test_changed_data_keeps_the_service_down_until_a_rollback(client, swarm):
+    writes(swarm)
+    await deploy(client, app(1, data=True))
+    [text] = await fail(client, swarm, app(2, data=True, life_s=0.1))
+    assert "/data/row" in text
+    assert text.endswith("swarmpy service rollback shop_web")
+    await swarm.run_for(600)  # the retries change nothing, and replace the history
+    await fail(client, swarm, app(3, data=True, refuse_start="not found"))
+    assert serving(swarm) == []
+    await client.wait_done(await client.rollback("shop_web"))
+    assert serving(swarm) == ["web:1"]
+
+
+@pytest.mark.parametrize(("after_s", "tasks"), [(1, 1), (15, 2)], ids=["running", "stopping"])
+@simulated
+async def test_a_version_that_writes_keeps_or_regains_its_slot(client, swarm, after_s, tasks):
+    writes(swarm, after_s=after_s)
+    await deploy(client, app(1, data=True))
+    assert await fail(client, swarm, never_ready(stop_s=9))
+    stored = swarm.newest_view().tasks
+    assert [task.spec_version for task in stored if is_live(task)] == [2]
+    assert sum(task.spec_version == 2 for task in stored) == tasks
+    assert sum(bool(task.status.started_at_ms) for task in stored) == 1
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(
+    ("name", "worker", "returns"), [("new", 1, True), ("row", 1, False), ("new", 2, False)]
+)
+@simulated
+async def test_files_may_be_added_beside_the_previous_release(client, swarm, name, worker, returns):
+    writes(swarm, name=name)
+    await deploy(client, app(1, data=True), app(1, data=True, name="worker"))
+    await fail(client, swarm, app(2, data=True, life_s=0.9), app(worker, data=True, name="worker"))
+    assert ("web:1" in serving(swarm)) == returns
+
+
+@simulated
+async def test_a_good_deployment_compares_nothing(client, swarm):
+    for version in (1, 2, 3):
+        await deploy(client, app(version, data=True))
+    checks = {task.spec_version: task.status.data_check for task in swarm.newest_view().tasks}
+    assert checks == {1: 0, 2: DATA_CHECK_PENDING, 3: DATA_CHECK_PENDING}
