@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Iterable
-from contextlib import aclosing
+from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
@@ -17,6 +17,7 @@ from swarmpy.client.streams import Changes, StreamCalls
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.model.task import is_live
+from swarmpy.core.status.fallback import is_undecided, stays_down
 from swarmpy.core.status.replicas import Replicas, failing_task_id
 from swarmpy.errors import (
     CannotBePlaced,
@@ -46,10 +47,13 @@ from swarmpy.pb.objects_pb2 import (
     Volume,
 )
 from swarmpy.pb.types_pb2 import TaskState
+from swarmpy.rpc.call_warnings import warn
 
 Asked: TypeAlias = Service | DeployStackResponse | GetStackResponse | SetStoppedResponse
 """The target of a wait: a service, or the response of a call about several."""
 
+_FALLBACK_S = 30.0
+"""How long a failed wait lasts at most, until the nodes have compared the data."""
 WAIT_S = 600.0
 """Default timeout; long enough to pull a large image over a slow link."""
 UNPLACED_S = 10.0
@@ -129,6 +133,7 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         watch = self.watch(tables, service=target.service, stack=target.stack)
         limits = Limits(timeout_s + target.canary_s, unplaced_s, steady_s)
         async with (
+            self._reporting_outages(target),
             aclosing(watch) as changes,
             aclosing(_watch_progress(target, changes, limits)) as updates,
         ):
@@ -160,6 +165,30 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
                 f"revision {number} of stack {stack} has failed: {found.outcome_message}",
                 remedy=f"see swarmpy stack ps {stack} for the cause, and deploy again",
             )
+
+    @asynccontextmanager
+    async def _reporting_outages(self, target: _WaitTarget) -> AsyncIterator[None]:
+        """After a failure in the block, warn of each service that its data keeps down."""
+        try:
+            yield
+        except (Unhealthy, RolledBack, CannotBePlaced):
+            cache, services = ObjectCache(), []
+            tables = ("services", "tasks", "nodes")
+            watch = self.watch(tables, service=target.service, stack=target.stack)
+            with suppress(TimeoutError, SwarmPyError):
+                async with asyncio.timeout(_FALLBACK_S), aclosing(watch) as changes:
+                    async for batch in changes:
+                        cache.take(batch)
+                        tasks, nodes = cache.tasks.values(), cache.tables["nodes"]
+                        services = [
+                            Replicas(row, (x for x in tasks if x.service_id == row.id), nodes)
+                            for row in cache.services.values()
+                        ]
+                        if not any(map(is_undecided, services)):
+                            break
+            for finding in filter(None, map(stays_down, services)):
+                warn(finding)
+            raise
 
     async def wait_done(
         self,

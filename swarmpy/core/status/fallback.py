@@ -15,7 +15,7 @@ from swarmpy.core.model.actions import CompareData
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.slots import oldest_first
-from swarmpy.core.model.task import is_being_stopped, is_terminated, may_have_started
+from swarmpy.core.model.task import is_being_stopped, is_serving, is_terminated, may_have_started
 from swarmpy.core.orchestrator.stop_first import may_be_running
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.pb.findings_pb2 import Finding
@@ -109,32 +109,37 @@ def describe_changes(changes: DataChanges) -> str:
     return ", ".join(changes.files) or f"unknown files ({changes.error})"
 
 
-def _is_down_after_failure(replicas: Replicas) -> bool:
+def _lacks_previous(replicas: Replicas) -> bool:
+    """Return whether an update has failed, and no task of an earlier version serves."""
     service = replicas.service
     has_previous = service.proven_version and not follows_kubernetes_rules(service.spec.task)
+    old = (task for task in replicas.tasks if task.spec_version <= service.proven_version)
     is_paused = service.rollout.state == ROLLOUT_STATE_PAUSED
-    return bool(has_previous) and is_paused and not replicas.ready
+    return bool(has_previous) and is_paused and not any(map(is_serving, old))
 
 
 def is_undecided(replicas: Replicas) -> bool:
-    """Return whether a service is down, and its nodes are about to tell whether it stays so."""
-    if not _is_down_after_failure(replicas):
+    """Return whether it is too early after a failure to tell whether a service stays down."""
+    service, tasks = replicas.service, replicas.all_tasks
+    if service.retirement.replaced:
+        return not service.retirement.HasField("data_changes")
+    if not _lacks_previous(replicas):
         return False
-    found = assess(replicas.service, replicas.all_tasks, replicas.nodes)
-    return found.is_pending or (
-        found.is_allowed and may_still_write(replicas.service, replicas.tasks)
-    )
+    if assess(service, tasks, replicas.nodes).obstacle:
+        return bool(replicas.ready)  # between two crashes
+    return may_still_write(service, tasks)
 
 
 def stays_down(replicas: Replicas) -> Finding | None:
     """Return the finding for a service whose data keeps its previous version from returning."""
-    service, name = replicas.service, replicas.service.spec.name
-    if not _is_down_after_failure(replicas):
-        return None
-    if (changes := assess(service, replicas.all_tasks, replicas.nodes).obstacle) is None:
-        return None
+    service, name, changes = replicas.service, replicas.service.spec.name, None
     command = f"swarmpy service rollback {name}"
-    return STAYS_DOWN(name, changes=describe_changes(changes), command=command)
+    if service.retirement.HasField("data_changes"):
+        stack = next((task.stack_name for task in replicas.all_tasks), "")
+        changes, command = service.retirement.data_changes, f"swarmpy stack rollback {stack}"
+    elif _lacks_previous(replicas) and not replicas.ready:
+        changes = assess(service, replicas.all_tasks, replicas.nodes).obstacle
+    return STAYS_DOWN(name, changes=describe_changes(changes), command=command) if changes else None
 
 
 def pause_message(replicas: Replicas) -> str:

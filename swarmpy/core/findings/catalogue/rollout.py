@@ -47,8 +47,8 @@ STOPS_BEFORE_SUCCESSOR = note(
 )
 SUCCESSOR_TAKES_DATA = note(
     "SuccessorTakesData",
-    "{object} stops before {successor} starts, because both use {claim}; if {successor} starts "
-    "and then fails, {object} stays down, unless {successor} has failure_action: rollback",
+    "{object} stops before {successor} starts, because both use {claim}; it starts again if "
+    "{successor} fails without having changed that data",
 )
 EARLIER_FAILURE_REMAINS = warning(
     "EarlierFailureRemains",
