@@ -20,7 +20,7 @@ from swarmpy import __version__
 from swarmpy.cli.context_flag import check_host_command, use_context
 from swarmpy.cli.kubectl import VERB_GROUPS, VERBS, KubectlGroup, with_flags_after_verb
 from swarmpy.cli.lazy import LazyGroup, load_command
-from swarmpy.cli.output.messages import escaped_lines, message_of, warn, write
+from swarmpy.cli.output.messages import escaped_lines, message_of, write
 from swarmpy.errors import SwarmPyError
 from swarmpy.rpc import call_warnings
 
@@ -111,6 +111,10 @@ DOCKER_EQUIVALENTS = {
 """A command of Docker or another tool -> the equivalent swarmpy command."""
 
 
+def _show_finding(finding: object) -> None:
+    importlib.import_module("swarmpy.cli.output.findings").FindingPrinter()(finding)
+
+
 @contextmanager
 def _ungrouped() -> Iterator[None]:
     """Raise the first error of a task group, unless one of them is a bug."""
@@ -159,7 +163,7 @@ class RootGroup(LazyGroup):
     def invoke(self, ctx: Any) -> Any:
         """Run the command. Report a SwarmPyError as a message and exit code, not a traceback."""
         try:
-            with call_warnings.handled_by(warn), _ungrouped():
+            with call_warnings.reported_to(_show_finding), _ungrouped():
                 return super().invoke(ctx)
         except SwarmPyError as error:
             if os.environ.get("SWARMPY_DEBUG"):

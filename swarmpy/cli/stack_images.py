@@ -11,7 +11,6 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING
 
 from swarmpy import Client, SyncClient
-from swarmpy.cli.output import render
 from swarmpy.cli.output.push_progress import push_with_progress
 from swarmpy.core.container.images import (
     ImageBuild,
@@ -30,6 +29,7 @@ from swarmpy.errors import EngineUnavailable, NotFound, WrongState
 from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import Platform
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.task_group import raising_first_error
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ def _build(
     jobs = plan_builds(loaded.builds, loaded.spec, nodes, builder, dockerfiles)
     platforms = registry_platforms(jobs, builder)
     for warning in platform_warnings(platforms, loaded.spec, nodes):
-        render.warn(warning)
+        warn(warning)
     return docker.build_images(jobs, builder), platforms
 
 
@@ -148,7 +148,7 @@ async def _to_swarm(
             client, name, namespace, built=True, repository=repository, nodes=nodes
         )
     except WrongState as error:
-        render.warn(f"{build.image} exists only on this host's engine: {error.message}")
+        warn(f"{build.image} exists only on this host's engine: {error.message}")
     except (NotFound, EngineUnavailable):
         if tag:
             raise

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S, StackCalls
+from swarmpy.core.findings.policy import refuse, threshold, unsilenced
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import DeployStackResponse
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.rpc.call_warnings import warn
 
 if TYPE_CHECKING:
+    from swarmpy.core.container.images import ImageBuild
     from swarmpy.core.stack.builds import BuiltImages
 
 
@@ -25,11 +28,13 @@ class _LoadedStack(Protocol):
     @property
     def spec(self) -> StackSpec: ...
     @property
-    def builds(self) -> Sequence[object]: ...
+    def builds(self) -> Sequence[ImageBuild]: ...
     @property
     def kept(self) -> Sequence[tuple[str, str]]: ...
     @property
     def bind_sources(self) -> Sequence[BindSource]: ...
+    @property
+    def findings(self) -> Sequence[Finding]: ...
 
 
 class LoadedStackCalls(ImageCalls, StackCalls):
@@ -48,15 +53,19 @@ class LoadedStackCalls(ImageCalls, StackCalls):
         image_digests: Mapping[str, str] | None = None,
         built: BuiltImages | None = None,
         services: Sequence[str] = (),
+        fail_on: str | None = None,
+        on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
         """Deploy the result of `load_stack` as `swarmpy stack deploy` does, without waiting.
 
         It looks up image tags and sends the project's files. The arguments are that command's
         flags. To deploy exactly what a dry run showed, pass its `index` as `check_index`, and its
         `image_digests`. No image is built: the CLI does that, and passes the result as `built`.
+        `fail_on` also applies to `loaded.findings`, which are not passed to `on_finding`.
 
         Raises as `deploy`.
         """
+        from swarmpy.core.findings.catalogue import client as codes  # noqa: PLC0415
         from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning  # noqa: PLC0415
         from swarmpy.core.stack.selection import merged, selected  # noqa: PLC0415
 
@@ -64,8 +73,16 @@ class LoadedStackCalls(ImageCalls, StackCalls):
             raise InvalidInput(
                 f"invalid resolve_image {resolve_image!r}: expected always, changed or never"
             )
+        if limit := threshold(fail_on):
+            refuse(unsilenced(loaded.findings, loaded.spec.silence), limit)
+
+        def report(findings: Iterable[Finding]) -> None:
+            for one in (kept := unsilenced(findings, loaded.spec.silence)):
+                (on_finding or warn)(one)
+            refuse(kept, limit)
+
         if loaded.builds and built is None:
-            warn("no image is built; build and push them first, or use swarmpy stack deploy")
+            report([codes.IMAGES_NOT_BUILT()])
         spec = selected(loaded.spec, services) if services else deepcopy(loaded.spec)
         built = built or BuiltImages()
         if resolve_image == "never":
@@ -74,8 +91,7 @@ class LoadedStackCalls(ImageCalls, StackCalls):
             spec, only_changed=resolve_image == "changed", skip=built.private
         )
         apply_lookups(spec, found, built, mode=resolve_image, dry_run=dry_run)
-        for image, error in sorted(found.errors.items()):
-            warn(f"cannot resolve {image}, so services keep their current digest: {error}")
+        report(codes.TAG_NOT_RESOLVED(x, detail=found.errors[x]) for x in sorted(found.errors))
         digests = found.digests if image_digests is None else image_digests
         deploy = (
             self.plan_stack
@@ -96,12 +112,30 @@ class LoadedStackCalls(ImageCalls, StackCalls):
             allow_empty_secrets=allow_empty_secrets,
             remove_now=remove_now,
             services=services,
+            fail_on=fail_on,
+            on_finding=on_finding,
         )
         response.image_digests.update(digests)
         names = [one.name for one in loaded.bind_sources if one.name]
         if names and not response.planned_binds:
-            warn(
-                f"the leader's version neither creates nor sends {', '.join(names)}, so the nodes "
-                "must have the same absolute paths as this machine; upgrade the managers"
-            )
+            report([codes.FILES_NOT_SENT(*names)])
+        if on_finding and resolve_image == "always":
+            own = {one.image for one in loaded.builds}
+            moved = _moved_tags_with_data(spec, response)
+            report(codes.TAG_MOVED(name, image=image) for name, image in moved if image not in own)
         return response
+
+
+def _moved_tags_with_data(
+    spec: StackSpec, response: DeployStackResponse
+) -> Iterator[tuple[str, str]]:
+    """Yield (service, image) if a moved tag gives a service with data a new image."""
+    from swarmpy.core.stack.spec_diff import moved_tag  # noqa: PLC0415
+
+    tasks = {one.name: one.task for one in spec.services}
+    for change in response.changes:
+        for image in filter(None, map(moved_tag, change.fields)):
+            from swarmpy.core.storage.model import written_keys  # noqa: PLC0415  slow to import
+
+            if change.name in tasks and written_keys(tasks[change.name]):
+                yield change.name, image

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext, suppress
+from copy import deepcopy
 
 from swarmpy.client.calls import Calls
+from swarmpy.core.findings.finding import identities
+from swarmpy.core.findings.policy import at_least, refuse, threshold
 from swarmpy.errors import InUse, NotFound, PermissionDenied, TimedOut, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import (
@@ -21,13 +24,14 @@ from swarmpy.pb.control_pb2 import (
     RemoveStackResponse,
     StackSummary,
 )
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_RISK, Finding
 from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
     StackRevision,
 )
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import handled_by, warn
+from swarmpy.rpc.call_warnings import reported_to, warn
 
 MIGRATION_TIMEOUT_S = 600.0
 """How long a deployment waits for a running migration. With 0, it raises InUse at once."""
@@ -51,6 +55,8 @@ class StackCalls(Calls):
         take_over: bool = False,
         migration_timeout_s: float = MIGRATION_TIMEOUT_S,
         services: Sequence[str] = (),
+        fail_on: str | None = None,
+        on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
         """Create or update a stack atomically so that it matches `spec`.
 
@@ -67,6 +73,10 @@ class StackCalls(Calls):
         unless `take_over` is set. With `services`, only those and what they refer to are changed,
         and nothing is removed.
 
+        With `fail_on` ("risk" or "warning"), a finding that severe raises StateConflict, and
+        nothing changes. `on_finding` receives each finding once, and the risks before the commit.
+        Without it, findings are logged as warnings or returned in the response's notes.
+
         Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput,
         StateConflict, or TimedOut if the migration outlasts `migration_timeout_s`.
         """
@@ -76,6 +86,7 @@ class StackCalls(Calls):
                 image_digests=image_digests,
                 keep_content=keep_content,
                 allow_empty_secrets=True,
+                on_finding=lambda _repeated: None,
                 services=services,
             )
         request = DeployStackRequest(
@@ -91,9 +102,46 @@ class StackCalls(Calls):
             services=services,
             reads_outcome=True,
         )
-        return await self._deploy(request, migration_timeout_s)
+        return await self._deploy(request, fail_on, on_finding, migration_timeout_s)
 
-    async def _deploy(self, request: DeployStackRequest, timeout_s: float) -> DeployStackResponse:
+    async def _deploy(
+        self,
+        request: DeployStackRequest,
+        fail_on: str | None,
+        on_finding: Callable[[Finding], None] | None,
+        timeout_s: float = 0,
+    ) -> DeployStackResponse:
+        """Plan or deploy. If the caller acts on findings, a plan precedes the deployment."""
+        limit, seen = threshold(fail_on), identities(())
+        request.reads_findings = on_finding is not None
+
+        def report(findings: Sequence[Finding]) -> None:
+            for one in findings:
+                if on_finding and (new := identities([one]) - seen):
+                    seen.update(new)
+                    on_finding(one)
+
+        if request.dry_run or limit or on_finding:
+            preview = deepcopy(request)
+            preview.dry_run = True
+            with nullcontext() if request.dry_run else reported_to(lambda _repeated: None):
+                planned = await self._connection.read(lambda c: c.DeployStack, preview)
+            if limit and not planned.has_findings:
+                raise WrongState(
+                    "nothing was deployed: the leader's version cannot apply --fail-on",
+                    remedy="upgrade the managers, or deploy without it",
+                )
+            early = at_least(planned.findings, limit or FINDING_SEVERITY_RISK)
+            report(planned.findings if request.dry_run else early)
+            refuse(planned.findings, limit)
+            if request.dry_run:
+                return planned
+        request.fail_on = limit  # the state can change after the plan
+        response = await self._commit(request, timeout_s)
+        report(response.findings)
+        return response
+
+    async def _commit(self, request: DeployStackRequest, timeout_s: float) -> DeployStackResponse:
         """Send a deployment, again and again while the leader refuses it for a migration."""
         loop, awaited = asyncio.get_running_loop(), ""
         until = loop.time() + timeout_s
@@ -123,6 +171,8 @@ class StackCalls(Calls):
         remove_now: bool = False,
         allow_empty_secrets: bool = False,
         services: Sequence[str] = (),
+        fail_on: str | None = None,
+        on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
         """Return what `deploy` would change and where new tasks would run, without deploying."""
         request = DeployStackRequest(
@@ -137,7 +187,7 @@ class StackCalls(Calls):
             reads_outcome=True,
         )
         request.keep_content.extend(ObjectName(kind=kind, name=name) for kind, name in keep_content)
-        response = await self._connection.read(lambda c: c.DeployStack, request)
+        response = await self._deploy(request, fail_on, on_finding)
         if keep_content and not response.kept_content:
             raise WrongState(
                 "the leader runs an older version that cannot keep deployed configs or secrets",
@@ -184,12 +234,12 @@ class StackCalls(Calls):
                 changed.discard(row.spec.name)
         if not changed:
             return False
-        with handled_by(lambda _text: None):  # the rollback repeats them
+        with reported_to(lambda _finding: None):  # the rollback repeats them
             planned = await self.return_stack(name, revision.number, dry_run=True)
         changes = (one for one in planned.changes if one.kind == "service")
         return any(one.name in changed and one.action != "unchanged" for one in changes)
 
-    async def return_stack(
+    async def return_stack(  # noqa: PLR0913  the flags of `stack rollback`
         self,
         name: str,
         revision: int = 0,
@@ -198,11 +248,13 @@ class StackCalls(Calls):
         dry_run: bool = False,
         take_over: bool = False,
         migration_timeout_s: float = MIGRATION_TIMEOUT_S,
+        fail_on: str | None = None,
+        on_finding: Callable[[Finding], None] | None = None,
     ) -> DeployStackResponse:
         """Roll back a stack to a revision, including its configs, secrets and image digests.
 
         `revision` defaults to `last_good_revision`. Raises NotFound if it is no longer retained.
-        It waits for a running migration as `deploy` does.
+        It waits for a running migration, and treats findings, as `deploy` does.
         """
         revision = revision or (await self.last_good_revision(name)).number
         request = DeployStackRequest(
@@ -213,7 +265,7 @@ class StackCalls(Calls):
             take_over=take_over,
             reads_outcome=True,
         )
-        return await self._deploy(request, migration_timeout_s)
+        return await self._deploy(request, fail_on, on_finding, migration_timeout_s)
 
     async def stacks(self) -> list[StackSummary]:
         """List all stacks with their service and task counts."""
@@ -232,18 +284,18 @@ class StackCalls(Calls):
         again. Workloads, secrets and configs that are not from the stack's file are named in a
         warning beforehand.
         """
-        before: list[str] = []
-        after: list[str] = []
+        before: list[Finding] = []
+        after: list[Finding] = []
         # The removal raises its own errors, and a role may allow it but not this read.
-        with suppress(NotFound, PermissionDenied), handled_by(before.append):
+        with suppress(NotFound, PermissionDenied), reported_to(before.append):
             preview = GetStackRequest(stack=name, before_removal=True)
             await self._connection.read(lambda c: c.GetStack, preview)
-        for text in before:
-            warn(text)
-        with handled_by(after.append):
+        for one in before:
+            warn(one)
+        with reported_to(after.append):
             request = RemoveStackRequest(stack=name, volumes=volumes)
             response = await self._connection.write(lambda c: c.RemoveStack, request)
-        for text in after:
-            if text not in before:
-                warn(text)
+        for one in after:
+            if one not in before:
+                warn(one)
         return response

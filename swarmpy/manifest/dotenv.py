@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, MutableMapping
 from dataclasses import dataclass
 from typing import cast
 
+from swarmpy.core.findings.catalogue.manifest import POSSIBLE_TYPO
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.interpolate import Expander, InterpolationError
 from swarmpy.manifest.limits import ExpansionBudget
@@ -70,13 +71,13 @@ def load_dotenv(
         if value is None:
             if entry.follows_quote:
                 what = "the text after the closing quote is not part of the value"
-                problems.warn(entry.place, "env file", what)
+                problems.warn(entry.place, "env file", what, POSSIBLE_TYPO)
             if entry.name in outer:
                 values[entry.name] = outer[entry.name]
             continue
         if not entry.quote and ("\r" in value or value.startswith("#")):
             part = "a carriage return" if "\r" in value else "the text from # on"
-            problems.warn(entry.place, entry.name, f"{part} is part of the value")
+            problems.warn(entry.place, entry.name, f"{part} is part of the value", POSSIBLE_TYPO)
         try:
             is_literal = entry.quote == "'" or "$" not in value
             expanded = value if is_literal else expander.expand(value, entry.place, entry.name)

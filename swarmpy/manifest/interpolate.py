@@ -57,9 +57,7 @@ class Expander:
         unset: dict[str, None] = {}
         expanded = self._expand(text, place, unset, 0)
         for name in unset:
-            self._problems.warn_possible_cause(
-                place, path, f"variable {name} is not set, using an empty string"
-            )
+            self._problems.unset_variable(place, path, name, ", using an empty string")
         return expanded
 
     def _expand(self, text: str, place: SourcePosition, unset: dict[str, None], depth: int) -> str:

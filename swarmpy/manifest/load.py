@@ -9,6 +9,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from swarmpy.core.container.images import ImageBuild, used_builds
+from swarmpy.core.findings.catalogue.manifest import SOURCE_NOT_STORED
+from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.validation.stack import SOURCE_MAX_BYTES
@@ -23,13 +25,14 @@ from swarmpy.manifest.compose.sources import Scope, Sources
 from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.limits import gc_paused
-from swarmpy.manifest.problems import Problems, printable
+from swarmpy.manifest.problems import Problems, as_lines, printable
 from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.sops import reject_encrypted
 from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.traefik.routers import DeployedLabels
 from swarmpy.manifest.tree import Scalar, Value, child
 from swarmpy.pb.binds_pb2 import BindSource
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import StackSpec
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]{0,62}")
@@ -50,12 +53,14 @@ class LoadedStack:
     kept: Sequence[tuple[str, str]] = ()
     """From `load_stack_text`: pass this to the client as `keep_content`."""
     harmless: frozenset[str] = frozenset()
-    """The `warnings` that need no action, such as the one about `version`."""
+    """The `warnings` that need no action, such as the one about `version`, or are silenced."""
     bind_sources: Sequence[BindSource] = ()
     """Pass this to the client, so that missing directories are created and project files travel."""
     is_named_after_directory: bool = False
     unset_variables: frozenset[str] = frozenset()
     """The `warnings` about variables that are not set."""
+    findings: Sequence[Finding] = ()
+    """The `warnings` as data, one for each place. Those that `spec.silence` lists are included."""
 
     @property
     def important_warnings(self) -> list[str]:
@@ -207,14 +212,26 @@ def _read(
         if len(source.encode()) <= SOURCE_MAX_BYTES:
             spec.source = source
         else:
-            problems.warn(file.place, "top level", "the file's text is too large to be stored")
-    warnings = list(dict.fromkeys(problems.warnings))
+            problems.warn(
+                file.place,
+                "top level",
+                "the file's text is too large to be stored",
+                SOURCE_NOT_STORED,
+            )
     builds = used_builds(context.builds, spec)
     mounted = {one.source for item in workloads_of(spec).values() for one in bind_mounts(item.task)}
     binds = describe_sources((bind for bind in context.binds if bind.path in mounted), compose_file)
-    harmless, unset = frozenset(problems.harmless), frozenset(problems.possible_causes)
+    warnings = problems.warnings
+    shown = as_lines(one for one in unsilenced(problems.findings, spec.silence) if not one.verbose)
     return LoadedStack(
-        spec, warnings, builds, tuple(context.kept), harmless, binds, unset_variables=unset
+        spec,
+        warnings,
+        builds,
+        tuple(context.kept),
+        frozenset(warnings).difference(shown),
+        binds,
+        unset_variables=frozenset(problems.unset_variables),
+        findings=problems.findings,
     )
 
 

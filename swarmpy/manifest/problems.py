@@ -7,9 +7,16 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from itertools import islice
 
+from swarmpy.core.findings.catalogue.manifest import (
+    INACTIVE_PROFILE,
+    NOT_AS_WRITTEN,
+    UNSET_VARIABLE,
+)
+from swarmpy.core.findings.finding import Kind, sentence
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.characters import name_characters
 from swarmpy.manifest.tree import SourcePosition
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE, Finding
 
 ERRORS_SHOWN = 50
 ERRORS_MAX = 1000
@@ -39,22 +46,32 @@ def printable(message: str) -> str:
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in message)
 
 
-def _line(place: SourcePosition, path: str, message: str) -> str:
-    line = printable(f"{place} {path}: {message}")
+def _readable(text: str) -> str:
+    line = printable(text)
     return line if line.isascii() and "\\" not in line else name_characters(line)
+
+
+def located(finding: Finding, place: SourcePosition, *, harmless: bool = False) -> Finding:
+    """Set a finding's place. It is `harmless`, a verbose note, if the stack still runs as meant."""
+    finding.place = printable(str(place))
+    if harmless:
+        finding.severity, finding.verbose = FINDING_SEVERITY_NOTE, True
+    return finding
+
+
+def as_lines(findings: Iterable[Finding]) -> list[str]:
+    """Return each different finding as `file:line:col path: message`."""
+    return list(dict.fromkeys(_readable(sentence(one)) for one in findings))
 
 
 class Problems:
     """Errors stop the deployment; warnings do not."""
 
     def __init__(self, *, is_strict: bool = False) -> None:
-        """`is_strict` makes an error of every possible cause, such as an unset variable."""
+        """`is_strict` makes an error of every unset variable."""
         self._is_strict = is_strict
         self._errors: set[tuple[SourcePosition, str]] = set()
-        self.warnings: list[str] = []
-        self.harmless: set[str] = set()
-        """The warnings that need no action. The CLI prints them only with --verbose."""
-        self.possible_causes: list[str] = []
+        self.findings: list[Finding] = []
         self._tolerated_because = ""
 
     def add(
@@ -67,7 +84,9 @@ class Problems:
         """
         message = ", ".join(filter(None, (what, expected and f"expected {expected}", remedy)))
         if self._tolerated_because:
-            self.warn(place, path, f"{message} (ignored: {self._tolerated_because})")
+            self.warn(
+                place, path, f"{message} (ignored: {self._tolerated_because})", INACTIVE_PROFILE
+            )
         else:
             self._add_error(place, path, message)
 
@@ -77,25 +96,40 @@ class Problems:
         )
 
     def _add_error(self, place: SourcePosition, path: str, message: str) -> None:
-        self._errors.add((place, _line(place, path, message)))
+        self._errors.add((place, _readable(f"{place} {path}: {message}")))
         if len(self._errors) >= ERRORS_MAX:
             self.raise_if_any()
 
     def warn(
-        self, place: SourcePosition, path: str, message: str, *, harmless: bool = False
+        self,
+        place: SourcePosition,
+        path: str,
+        detail: str,
+        kind: Kind = NOT_AS_WRITTEN,
+        *,
+        harmless: bool = False,
     ) -> None:
-        """Record a warning. It is `harmless` if the stack still runs as its author meant."""
-        self.warnings.append(_line(place, path, message))
-        if harmless or self._tolerated_because:
-            self.harmless.add(self.warnings[-1])
+        """Record a finding about the key at `path`. See `located` for `harmless`."""
+        found = kind(printable(path), detail=_readable(detail))
+        harmless = harmless or bool(self._tolerated_because)
+        self.findings.append(located(found, place, harmless=harmless))
 
-    def warn_possible_cause(self, place: SourcePosition, path: str, message: str) -> None:
-        """Warn about a possible cause of errors. If there are errors, it is printed with them."""
+    def unset_variable(self, place: SourcePosition, path: str, name: str, effect: str = "") -> None:
+        """Record an unset variable. It may be the cause of errors, so it is printed with them."""
         if self._is_strict:
-            self._add_error(place, path, message)
+            self._add_error(place, path, f"variable {name} is not set{effect}")
             return
-        self.warn(place, path, message)
-        self.possible_causes.append(self.warnings[-1])
+        found = UNSET_VARIABLE(printable(name), key=printable(path))
+        found.message += effect
+        self.findings.append(located(found, place, harmless=bool(self._tolerated_because)))
+
+    @property
+    def warnings(self) -> list[str]:
+        return as_lines(self.findings)
+
+    @property
+    def unset_variables(self) -> list[str]:
+        return as_lines(one for one in self.findings if one.code == UNSET_VARIABLE.code)
 
     @contextmanager
     def tolerate(self, reason: str) -> Iterator[None]:
@@ -118,5 +152,5 @@ class Problems:
         if len(self._errors) > ERRORS_SHOWN:
             at_least = "at least " if len(self._errors) >= ERRORS_MAX else ""
             lines.append(f"... and {at_least}{len(self._errors) - ERRORS_SHOWN} more")
-        lines += self.possible_causes[:ERRORS_SHOWN]
+        lines += self.unset_variables[:ERRORS_SHOWN]
         raise InvalidManifest("\n".join(lines), remedy=REMEDY)

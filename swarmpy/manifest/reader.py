@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import TypeVar
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT, POSSIBLE_TYPO
 from swarmpy.core.model import durations
 from swarmpy.manifest import scalars, units
 from swarmpy.manifest.problems import Problems, suggest_name
@@ -114,7 +115,7 @@ class Reader:
                 key, "true or false", lambda text: scalars.as_boolean(text.lower()), default
             )
         what = f"{value.text!r} is a YAML 1.1 boolean, read as {str(legacy).lower()}"
-        self.problems.warn(value.place, self.path_of(key), what, harmless=True)
+        self.problems.warn(value.place, self.path_of(key), what, POSSIBLE_TYPO, harmless=True)
         return legacy
 
     def duration_s(self, key: str, default: float = 0.0) -> float:
@@ -249,7 +250,9 @@ class Reader:
         """Warn about each of these keys that is present, with the reason why it has no effect."""
         for key in self.present(reasons):
             place, path = self._entries[key].key_position, self.path_of(key)
-            self.problems.warn(place, path, f"has no effect: {reasons[key]}", harmless=harmless)
+            self.problems.warn(
+                place, path, f"has no effect: {reasons[key]}", NO_EFFECT, harmless=harmless
+            )
 
     def string_map(self, key: str) -> dict[str, str]:
         """Like `pairs`, but a name without a value gets an empty string."""
@@ -266,7 +269,9 @@ class Reader:
                 self.problems.unknown_key(entry.key_position, path, key, self._known_keys)
             elif key.startswith("x-s") and key != EXTENSION and suggest_name(key, (EXTENSION,)):
                 what = f"{key!r} is ignored, {suggest_name(key, (EXTENSION,))}"
-                self.problems.warn(entry.key_position, self.path or "top level", what)
+                self.problems.warn(
+                    entry.key_position, self.path or "top level", what, POSSIBLE_TYPO
+                )
 
 
 def is_null_node(value: Value) -> bool:
@@ -293,5 +298,5 @@ def as_text(value: Value, path: str, problems: Problems) -> str | None:
 def converted_text(value: TypedScalar, path: str, problems: Problems) -> str:
     """Return the string that Compose produces, with a warning: the change is rarely intended."""
     what = f"unquoted {value.text} becomes {value.canonical!r}, quote it to keep it as written"
-    problems.warn(value.place, path, what)
+    problems.warn(value.place, path, what, POSSIBLE_TYPO)
     return value.canonical

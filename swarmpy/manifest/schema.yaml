@@ -222,3 +222,5 @@ configs open{} - The stack's configs: &content
       environment: text - The variable to read.
     decrypt: boolean - Decrypts content that sops encrypted. The default for a secret is true.
 secrets open{} - The stack's secrets: *content
+x-swarmpy closed - SwarmPy's settings for this stack:
+  silence: text[] - The codes of warnings and notes that are not reported.

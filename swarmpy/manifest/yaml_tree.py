@@ -14,6 +14,7 @@ from typing import Any
 
 import yaml
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.characters import name_characters
 from swarmpy.manifest.json_text import json_as_yaml
@@ -210,7 +211,9 @@ class _Builder:
     def _unknown_tag(self, event: Any) -> None:
         if self._lenient is None or event.tag.startswith(_CORE):
             raise self._error(event, f"tag {event.tag} is not supported here, remove it")
-        self._lenient.warn(self._place(event), "tag", f"{event.tag} is unknown and has no effect")
+        self._lenient.warn(
+            self._place(event), "tag", f"{event.tag} is unknown and has no effect", NO_EFFECT
+        )
 
     def _tagged_scalar(self, event: Any, place: SourcePosition, text: str) -> Scalar:
         if event.tag == f"{_CORE}binary":

@@ -2102,6 +2102,7 @@ class StackSpec(_message.Message):
     ACCOUNTS_FIELD_NUMBER: _builtins.int
     ROLES_FIELD_NUMBER: _builtins.int
     ROLE_BINDINGS_FIELD_NUMBER: _builtins.int
+    SILENCE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """the manifest's text, kept for display"""
@@ -2133,6 +2134,10 @@ class StackSpec(_message.Message):
     def roles(self) -> _containers.RepeatedCompositeFieldContainer[_access_pb2.RoleSpec]: ...
     @_builtins.property
     def role_bindings(self) -> _containers.RepeatedCompositeFieldContainer[_access_pb2.RoleBindingSpec]: ...
+    @_builtins.property
+    def silence(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the codes of warnings and notes that are not reported"""
+
     def __init__(
         self,
         *,
@@ -2151,10 +2156,11 @@ class StackSpec(_message.Message):
         accounts: _abc.Iterable[_access_pb2.AccountSpec] | None = ...,
         roles: _abc.Iterable[_access_pb2.RoleSpec] | None = ...,
         role_bindings: _abc.Iterable[_access_pb2.RoleBindingSpec] | None = ...,
+        silence: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts", b"accounts", "configs", b"configs", "cron_jobs", b"cron_jobs", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts", b"accounts", "configs", b"configs", "cron_jobs", b"cron_jobs", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -18,11 +18,11 @@ from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Volume
     ],
 )
 def test_only_a_new_stack_with_the_volumes_of_another_is_announced(
-    existing, action, is_announced, capsys
+    existing, action, is_announced, caplog
 ):
     row = Volume(
         spec={"name": existing}, stack_id="s1", node_ids=["n1"], binding=VOLUME_BINDING_BOUND
     )
     client = SimpleNamespace(volumes=lambda **_: [VolumeSummary(volume=row)])
     warn_if_renamed(client, "store", [StackChange(kind="volume", name="store_data", action=action)])
-    assert ("`name: shop`" in " ".join(capsys.readouterr().err.split())) == is_announced
+    assert ("`name: shop`" in caplog.text) == is_announced

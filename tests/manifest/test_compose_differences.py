@@ -47,8 +47,9 @@ class Example(NamedTuple):
 
 EXAMPLES = {
     "`healthcheck`": Example(
-        ["healthcheck: {test: x, interval: 10s}"],
+        [],
         [
+            "healthcheck: {test: x, interval: 10s}",
             "healthcheck: {test: x}",
             "healthcheck: {test: x, interval: 10s, start_period: 1m}",
             f"{AWAIT_DB} | healthcheck: {{test: x, interval: 1s}}",
@@ -77,6 +78,7 @@ EXAMPLES = {
         ["volumes: [data:/var/lib/rabbitmq], hostname: mq", "volumes: [data:/data]"],
     ),
     "No `restart`, in a service that may be a script": Example(
+        [],
         [
             *(f" |  | {name}: *image" for name in ("migrate", "db-init", "createbuckets")),
             "command: [bash, convert.sh]",
@@ -86,7 +88,6 @@ EXAMPLES = {
             "image: postgres, command: [psql, -h, postgres]",
             "command: /bin/true | depends_on: [web], ports: ['80:80']",
         ],
-        [],
         [
             "command: [run], restart: always",
             "command: [run], ports: ['127.0.0.1:80:80']",
@@ -249,7 +250,7 @@ def test_every_check_reports_a_listed_difference(
 
     def record(service: differences.Service, project: differences.Project) -> list:
         for check in checks:
-            messages[check] |= {finding.message.lower() for finding in check(service, project)}
+            messages[check] |= {finding.remedy.lower() for finding in check(service, project)}
         return []
 
     monkeypatch.setattr(differences, "CHECKS", [record])

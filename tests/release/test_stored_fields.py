@@ -25,6 +25,7 @@ RELEASED = {"0.1.0": RELEASE_0_1, "0.2.0": RELEASE_0_2, "0.3.0": RELEASE_0_3, "0
 SAFE_TO_IGNORE: dict[str, str] = {
     "GitCommit.holds": "it compares the sentences in `risks`",
     "GitSource.accepted": "it compares the sentences in `accepted_risks`",
+    "StackSpec.silence": "its warnings have no codes, and are all shown",
     "ClusterSpec.store_secrets": "under such a leader, no node stores secrets",
     "Task.may_force_start": "it is set only in assignments",
     "NodeDescription.has_placeholders": "the node gets no restarts until its address is back",

@@ -21,6 +21,7 @@ from swarmpy.cli.flags import unsupported
 from swarmpy.cli.flags.base import (
     AllowEmptySecretsOption,
     Format,
+    FormatOption,
     ListFlags,
     ShowValuesOption,
     WaitFlags,
@@ -29,6 +30,7 @@ from swarmpy.cli.flags.base import (
 from swarmpy.cli.flags.resolve_image import ResolveImageOption, check_mode
 from swarmpy.cli.flags.stack import (
     EnvFilesOption,
+    FailOnOption,
     FilesOption,
     NameArgument,
     ProfilesOption,
@@ -41,10 +43,11 @@ from swarmpy.cli.flags.stack import (
 )
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.changes import note_deferred, show_changes
+from swarmpy.cli.output.changes import plain_change, show_changes, show_deployed
+from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.logs import LogFlags, print_merged_logs
 from swarmpy.cli.output.progress import wait
-from swarmpy.cli.output.serialize import enum_value_name
+from swarmpy.cli.output.serialize import enum_value_name, plain
 from swarmpy.cli.output.services import report_and_wait, show_services
 from swarmpy.cli.output.table import Columns
 from swarmpy.cli.output.tasks import show_tasks
@@ -54,6 +57,8 @@ from swarmpy.cli.output.volumes import (
     volumes_of_stack,
     warn_if_renamed,
 )
+from swarmpy.core.findings.finding import merged, uncoded
+from swarmpy.core.findings.policy import refuse, threshold
 from swarmpy.core.model.service import (
     dependency_wait,
     is_bare,
@@ -110,6 +115,7 @@ class DeployFlags(WaitFlags):
 
     services: ServiceOption = None
     reason: ReasonOption = ""
+    fail_on: FailOnOption = None
     check_index: Annotated[
         int,
         typer.Option(
@@ -186,14 +192,18 @@ def _refuse_to_prune(planned: DeployStackResponse) -> None:
 
 
 def _load(
-    name: str | None, files: list[Path] | None, profiles: list[str] | None, flags: DeployFlags
+    name: str | None,
+    files: list[Path] | None,
+    profiles: list[str] | None,
+    flags: DeployFlags,
+    printer: FindingPrinter,
 ) -> tuple[LoadedStack, Future[Builder] | None]:
     """Load the Compose files, and inspect the builder if there is anything to build.
 
     Both take about as long, so the inspection starts first if it will probably be needed.
     """
     builder = _inspect_builder() if not flags.no_build and may_have_builds(files) else None
-    loaded = load_compose_files(files, name, profiles, flags.env_files, verbose=flags.verbose)
+    loaded = load_compose_files(files, name, profiles, flags.env_files, printer=printer)
     if flags.services:
         from swarmpy.core.container.images import used_builds  # noqa: PLC0415
         from swarmpy.core.stack.selection import selected  # noqa: PLC0415
@@ -212,7 +222,11 @@ def _inspect_builder() -> Future[Builder]:
 
 
 def _submit(
-    client: SyncClient, loaded: LoadedStack, flags: DeployFlags, builder: Future[Builder] | None
+    client: SyncClient,
+    loaded: LoadedStack,
+    flags: DeployFlags,
+    builder: Future[Builder] | None,
+    printer: FindingPrinter,
 ) -> DeployStackResponse:
     """Deploy a stack, or with `flags.dry_run` return what that would change."""
     from swarmpy.cli.stack_images import prepare_images  # noqa: PLC0415  slow to import
@@ -220,7 +234,7 @@ def _submit(
     check_mode(flags.resolve_image)
     is_guessed = loaded.is_named_after_directory and not flags.dry_run
     if loaded.builds or is_guessed or not flags.prune:  # find these errors before building
-        with call_warnings.handled_by(lambda _text: None):  # the second call repeats them
+        with call_warnings.reported_to(lambda _finding: None):  # the second call repeats them
             planned = client.plan_stack(
                 loaded.spec,
                 check_index=flags.check_index,
@@ -232,7 +246,11 @@ def _submit(
             _refuse_to_prune(planned)
         if is_guessed:
             _refuse_to_remove(planned)
-    return client.deploy_loaded(
+            warn_if_renamed(client, loaded.spec.name, planned.changes)
+    refuse(printer.shown, threshold(flags.fail_on))
+    built = prepare_images(client, loaded, builder=builder, dry_run=flags.dry_run)
+    refuse(printer.shown, threshold(flags.fail_on))  # a build can add warnings
+    response = client.deploy_loaded(
         loaded,
         dry_run=flags.dry_run,
         reason=flags.reason,
@@ -243,8 +261,13 @@ def _submit(
         take_over=flags.take_over,
         migration_timeout_s=flags.timeout,
         services=flags.services or (),
-        built=prepare_images(client, loaded, builder=builder, dry_run=flags.dry_run),
+        built=built,
+        fail_on=flags.fail_on,
+        on_finding=printer,
     )
+    if any(change.action != "unchanged" for change in response.changes):
+        printer.show(loaded.findings)
+    return response
 
 
 @app.command("deploy")
@@ -266,14 +289,13 @@ def deploy(
     if flags.dry_run:
         _show_plan(name, files, profiles, flags)
         return
-    loaded, builder = _load(name, files, profiles, flags)
-    with SyncClient.connect() as client:
-        response = _submit(client, loaded, flags, builder)
+    printer = FindingPrinter(verbose=flags.verbose)
+    loaded, builder = _load(name, files, profiles, flags, printer)
+    with call_warnings.reported_to(printer), SyncClient.connect() as client:
+        response = _submit(client, loaded, flags, builder, printer)
         if name is None:
             warn_if_renamed(client, response.stack.name, response.changes)
-        for change in response.changes:
-            render.echo(f"{change.action:9} {change.kind} {change.name}")
-        note_deferred(response.changes)
+        show_deployed(response.changes)
         for note in (*response.volume_notes, *response.bind_notes):
             render.note(note)
         try:
@@ -458,6 +480,7 @@ def plan(
     name: NameArgument = None,
     files: FilesOption = None,
     profiles: ProfilesOption = None,
+    output: FormatOption = Format.TABLE,
     *,
     flags: PlanFlags,
 ) -> None:
@@ -468,18 +491,35 @@ def plan(
 
     Exit codes: 0 no changes, 2 changes, 1 error.
     """
-    _show_plan(name, files, profiles, flags.as_dry_run())
+    _show_plan(name, files, profiles, flags.as_dry_run(), output)
 
 
 def _show_plan(
-    name: str | None, files: list[Path] | None, profiles: list[str] | None, flags: DeployFlags
+    name: str | None,
+    files: list[Path] | None,
+    profiles: list[str] | None,
+    flags: DeployFlags,
+    output: Format = Format.TABLE,
 ) -> None:
-    with _exit_1_on_error():
-        loaded, builder = _load(name, files, profiles, flags)
+    printer = FindingPrinter(verbose=flags.verbose)
+    with _exit_1_on_error(), call_warnings.reported_to(printer):
+        loaded, builder = _load(name, files, profiles, flags, printer)
         with SyncClient.connect() as client:
-            response = _submit(client, loaded, flags, builder)
+            response = _submit(client, loaded, flags, builder, printer)
             if name is None:
                 warn_if_renamed(client, response.stack.name, response.changes)
+    if output is not Format.TABLE:
+        printer.show(map(uncoded, (*response.volume_notes, *response.bind_notes)))  # older leaders
+        changes = [one for one in response.changes if one.action != "unchanged"]
+        document = {
+            "stack": loaded.spec.name,
+            "index": str(response.index),  # too large for the numbers of jq and JavaScript
+            "changes": [plain_change(one, show_values=flags.show_values) for one in changes],
+            "forecasts": list(map(plain, response.forecasts)),
+            "findings": list(map(plain, merged(printer.shown))),
+        }
+        render.dump(document, output)
+        raise typer.Exit(CHANGES_EXIT_CODE if changes else 0)
     differs = show_changes(response.changes, show_values=flags.show_values)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
@@ -512,13 +552,14 @@ def diff(
 
     Exit codes: 0 no differences, 2 differences, 1 error.
     """
+    printer = FindingPrinter(verbose=flags.verbose)
     with _exit_1_on_error(), SyncClient.connect() as client:
         if files or flags.services or not name:
-            loaded, builder = _load(name, files, profiles, flags.as_dry_run())
-            response = _submit(client, loaded, flags.as_dry_run(), builder)
+            loaded, builder = _load(name, files, profiles, flags.as_dry_run(), printer)
+            response = _submit(client, loaded, flags.as_dry_run(), builder, printer)
         else:
             response = client.return_stack(
-                name, _latest_revision(client, name).number, dry_run=True
+                name, _latest_revision(client, name).number, dry_run=True, on_finding=printer
             )
     _finish_plan(differs=show_changes(response.changes, show_values=flags.show_values))
 
@@ -586,7 +627,10 @@ def config(
     verbose: VerboseOption = False,
 ) -> None:
     """Print the final Compose file, after merging and interpolation."""
-    _print_compose(load_compose_files(files, name, profiles, env_files, verbose=verbose).spec)
+    printer = FindingPrinter(verbose=verbose)
+    loaded = load_compose_files(files, name, profiles, env_files, printer=printer)
+    printer.show(loaded.findings)
+    _print_compose(loaded.spec)
 
 
 @app.command("schema")
@@ -613,7 +657,7 @@ def _print_compose(spec: StackSpec) -> None:
 
 @app.command("rollback")
 @with_flags
-def rollback(
+def rollback(  # noqa: PLR0913  one for each flag
     name: NameArgument = None,
     to: Annotated[
         int,
@@ -628,6 +672,7 @@ def rollback(
     show_values: ShowValuesOption = False,
     take_over: TakeOverOption = False,
     *,
+    fail_on: FailOnOption = None,
     flags: WaitFlags,
 ) -> None:
     """Roll back a stack to an earlier revision.
@@ -642,6 +687,8 @@ def rollback(
             number,
             reason=reason or f"back to {number}",
             take_over=take_over,
+            fail_on=fail_on,
+            on_finding=FindingPrinter(),
             migration_timeout_s=flags.timeout,
         )
         render.echo(f"rolling back {stack} to revision {number}")

@@ -12,8 +12,10 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
+from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.manifest import DEFAULT_FILES
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 
 if TYPE_CHECKING:
     from swarmpy.manifest.load import LoadedStack
@@ -53,7 +55,14 @@ EnvFilesOption = Annotated[
 ]
 VerboseOption = Annotated[
     bool,
-    typer.Option("--verbose", help="Also print the warnings that need no action."),
+    typer.Option("--verbose", help="Also print guesses and details that need no action."),
+]
+FailOnOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="risk|warning",
+        help="Change nothing, and exit with 6, if a finding is at least this severe.",
+    ),
 ]
 ReasonOption = Annotated[
     str,
@@ -86,9 +95,9 @@ def load_compose_files(
     profiles: list[str] | None,
     env_files: list[Path] | None = None,
     *,
-    verbose: bool,
+    printer: FindingPrinter,
 ) -> LoadedStack:
-    """Load the Compose files and print their warnings; the harmless ones only if `verbose`."""
+    """Load the Compose files and print their warnings. The notes are left to the caller."""
     from swarmpy.manifest.load import load_stack  # noqa: PLC0415
 
     loaded = load_stack(
@@ -101,8 +110,10 @@ def load_compose_files(
     )
     if not name:
         render.note(f"stack: {loaded.spec.name}")
-    for warning in loaded.warnings if verbose else loaded.important_warnings:
-        render.warn(warning)
+    printer.silence = loaded.spec.silence
+    printer.show(
+        x for x in loaded.findings if printer.verbose or x.severity > FINDING_SEVERITY_NOTE
+    )
     return loaded
 
 

@@ -25,7 +25,7 @@ from swarmpy.cli.kubectl.flags import NamespaceOption
 from swarmpy.cli.kubectl.manifests import ApplyFlags, submit
 from swarmpy.cli.kubectl.objects import fetch_snapshot, parse_targets, select_objects
 from swarmpy.cli.kubectl.output import print_objects
-from swarmpy.cli.output import render
+from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.table import write_lines
 from swarmpy.core.auth.resources import ACCESS, CORE, RESOURCES
 from swarmpy.errors import InvalidInput
@@ -57,8 +57,7 @@ def create_object(obj: Object, flags: GeneratorFlags, *, quiet: bool = False) ->
         AlreadyExists: an object with this name exists.
     """
     loaded = read_manifests([(obj["kind"].lower(), json.dumps(obj))], namespace=flags.namespace)
-    for warning in loaded.warnings:
-        render.warn(warning)
+    FindingPrinter().show(loaded.findings)
     if not (flags.dry_run and flags.output):
         with SyncClient.connect() as client:
             applied = submit(client, loaded, APPLY_MODE_CREATE, dry_run=flags.dry_run)

@@ -14,6 +14,7 @@ from swarmpy.cli.flags.parse import duration_s, pairs
 from swarmpy.cli.kubectl.flags import NAMESPACE_VARIABLE
 from swarmpy.cli.kubectl.objects import fetch_all_kinds, wait_until
 from swarmpy.cli.output import render, time
+from swarmpy.cli.output.findings import FindingPrinter
 from swarmpy.cli.output.progress import wait
 from swarmpy.client.cache import ObjectCache
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE, display_name
@@ -89,8 +90,7 @@ def load_manifests(flags: ManifestFlags, *, generate_names: bool = False) -> Man
         generate_suffix=random_name_suffix if generate_names else None,
         stored_kinds=fetch_all_kinds,
     )
-    for warning in loaded.warnings:
-        render.warn(warning)
+    FindingPrinter().show(loaded.findings)
     return loaded
 
 
@@ -100,9 +100,10 @@ def submit(
     """Write the objects, and print the warnings that loading them has not printed already."""
     options, now_s = WriteOptions(dry_run, lenient=True), time.now_ms() / 1000
     applied = client.run(apply_documents(client.client, loaded.documents, mode, options, now_s))
+    lines = loaded.warnings
     for warning in dict.fromkeys(applied.warnings):
         message = _OCCURRENCES.sub("", warning.rpartition(": ")[2])
-        if not any(message in printed for printed in loaded.warnings):
+        if not any(message in printed for printed in lines):
             render.warn(warning)
     return applied
 

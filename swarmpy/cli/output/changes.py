@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
 
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import escape_controls
+from swarmpy.cli.output.serialize import plain
 from swarmpy.core.stack.masking import masked
-from swarmpy.pb.control_pb2 import StackChange
+from swarmpy.core.stack.spec_diff import moved_tag
+from swarmpy.pb.control_pb2 import FieldChange, StackChange
 
 SIGNS = {"created": "+", "updated": "~", "removed": "-"}
 
@@ -19,9 +22,38 @@ def show_changes(changes: Iterable[StackChange], *, show_values: bool) -> bool:
         render.echo(f"{SIGNS[change.action]} {change.kind} {change.name}")
         for field in change.fields if show_values else map(masked, change.fields):
             before, after = field.before or "nothing", field.after or "nothing"
-            render.echo(escape_controls(f"    {field.field}: {before} -> {after}"))
+            why = " (the tag has moved)" if moved_tag(field) else ""
+            render.echo(escape_controls(f"    {field.field}: {before} -> {after}{why}"))
     note_deferred(found)
     return bool(found)
+
+
+def show_deployed(changes: Sequence[StackChange]) -> None:
+    """Print a line for each object of a deployment, and on stderr why each workload changes."""
+    for change in changes:
+        render.echo(f"{change.action:9} {change.kind} {change.name}")
+        if change.fields and change.kind in {"service", "cron job"}:
+            render.note(f"    {change.name}: {', '.join(reasons(change))}")
+    note_deferred(changes)
+
+
+def reasons(change: StackChange) -> list[str]:
+    """Return why an object changes, without any value."""
+    return list(dict.fromkeys(map(_reason, change.fields)))
+
+
+def _reason(change: FieldChange) -> str:
+    if image := moved_tag(change):
+        return f"the tag {image} has moved"
+    if change.field in {"run", "state"}:
+        return f"{change.before}, now {change.after}"
+    path = re.sub(r"^(job\.)?task\.(containers\[.*?\]\.)?", "", change.field)
+    return f"{path.partition('[')[0]} changed"
+
+
+def plain_change(change: StackChange, *, show_values: bool) -> dict[str, object]:
+    fields = change.fields if show_values else map(masked, change.fields)
+    return plain(change) | {"fields": list(map(plain, fields)), "reasons": reasons(change)}
 
 
 def note_deferred(changes: Iterable[StackChange]) -> None:

@@ -34,6 +34,8 @@ class Kind:
     message: str
     remedy: str = ""
     verbose: bool = False
+    meaning: str = ""
+    """For the manual, if the message says too little without its facts."""
 
     def __post_init__(self) -> None:
         assert self.code not in KINDS, self.code

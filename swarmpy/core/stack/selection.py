@@ -42,7 +42,7 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
         | {route.tls.secret for route in routes},
         "routes": {route.name for route in routes},
     }
-    part = StackSpec(name=spec.name, source=spec.source, labels=spec.labels)
+    part = StackSpec(name=spec.name, source=spec.source, labels=spec.labels, silence=spec.silence)
     for table in _TABLES:
         by_name = {item.name: item for item in getattr(spec, table)}
         kept = wanted.get(table, chosen)
@@ -53,7 +53,7 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
 def merged(base: StackSpec, part: StackSpec) -> StackSpec:
     """Return `base` with the objects of a part, which replace those of the same name."""
     spec = deepcopy(base)
-    spec.name, spec.source = part.name, part.source
+    spec.name, spec.source, spec.silence[:] = part.name, part.source, part.silence
     for table in _TABLES:
         by_name = {item.name: item for one in (base, part) for item in getattr(one, table)}
         del getattr(spec, table)[:]

@@ -116,3 +116,9 @@ def _is_set(message: Message, field: Any) -> bool:
 
 def _is_map(field: Any) -> bool:
     return field.message_type is not None and field.message_type.GetOptions().map_entry
+
+
+def moved_tag(change: FieldChange) -> str:
+    """Return the image if the change is a new digest for the same tag, or an empty string."""
+    name, _, image = change.field.partition("[")
+    return image[:-1] if name == "digest" and change.before and change.after else ""

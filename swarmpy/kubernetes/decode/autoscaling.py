@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selector
 from swarmpy.kubernetes.decode.pod.scope import to_stored_name
@@ -83,7 +84,7 @@ def read_disruption_budget(
     section.done()
     if not section.has("selector") or budget == DisruptionBudget(name=budget.name):
         message = "has no effect: it needs a selector, and minAvailable or maxUnavailable"
-        section.problems.warn(section.place, section.path, message)
+        section.problems.warn(section.place, section.path, message, NO_EFFECT)
         return []
     builder.service_policies.append(
         ServiceCare(stack=metadata.namespace, tasks=tasks, disruption=budget)

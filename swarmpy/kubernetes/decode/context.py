@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.scalars import as_boolean
@@ -86,7 +87,7 @@ class DecodeContext:
         for (_, reason), places in self._ignored.items():
             place, path = next(iter(places.items()))
             suffix = f" ({len(places)} occurrences)" if len(places) > 1 else ""
-            self.problems.warn(place, path, f"has no effect: {reason}{suffix}")
+            self.problems.warn(place, path, f"has no effect: {reason}{suffix}", NO_EFFECT)
 
 
 def _is_set(value: Value | None, default: str) -> bool:

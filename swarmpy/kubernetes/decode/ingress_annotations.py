@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.routes.auth_address import ALL_COOKIES, AuthAddress
 from swarmpy.errors import InvalidInput
@@ -97,7 +98,9 @@ def read_ingress_options(item: Reader, namespace: str) -> IngressOptions:
             annotations.error(name, "restricts access but is not supported", remedy=remedy)
         elif "ingress" in name:
             path = annotations.path_of(name)
-            annotations.problems.warn(annotations.position_of(name), path, "has no effect")
+            annotations.problems.warn(
+                annotations.position_of(name), path, "has no effect", NO_EFFECT
+            )
     options.filters.sort(
         key=lambda http_filter: FILTER_ORDER.index(http_filter.WhichOneof("filter") or "")
     )

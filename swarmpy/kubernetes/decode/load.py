@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
+from swarmpy.core.findings.catalogue.manifest import DEFINED_TWICE
 from swarmpy.core.validation.stack import role_errors, stack_errors
 from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.kubernetes.decode.context import DecodeContext
@@ -238,7 +239,7 @@ def deduplicate(documents: Iterable[Value], context: DecodeContext) -> Iterator[
         if identity in found:
             first = found.pop(identity).place
             message = f"is defined again; the definition at {first} is ignored"
-            context.problems.warn(document.place, "/".join(identity[1:]), message)
+            context.problems.warn(document.place, "/".join(identity[1:]), message, DEFINED_TWICE)
         found[identity] = document
     yield from found.values()
 

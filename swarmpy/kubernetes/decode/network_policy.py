@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selector
 from swarmpy.kubernetes.decode.pod.container import PROTOCOLS
@@ -55,7 +56,7 @@ def _rules(section: Reader, key: str, peers: str) -> Iterator[PolicyRule]:
         supported = [peer for peer in listed if ":" not in peer.subnet]
         if supported != listed:
             message = "an IPv6 ipBlock has no effect: it allows no traffic"
-            rule.problems.warn(rule.position_of(peers), rule.path_of(peers), message)
+            rule.problems.warn(rule.position_of(peers), rule.path_of(peers), message, NO_EFFECT)
         if supported or not listed:  # A rule without peers would allow all of them.
             yield PolicyRule(peers=supported, ports=ports)
 

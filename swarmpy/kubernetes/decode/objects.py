@@ -12,6 +12,7 @@ import json
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT, POSSIBLE_TYPO
 from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.kinds import (
@@ -82,7 +83,9 @@ def _resolve_kind(item: Reader, name: str, version: str) -> tuple[str, KindDecod
         item.error("kind", f"found {name!r}", f"one of {known}")
         return None
     if resolved != name:
-        item.problems.warn(item.position_of("kind"), "kind", f"{name!r} was read as {resolved}")
+        item.problems.warn(
+            item.position_of("kind"), "kind", f"{name!r} was read as {resolved}", POSSIBLE_TYPO
+        )
     kind = KINDS[resolved]
     if version not in kind.versions:
         remedy = f"write {kind.versions[0]}"
@@ -116,7 +119,7 @@ def _closest_kind(name: str) -> str | None:
 
 
 def _warn_skipped(item: Reader, name: str, reason: str) -> None:
-    item.problems.warn(item.position_of("kind"), "kind", f"{name} is skipped: {reason}")
+    item.problems.warn(item.position_of("kind"), "kind", f"{name} is skipped: {reason}", NO_EFFECT)
 
 
 PROBE_KEY = "?"

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from swarmpy.core.auth import sso
 from swarmpy.core.auth.rbac import USER_PREFIX
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
@@ -115,4 +116,6 @@ def _add_subject(spec: RoleBindingSpec, subject: Reader, namespace: str) -> None
             f"no user or group {name!r} exists; with single sign-on, write "
             f"{sso.PREFIX + name!r}, and otherwise use swarmpy user add"
         )
-        subject.problems.warn(subject.position_of("name"), subject.path_of("name"), message)
+        subject.problems.warn(
+            subject.position_of("name"), subject.path_of("name"), message, NO_EFFECT
+        )

@@ -6,6 +6,7 @@ node, so two Services that publish the same port cause a warning.
 
 from __future__ import annotations
 
+from swarmpy.core.findings.catalogue.manifest import PORT_IGNORED
 from swarmpy.core.network.kubernetes_service import POD_NETWORK
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata, read_selected_labels
@@ -38,7 +39,9 @@ def warn_about_port_conflicts(builder: ApplyRequestBuilder, problems: Problems) 
             if owner != balancer.name:
                 message = f"node port {port.published} is already used by {objects[owner].name}"
                 remedy = "use another port, or route to both with an Ingress"
-                problems.warn(objects[balancer.name].place, "spec.ports", f"{message}: {remedy}")
+                problems.warn(
+                    objects[balancer.name].place, "spec.ports", f"{message}: {remedy}", PORT_IGNORED
+                )
 
 
 TYPES = {name: name for name in ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")}

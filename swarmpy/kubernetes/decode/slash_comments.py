@@ -18,6 +18,7 @@ from typing import Any
 
 import yaml
 
+from swarmpy.core.findings.catalogue.manifest import POSSIBLE_TYPO
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.tree import Entry, MappingNode, Scalar, SequenceNode, SourcePosition, Value
@@ -74,7 +75,7 @@ def read_tolerantly(text: str, file: str, problems: Problems) -> list[Value]:
     for places, message in ((removed, REMOVED), (kept, KEPT)):
         if places:
             suffix = f" (also in {len(places) - 1} other places)" if len(places) > 1 else ""
-            problems.warn(min(places), "comments", message + suffix)
+            problems.warn(min(places), "comments", message + suffix, POSSIBLE_TYPO)
     return documents
 
 

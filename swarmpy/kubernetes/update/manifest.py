@@ -30,7 +30,7 @@ from swarmpy.kubernetes.machinery.validation import check_types
 from swarmpy.kubernetes.update.resource import ResourcePath, schema_for, versions_of
 from swarmpy.manifest import scalars
 from swarmpy.manifest.limits import gc_paused
-from swarmpy.manifest.problems import Problems
+from swarmpy.manifest.problems import Problems, as_lines
 from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.tree import (
     MappingNode,
@@ -43,6 +43,7 @@ from swarmpy.manifest.tree import (
 )
 from swarmpy.manifest.yaml_tree import read_yaml
 from swarmpy.pb.control_pb2 import ObjectName
+from swarmpy.pb.findings_pb2 import Finding
 
 _OCTAL = re.compile(r"0[0-7]{1,11}")
 """Kubernetes reads YAML 1.1, in which 0644 is octal."""
@@ -83,8 +84,11 @@ class Document:
 @dataclass(frozen=True, slots=True)
 class Manifests:
     documents: list[Document]
-    warnings: list[str]
-    """Non-fatal problems, formatted as `file:line:col path: message`."""
+    findings: list[Finding]
+
+    @property
+    def warnings(self) -> list[str]:
+        return as_lines(self.findings)
 
 
 @gc_paused()
@@ -127,7 +131,7 @@ def read_manifests(
     problems.raise_if_any()
     if not found:
         raise InvalidManifest("\n".join(["no object to apply", *problems.warnings]))
-    return Manifests([found[index] for index in sorted(found)], problems.warnings)
+    return Manifests([found[index] for index in sorted(found)], problems.findings)
 
 
 def read_edited(text: str, file: str, kind: ResourceType) -> Object:

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from ipaddress import IPv4Network
 from pathlib import PurePosixPath
-from typing import NamedTuple
 
 from swarmpy.core.container.docker_socket import is_engine_socket
-from swarmpy.core.container.probe import HEALTH_RETRIES
+from swarmpy.core.findings.catalogue import compose as codes
+from swarmpy.core.findings.finding import Kind
 from swarmpy.core.model.requests import has_gpus
 from swarmpy.core.network.overlay import gateway_of
 from swarmpy.core.scheduler.affinity import affinity_terms
@@ -28,11 +28,12 @@ from swarmpy.manifest.compose.service.dependencies import CONDITIONS, read_links
 from swarmpy.manifest.compose.service.deploy import JOB_MODES
 from swarmpy.manifest.compose.service.shared_namespaces import joined_services
 from swarmpy.manifest.compose.service.volumes_from import has_several_tasks
+from swarmpy.manifest.problems import located
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.tree import MappingNode
 from swarmpy.pb import objects_pb2
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.specs_pb2 import (
-    DEPENDENCY_CONDITION_HEALTHY,
     DEPENDENCY_CONDITION_STARTED,
     ContainerSpec,
     NetworkSpec,
@@ -47,8 +48,6 @@ from swarmpy.pb.types_pb2 import (
 
 SWARM_KEYS = ("mode", "placement", "labels", "update_config", "rollback_config", "endpoint_mode")
 """The keys of `deploy` that only a swarm acts on."""
-SHORT_START_S = 30.0
-"""Many programs need longer than this to start."""
 LONG_INTERVAL_S = 60.0
 _WORD = re.compile(r"[\w.-]+")
 _ONE_NODE = re.compile(r"node\.(hostname|id)==[^|]+")
@@ -64,18 +63,16 @@ _SERVER_WORD = re.compile(
 _SERVER_PROGRAM = re.compile(r"postgres|mysql|mariadb|mongo|redis|nginx|fpm")
 
 
-class Finding(NamedTuple):
-    key: str
-    """The service's key that the warning points at."""
-    message: str
-    harmless: bool = False
-
-
 @dataclass(frozen=True)
 class Service:
     name: str
     spec: ServiceSpec
     section: Reader
+
+    def finding(self, key: str, kind: Kind, *, harmless: bool = False, **facts: object) -> Finding:
+        """Return a finding about one of the service's keys."""
+        found = kind(self.section.path_of(key), **facts)
+        return located(found, self.section.position_of(key), harmless=harmless)
 
     @property
     def container(self) -> ContainerSpec:
@@ -139,16 +136,6 @@ class Project:
             )
             for section in (service.section for service in self.services.values())
         )
-
-    @cached_property
-    def awaited_healthy(self) -> set[str]:
-        """The swarm-wide names of the services that another one needs to be healthy."""
-        return {
-            dependency.service
-            for service in self.services.values()
-            for dependency in service.spec.depends_on
-            if dependency.condition == DEPENDENCY_CONDITION_HEALTHY
-        }
 
     @cached_property
     def used(self) -> set[str]:
@@ -218,22 +205,10 @@ def _health_check(service: Service, project: Project) -> Iterator[Finding]:
     if project.is_for_swarm or not check.ListFields() or check.test[:1] == ["NONE"]:
         return
     if check.interval_s > LONG_INTERVAL_S and not check.start_period_s:
-        yield Finding(
-            "healthcheck",
-            f"the service gets no traffic until the first check, after {check.interval_s:g}s; "
-            "set start_period, during which checks run every 5s",
+        yield service.finding(
+            "healthcheck", codes.LATE_FIRST_CHECK, seconds=f"{check.interval_s:g}"
         )
-    allowed_s = check.start_period_s + check.interval_s * (check.retries or HEALTH_RETRIES)
-    # If a service waits for the check, Compose fails too when it does not pass in time.
-    is_tight = check.interval_s and allowed_s <= SHORT_START_S
-    is_tight = is_tight and service.spec.name not in project.awaited_healthy
-    within = f" within {allowed_s:g}s of its start" if is_tight else ""
-    yield Finding(
-        "healthcheck",
-        f"a container that does not pass it{within} gets no traffic and is replaced, where Compose "
-        "leaves it running; set start_period to the longest time that a start can take",
-        harmless=not is_tight,
-    )
+    yield service.finding("healthcheck", codes.HEALTH_CHECK_ENFORCED)
 
 
 def _writable_layer(service: Service, project: Project) -> Iterator[Finding]:
@@ -241,12 +216,7 @@ def _writable_layer(service: Service, project: Project) -> Iterator[Finding]:
     restarts = service.spec.task.restart.condition != RESTART_CONDITION_NONE
     has_state = container.read_only or container.mounts
     if service.section.has("restart") and restarts and not has_state and not project.is_for_swarm:
-        yield Finding(
-            "restart",
-            "a restart creates a new container, without the files that the old one wrote; "
-            "keep them in a volume",
-            harmless=True,
-        )
+        yield service.finding("restart", codes.WRITABLE_LAYER_RESET)
 
 
 def _postgres_data(service: Service, _project: Project) -> Iterator[Finding]:
@@ -254,10 +224,7 @@ def _postgres_data(service: Service, _project: Project) -> Iterator[Finding]:
     path = PurePosixPath(service.container.environment.get("PGDATA", ""))
     targets = ("/var/lib/postgresql", *(mount.target for mount in service.container.mounts))
     if path.is_absolute() and not any(map(path.is_relative_to, targets)):
-        yield Finding(
-            "environment",
-            "a restart creates a new container, without the files in PGDATA; keep them in a volume",
-        )
+        yield service.finding("environment", codes.PGDATA_OUTSIDE_VOLUME)
 
 
 def _rabbitmq_hostname(service: Service, _project: Project) -> Iterator[Finding]:
@@ -265,22 +232,13 @@ def _rabbitmq_hostname(service: Service, _project: Project) -> Iterator[Finding]
     container = service.container
     has_data = any(mount.target.startswith("/var/lib/rabbitmq") for mount in container.mounts)
     if has_data and not container.hostname and "RABBITMQ_NODENAME" not in container.environment:
-        yield Finding(
-            "volumes",
-            "a restart changes the container's hostname, so RabbitMQ starts without its earlier "
-            "queues and users; set hostname",
-        )
+        yield service.finding("volumes", codes.RABBITMQ_HOSTNAME)
 
 
 def _finished_service(service: Service, project: Project) -> Iterator[Finding]:
     is_final = service.spec.task.restart.condition == RESTART_CONDITION_NONE
     if is_final and service.section.has("restart") and not project.is_for_swarm:
-        yield Finding(
-            "restart",
-            "once it has completed, deploying it unchanged does not run it again; "
-            f"run swarmpy service update --force {service.spec.name}",
-            harmless=True,
-        )
+        yield service.finding("restart", codes.NOT_RUN_AGAIN, service=service.spec.name)
 
 
 def _one_shot_service(service: Service, project: Project) -> Iterator[Finding]:
@@ -292,13 +250,8 @@ def _one_shot_service(service: Service, project: Project) -> Iterator[Finding]:
     has_ports = spec.endpoint.ports or spec.endpoint.loopback_ports
     if has_policy or runs_once or is_job or has_ports or service.container.health_check.test:
         return
-    message = (
-        f'{service.name} is restarted even after exit code 0; set restart: "no" to run it once'
-    )
-    if _ONE_SHOT_NAME.search(service.name):
-        yield Finding("restart", message)
-    elif _may_be_script(service, project):
-        yield Finding("restart", f"{message}, or restart: always if it keeps running")
+    if _ONE_SHOT_NAME.search(service.name) or _may_be_script(service, project):
+        yield service.finding("restart", codes.RESTARTED_AFTER_SUCCESS)
 
 
 def _may_be_script(service: Service, project: Project) -> bool:
@@ -326,11 +279,7 @@ def _optional_dependencies(service: Service, project: Project) -> Iterator[Findi
             DEPENDENCY_CONDITION_STARTED,
         }
         if can_fail and name in project.services and not entry.boolean("required", default=True):
-            yield Finding(
-                "depends_on",
-                f"{service.name} does not start if {name} fails, despite required: false; "
-                "remove the dependency if it may fail",
-            )
+            yield service.finding("depends_on", codes.DEPENDENCY_REQUIRED, other=name)
 
 
 def _shared_network_namespace(service: Service, project: Project) -> Iterator[Finding]:
@@ -342,30 +291,18 @@ def _shared_network_namespace(service: Service, project: Project) -> Iterator[Fi
         entry.service == host.spec.name and entry.condition != DEPENDENCY_CONDITION_STARTED
         for entry in service.spec.depends_on
     ):
-        yield Finding(
-            "depends_on",
-            f"{service.name} starts together with {name}, whose network it shares, and does not "
-            "wait for the condition; make its command wait",
-        )
+        yield service.finding("depends_on", codes.CONDITION_NOT_AWAITED, other=name)
     if service.section.has("restart") and (
         service.spec.task.restart.condition == RESTART_CONDITION_NONE
     ):
-        yield Finding(
-            "restart",
-            f"{service.name} is restarted whenever it exits, because it shares the network of "
-            f"{name}; end its command with sleep infinity",
-        )
+        yield service.finding("restart", codes.SIDECAR_RESTARTED, other=name)
 
 
 def _ambiguous_links(service: Service, project: Project) -> Iterator[Finding]:
     for name, alias in read_links(service.section):
         owners = (project.name_owners.get((network, alias), ()) for network in service.networks)
         if others := sorted(set().union(*owners) - {name}):
-            yield Finding(
-                "links",
-                f"{alias!r} also names {others[0]}, because a link's alias applies to the whole "
-                "network; give each link its own alias",
-            )
+            yield service.finding("links", codes.AMBIGUOUS_LINK, alias=alias, other=others[0])
 
 
 def _generated_names(service: Service, project: Project) -> Iterator[Finding]:
@@ -373,32 +310,27 @@ def _generated_names(service: Service, project: Project) -> Iterator[Finding]:
         name, _, number = word.removeprefix(f"{project.stack}-").rpartition("-")
         other = project.services.get(name) if word.startswith(f"{project.stack}-") else None
         if other and number.isdecimal() and other.spec.replicated.replicas > 1:
-            yield Finding(
-                key,
-                f"{word!r} does not name a single replica; set hostname: "
-                f"{project.stack}-{name}-{{{{.Task.Slot}}}} on {name}",
+            yield service.finding(
+                key, codes.REPLICA_NAME, name=word, stack=project.stack, other=name
             )
         name, _, network = word.rpartition(".")
         if name in project.services and "_" in network and network in project.network_names:
-            yield Finding(key, f"{word!r} does not resolve; use the service's name alone")
+            yield service.finding(key, codes.NAME_WITH_NETWORK, name=word)
 
 
 def _virtual_ip(service: Service, project: Project) -> Iterator[Finding]:
     if service.spec.replicated.replicas > 1 and not project.is_for_swarm:
-        yield Finding(
+        yield service.finding(
             "scale" if service.section.has("scale") else "deploy",
-            f"the name {service.name} resolves to one virtual IP instead of every replica; "
-            f"to list them, use tasks.{service.name}",
-            harmless=True,
+            codes.VIRTUAL_IP,
+            name=service.name,
         )
 
 
 def _gateway_address(service: Service, project: Project) -> Iterator[Finding]:
     for word, key in service.words.items():
         if gateway := project.moved_gateways.get(word):
-            yield Finding(
-                key, f"{word} is not the network's gateway here; use {gateway} to reach the node"
-            )
+            yield service.finding(key, codes.GATEWAY_ADDRESS, address=word, gateway=gateway)
 
 
 def _host_gateway(service: Service, project: Project) -> Iterator[Finding]:
@@ -411,18 +343,15 @@ def _host_gateway(service: Service, project: Project) -> Iterator[Finding]:
             continue
         port = None if other.section.text("network_mode") == "host" else other.node_local_port
         if port and port in other.spec.endpoint.loopback_ports:
-            yield Finding(
+            yield service.finding(
                 "extra_hosts",
-                f"host-gateway does not reach the loopback ports of {other.name}; "
-                f"connect to the service by name, as in {other.name}:{port.target}",
+                codes.HOST_GATEWAY_LOOPBACK,
+                other=other.name,
+                port=port.target,
                 harmless=other.name in service.words or str(port.published) not in service.words,
             )
         else:
-            yield Finding(
-                "extra_hosts",
-                f"host-gateway reaches {other.name} only from the same node; give both the same "
-                "constraint node.hostname == NAME under deploy.placement.constraints",
-            )
+            yield service.finding("extra_hosts", codes.HOST_GATEWAY_NODE, other=other.name)
 
 
 def _runs_with(client: Service, server: Service) -> bool:
@@ -448,22 +377,13 @@ def _follows(service: Service, other: Service) -> bool:
 def _nested_engine(service: Service, _project: Project) -> Iterator[Finding]:
     is_dind = "dind" in re.split("[^a-z]", service.container.image)
     if is_dind and service.networks and "--mtu" not in service.words:
-        yield Finding(
-            "image",
-            "the network's MTU is lower than the 1500 that a nested engine assumes, so downloads "
-            "in its containers can stall; add --mtu=1350 to its command",
-        )
+        yield service.finding("image", codes.NESTED_ENGINE_MTU)
 
 
 def _docker_socket(service: Service, project: Project) -> Iterator[Finding]:
     sources = (mount.source for mount in service.container.mounts)
     if any(map(is_engine_socket, sources)) and not project.is_for_swarm:
-        yield Finding(
-            "volumes",
-            "the Docker socket shows only this node's containers, with Swarm's names and "
-            "labels instead of Compose's, and the swarm replaces any that a tool stops; "
-            "use the tool's Swarm mode",
-        )
+        yield service.finding("volumes", codes.DOCKER_SOCKET)
 
 
 def _file_modes(service: Service, project: Project) -> Iterator[Finding]:
@@ -472,10 +392,8 @@ def _file_modes(service: Service, project: Project) -> Iterator[Finding]:
         for reference in references:
             declared = project.files.get((kind, reference.name))
             if declared and (mode := _needed_mode(declared, reference)):
-                yield Finding(
-                    kind,
-                    f"{reference.target} belongs to root with mode 0444, not {mode:04o} as its "
-                    "source file; set mode, and uid if the container does not run as root",
+                yield service.finding(
+                    kind, codes.FILE_MODE, target=reference.target, mode=f"{mode:04o}"
                 )
 
 
@@ -493,21 +411,16 @@ def _needed_mode(declared: DeclaredFile, reference: FileReference) -> int:
 
 def _shared_gpus(service: Service, project: Project) -> Iterator[Finding]:
     if project.gpu_users[1:2] == [service.name] and not project.is_for_swarm:
-        yield Finding(
+        yield service.finding(
             "gpus" if service.section.has("gpus") else "deploy",
-            f"GPUs are reserved for one task, so {service.name} cannot share those of "
-            f"{project.gpu_users[0]}; to share them, use runtime: nvidia instead",
+            codes.GPU_NOT_SHARED,
+            other=project.gpu_users[0],
         )
 
 
 def _memory_reservation(service: Service, _project: Project) -> Iterator[Finding]:
     if service.section.has("mem_reservation"):
-        yield Finding(
-            "mem_reservation",
-            "is not a soft limit: the task waits for a node with that much unreserved memory; "
-            "lower it if the task stays pending",
-            harmless=True,
-        )
+        yield service.finding("mem_reservation", codes.HARD_RESERVATION)
 
 
 CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
@@ -535,8 +448,5 @@ CHECKS: Sequence[Callable[[Service, Project], Iterator[Finding]]] = (
 def warn_of_differences(project: Project) -> None:
     """Record a warning for each difference that a service meets."""
     for service in project.services.values():
-        section = service.section
         for check in CHECKS:
-            for key, message, harmless in check(service, project):
-                place, path = section.position_of(key), section.path_of(key)
-                section.problems.warn(place, path, message, harmless=harmless)
+            service.section.problems.findings.extend(check(service, project))

@@ -6,6 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import TypeVar
 
+from swarmpy.core.findings.catalogue import all_kinds
+from swarmpy.core.findings.catalogue.manifest import INACTIVE_PROFILE
 from swarmpy.core.model.volumes import mounted_volumes
 from swarmpy.core.validation.stack import stack_errors
 from swarmpy.core.validation.update import check_canaries_in_file
@@ -26,8 +28,10 @@ from swarmpy.manifest.compose.service.service import read_service
 from swarmpy.manifest.compose.service.shared_namespaces import merge_into_pods
 from swarmpy.manifest.compose.service.volumes_from import Workload, share_mounts
 from swarmpy.manifest.compose.volumes import read_volumes
-from swarmpy.manifest.reader import Reader
+from swarmpy.manifest.problems import suggest_name
+from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.tree import child
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_RISK
 from swarmpy.pb.specs_pb2 import (
     ConfigSpec,
     CronJobSpec,
@@ -126,10 +130,14 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         file.error("apiVersion", "this is a Kubernetes manifest", remedy="swarmpy apply -f FILE")
         return StackSpec()
     if _is_version_1(file):
-        what = "is missing: the file uses Compose format 1, with services at the top level"
-        file.error("services", what, remedy="indent them under 'services:'")
+        file.error(
+            "services",
+            "is missing: the file uses Compose format 1, with services at the top level",
+            remedy="indent them under 'services:'",
+        )
         return StackSpec()
     file.text("name")
+    extension = file.section(EXTENSION)
     file.warn_ignored({"version": "the Compose format is no longer versioned"}, harmless=True)
     network_names, networks = read_networks(file, context)
     volume_names, volumes = read_volumes(file, context)
@@ -188,7 +196,26 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         configs=_file_specs(ConfigSpec, declarations.configs),
         secrets=_file_specs(SecretSpec, declarations.secrets),
         routes=routes,
+        silence=_read_silence(extension) if extension else (),
     )
+
+
+def _read_silence(extension: Reader) -> list[str]:
+    """Return the codes of the warnings and notes that the file silences."""
+    kinds, codes = all_kinds(), set()
+    for path, item in extension.items("silence"):
+        if (code := as_text(item, path, extension.problems)) is None:
+            continue
+        if code not in kinds:
+            remedy = suggest_name(code, kinds) or "use the code in brackets after the message"
+            what = f"no warning or note has the code {code!r}"
+            extension.problems.add(item.place, path, what, remedy=remedy)
+        elif kinds[code].severity == FINDING_SEVERITY_RISK:
+            what = f"{code} is a risk, which cannot be silenced"
+            extension.problems.add(item.place, path, what, remedy="remove it from the list")
+        codes.add(code)
+    extension.done()
+    return sorted(codes)
 
 
 def _read_jobs(
@@ -230,7 +257,7 @@ def _warn_inactive(section: Reader, profiles: list[str], context: Context) -> No
     """A single text has no `.env` file, which may be what activates a profile for its author."""
     if context.is_text_only:
         what = f"is not deployed, {context.how_to_activate(profiles)}"
-        section.problems.warn(section.position_of("profiles"), section.path, what)
+        section.problems.warn(section.position_of("profiles"), section.path, what, INACTIVE_PROFILE)
 
 
 def _file_specs(kind: type[S], declared: Mapping[str, DeclaredFile]) -> list[S]:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from swarmpy.core.findings.catalogue.manifest import CONTENT_KEPT, POSSIBLE_TYPO, SOURCE_NOT_STORED
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.compose.context import Context, read_external
@@ -146,7 +147,9 @@ def _keeps_content(section: Reader, kind: str, stored: str, context: Context) ->
         return False
     context.kept.append((kind.removesuffix("s"), stored))
     what = "is not read here; the deployed content is kept"
-    section.problems.warn(section.position_of(sources[0]), section.path_of(sources[0]), what)
+    section.problems.warn(
+        section.position_of(sources[0]), section.path_of(sources[0]), what, CONTENT_KEPT
+    )
     return True
 
 
@@ -158,7 +161,7 @@ def _warn_if_inline(name: str, section: Reader, context: Context) -> None:
     if section.has("content") or inline:
         context.inline_secrets.append(name)
         what = "has inline content, so the Compose file's text is not stored with the stack"
-        section.problems.warn(section.place, section.path, what)
+        section.problems.warn(section.place, section.path, what, SOURCE_NOT_STORED)
 
 
 def _is_inline(keys: Reader, key: str) -> bool:
@@ -337,7 +340,7 @@ def read_mode(section: Reader) -> int | None:
     may_be_octal = value.plain and re.fullmatch("[1-7][0-7]{2,3}", text)
     if may_be_octal and (_is_usual_mode(int(text, 8)) or not _is_usual_mode(mode)):
         what = f"{text} is decimal and means {mode:04o}, write 0{text} if you meant octal"
-        section.problems.warn(value.place, section.path_of("mode"), what)
+        section.problems.warn(value.place, section.path_of("mode"), what, POSSIBLE_TYPO)
     return mode
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from ipaddress import IPv4Address, IPv4Network
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.core.network.overlay import MTU_OPTION, gateway_of
 from swarmpy.core.validation.errors import NAME
 from swarmpy.manifest.compose.context import Context, read_external
@@ -183,7 +184,7 @@ def check_addresses(
             elif attachment.address == gateway_of(subnet):
                 reason = "has no effect: it is the network's gateway; use the service's DNS name"
                 place, path = section.position_of("networks"), section.path_of("networks")
-                section.problems.warn(place, path, f"{subject} {reason}")
+                section.problems.warn(place, path, f"{subject} {reason}", NO_EFFECT)
                 attachment.ClearField("address")
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+from swarmpy.core.findings.catalogue.manifest import DEFINED_TWICE
 from swarmpy.manifest.compose.extends import resolve_extends
 from swarmpy.manifest.compose.merge import content_of, merge, remove_merge_tags
 from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope, Sources, is_file
@@ -112,4 +113,4 @@ def _warn_about_overlap(tree: Value, included: MappingNode, sources: Sources) ->
             entry = own.entries.get(name)
             if entry and content_of(entry.value) != content_of(other.value):
                 what = f"is merged with the included definition at {other.key_position}"
-                sources.problems.warn(entry.key_position, f"{key}.{name}", what)
+                sources.problems.warn(entry.key_position, f"{key}.{name}", what, DEFINED_TWICE)

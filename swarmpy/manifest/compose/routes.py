@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 
+from swarmpy.core.findings.catalogue.manifest import OPEN_IDENTITY_HEADER
 from swarmpy.core.routes.auth_address import auth_port
 from swarmpy.core.routes.fallback_port import DEFAULT_PORT
 from swarmpy.core.routes.filter import restrictions
@@ -160,7 +161,7 @@ def _warn_of_open_identity(
                     "another route sets after authentication; give each an empty value in "
                     "request_headers, or in Traefik's customRequestHeaders"
                 )
-                service.problems.warn(service.place, service.path, message)
+                service.problems.warn(service.place, service.path, message, OPEN_IDENTITY_HEADER)
 
 
 def _is_mirror(route: RouteSpec) -> bool:

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from swarmpy.core.findings.catalogue.manifest import INVALID_ENV_FILE
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.checkout import is_refused
 from swarmpy.manifest.dotenv import layered, load_dotenv
@@ -119,7 +120,7 @@ class Sources:
             return self.with_env_files([path], outer)
         except InvalidManifest as error:
             self.budget.values, self.budget.characters = spent
-            self.problems.warnings.append(printable(f"{error.message} (the file is ignored)"))
+            self.problems.findings.append(INVALID_ENV_FILE(".env", detail=printable(error.message)))
             return layered(outer, _InvalidEnvFile(path, error))
 
 

@@ -70,7 +70,8 @@ def export_stack_document(stack: StackSpec) -> tuple[dict[str, Any], list[str]]:
                 missing.append(f"{section}.{name} (external, and its key {key} is taken)")
             elif (section, key) != ("networks", "default"):
                 own[section][key] = {"external": True, **({} if key == name else {"name": name})}
-    return {"name": stack.name, "services": services, **non_empty(own)}, missing
+    extension = {"x-swarmpy": {"silence": list(stack.silence)}} if stack.silence else {}
+    return {"name": stack.name, **extension, "services": services, **non_empty(own)}, missing
 
 
 def dump_compose(document: dict[str, Any]) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from swarmpy.core.findings.catalogue.manifest import TRAEFIK_LABEL
 from swarmpy.manifest.reader import Reader
 from swarmpy.manifest.traefik.version_1 import translate_v1
 from swarmpy.manifest.tree import MappingNode, Scalar, SequenceNode, SourcePosition
@@ -102,7 +103,7 @@ class Labels:
         if text not in self._warnings:
             self._warnings.add(text)
             place, path = self.positions.get(name, (self.service.place, self.service.path))
-            self.service.problems.warn(place, path, text)
+            self.service.problems.warn(place, path, text, TRAEFIK_LABEL)
 
 
 def read_labels(service: Reader) -> Labels:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from swarmpy.core.findings.catalogue.manifest import POSSIBLE_TYPO
 from swarmpy.core.model.pod import TERMINATION_MESSAGE_PATH
 from swarmpy.core.model.protocol import PROTOCOLS as PROTOCOLS_BY_NAME
 from swarmpy.core.model.template_text import escape_template
@@ -161,6 +162,7 @@ def _image(item: Reader) -> str:
             item.position_of("image"),
             item.path_of("image"),
             f"{message}; fill it in with --set {name}=VALUE",
+            POSSIBLE_TYPO,
         )
     return image
 

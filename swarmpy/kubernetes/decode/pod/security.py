@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.findings.catalogue.manifest import PRIVILEGED
 from swarmpy.kubernetes.decode.context import DecodeContext
 from swarmpy.manifest.reader import Reader
 from swarmpy.pb.specs_pb2 import ContainerSpec, HostOptions, PodOptions
@@ -79,7 +80,9 @@ def _read_privileges(section: Reader, container: ContainerSpec, host: HostOption
     host.privileged = section.boolean("privileged")
     if host.privileged:
         place, path = section.position_of("privileged"), section.path_of("privileged")
-        section.problems.warn(place, path, "the container has full root access to its node")
+        section.problems.warn(
+            place, path, "the container has full root access to its node", PRIVILEGED
+        )
     capabilities = section.section("capabilities")
     if capabilities is not None:
         container.cap_add.extend(name.upper() for name in capabilities.texts("add") if name)

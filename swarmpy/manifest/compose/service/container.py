@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from swarmpy.core.findings.catalogue.manifest import POSSIBLE_TYPO
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import DeclaredFile, read_references, read_sources
 from swarmpy.manifest.compose.service.build import read_build
@@ -46,10 +47,12 @@ def read_argv(section: Reader, key: str) -> list[str]:
     for word in words:
         if not word.isascii() and re.search(r"[^\S\x00-\x7f]|^[\u2010-\u2015\u2212]\w", word):
             what = f"{word!r} is passed as one argument, as written"
-            section.problems.warn(section.position_of(key), section.path_of(key), what)
+            section.problems.warn(
+                section.position_of(key), section.path_of(key), what, POSSIBLE_TYPO
+            )
     if ignored:
         what = f"no shell runs this command, so {ignored!r} is ignored; use sh -c '...' or quote it"
-        section.problems.warn(section.position_of(key), section.path_of(key), what)
+        section.problems.warn(section.position_of(key), section.path_of(key), what, POSSIBLE_TYPO)
     return words
 
 

@@ -16,6 +16,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT, POSSIBLE_TYPO
 from swarmpy.core.orchestrator.cron import FIELDS
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.schedule import check_schedule
@@ -58,7 +59,9 @@ def _is_true(holder: Reader, labels: Mapping[str, str], name: str) -> bool:
     text = labels.get(PREFIX + name, "false")
     if text not in TRUE | FALSE:
         what = f"{PREFIX}{name} is {text!r}, which counts as false; write true or false"
-        holder.problems.warn(holder.position_of("labels"), holder.path_of("labels"), what)
+        holder.problems.warn(
+            holder.position_of("labels"), holder.path_of("labels"), what, POSSIBLE_TYPO
+        )
     return text in TRUE
 
 
@@ -143,7 +146,7 @@ def warn_of_scheduler_zone(service: Reader, container: ContainerSpec) -> None:
             f"TZ does not apply to the {PREFIX}schedule labels, which the swarm runs itself; "
             f"start each schedule with CRON_TZ={zone}"
         )
-        service.problems.warn(service.place, service.path, what)
+        service.problems.warn(service.place, service.path, what, NO_EFFECT)
 
 
 def make_job(service: Reader, spec: ServiceSpec) -> None:

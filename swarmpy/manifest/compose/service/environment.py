@@ -6,6 +6,7 @@ import os
 from collections.abc import Mapping
 
 from swarmpy.core.container.template import is_foreign_template
+from swarmpy.core.findings.catalogue.manifest import POSSIBLE_TYPO
 from swarmpy.core.model.template_text import escape_template
 from swarmpy.errors import InvalidManifest
 from swarmpy.manifest.characters import describe_characters
@@ -32,12 +33,12 @@ def read_environment(service: Reader, context: Context) -> dict[str, str]:
     place, path = service.position_of("environment"), service.path_of("environment")
     for name, value in declared.items():
         if describe_characters(name):
-            service.problems.warn(place, path, f"the name {name!r} may be mistyped")
+            service.problems.warn(place, path, f"the name {name!r} may be mistyped", POSSIBLE_TYPO)
         if value is None and context.is_text_only:  # the user's shell is not available
             remedy = f"set {name} under Variables, give it a value, or remove it"
             service.error("environment", f"variable {name} is not set", remedy=remedy)
         elif value is None and CHECKOUT.get():
-            service.problems.warn_possible_cause(place, path, f"variable {name} is not set")
+            service.problems.unset_variable(place, path, name)
     defined = {name: value for name, value in declared.items() if value is not None}
     outer = layered(context.variables(service.position_of("env_file")), defined)
     from_files = _read_files(service, "env_file", outer, context)

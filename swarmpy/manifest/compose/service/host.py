@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarmpy.core.container.devices import CDI_NAME, cdi_requests
+from swarmpy.core.findings.catalogue.manifest import PRIVILEGED
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.errors import InvalidManifest
@@ -177,7 +178,7 @@ def read_host(service: Reader, context: Context) -> HostOptions:
         host.block_io.CopyFrom(_block_io(block_io))
     if host.privileged:
         place, path = service.position_of("privileged"), service.path_of("privileged")
-        service.problems.warn(place, path, "the container has root access to its node")
+        service.problems.warn(place, path, "the container has root access to its node", PRIVILEGED)
     return host
 
 

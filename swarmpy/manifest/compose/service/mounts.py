@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from difflib import get_close_matches
 from itertools import islice
 
+from swarmpy.core.findings.catalogue.manifest import NO_EFFECT, POSSIBLE_TYPO
 from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.validation.container import PROPAGATIONS
 from swarmpy.core.validation.mounts import (
@@ -150,7 +151,7 @@ def _check_data_paths(container: ContainerSpec, section: Reader) -> None:
             near = [sources[path]] if path in sources else _similar_paths(path, mounts)
             if near:
                 what = f"no mount has this path in the container; did you mean {near[0]!r}?"
-                data.problems.warn(data.position_of(key), data.path_of(key), what)
+                data.problems.warn(data.position_of(key), data.path_of(key), what, POSSIBLE_TYPO)
 
 
 def _similar_paths(path: str, known: Iterable[str]) -> list[str]:
@@ -197,9 +198,11 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
         return None
     for option in sorted(set(options) & IGNORED_OPTIONS.keys()):
         what = f"{option!r} has no effect: {IGNORED_OPTIONS[option]}"
-        service.problems.warn(item.place, path, what, harmless=option in DESKTOP_OPTIONS)
+        service.problems.warn(item.place, path, what, NO_EFFECT, harmless=option in DESKTOP_OPTIONS)
     for option in sorted(set(options) - SHORT_OPTIONS - {""}):
-        service.problems.warn(item.place, path, f"unknown option {option!r} has no effect")
+        service.problems.warn(
+            item.place, path, f"unknown option {option!r} has no effect", NO_EFFECT
+        )
     last_first = options[::-1]
     source = parts[0] if len(parts) == 2 else ""
     return Mount(

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TypeVar
 
+from swarmpy.core.findings.catalogue.manifest import PORT_IGNORED
 from swarmpy.core.model.protocol import PROTOCOLS, SUPPORTED_PROTOCOLS_TEXT, TCP
 from swarmpy.core.network.loopback import loopback_address
 from swarmpy.manifest.compose.context import Context
@@ -102,7 +103,7 @@ def _add_loopback(
         config.MergeFrom(entry.settings)
         config.address, config.mode = address, PUBLISH_MODE_HOST
     if reason:
-        service.problems.warn(entry.host_place, path, f"is not published: {reason}")
+        service.problems.warn(entry.host_place, path, f"is not published: {reason}", PORT_IGNORED)
 
 
 def _short(item: Value, path: str, service: Reader) -> _PortRange | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from graphlib import CycleError, TopologicalSorter
 
+from swarmpy.core.findings.catalogue.manifest import SHARED_TASK
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.networks import HOST
 from swarmpy.manifest.compose.service.container_names import SERVICE_PREFIX
@@ -59,7 +60,7 @@ def merge_into_pods(
         what = f"{name} runs inside the tasks of {host}"
         if key != "network_mode":
             what += " and also shares its network, so they must listen on different ports"
-        section.problems.warn(section.position_of(key), section.path_of(key), what)
+        section.problems.warn(section.position_of(key), section.path_of(key), what, SHARED_TASK)
     hosts = {context.stored_name(name): specs[host].name for name, host in host_of.items()}
     for spec in specs.values():
         _redirect_dependencies(spec, hosts)

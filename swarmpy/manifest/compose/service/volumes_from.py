@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Mapping
 from graphlib import CycleError, TopologicalSorter
 from typing import NamedTuple
 
+from swarmpy.core.findings.catalogue.manifest import MOUNT_NOT_SHARED
 from swarmpy.core.model.pod import mount_path
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.service.container_names import unknown_container
@@ -162,4 +163,6 @@ def has_several_tasks(spec: ServiceSpec) -> bool:
 
 def _warn(workload: Workload, key: str, what: str, *, harmless: bool = False) -> None:
     section = workload.section
-    section.problems.warn(section.position_of(key), section.path_of(key), what, harmless=harmless)
+    section.problems.warn(
+        section.position_of(key), section.path_of(key), what, MOUNT_NOT_SHARED, harmless=harmless
+    )

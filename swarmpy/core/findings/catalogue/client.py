@@ -1,0 +1,27 @@
+"""What a client finds out about a deployment by itself."""
+
+from swarmpy.core.findings.finding import note, warning
+
+IMAGES_NOT_BUILT = warning(
+    "ImagesNotBuilt", "no image is built", "build and push them first, or use swarmpy stack deploy"
+)
+TAG_NOT_RESOLVED = warning(
+    "TagNotResolved", "cannot resolve {objects}, so services keep their current digest: {detail}"
+)
+TAG_MOVED = note(
+    "TagMoved",
+    "the tag {image} has moved, so a new image will use the data of {objects}",
+    "--resolve-image changed keeps the image until the file changes",
+)
+FILES_NOT_SENT = warning(
+    "FilesNotSent",
+    "the leader's version neither creates nor sends {objects}, so the nodes must have the same "
+    "absolute paths as this machine",
+    "upgrade the managers",
+)
+POSSIBLE_RENAME = warning(
+    "PossibleRename",
+    "{object} is a new stack with its own volumes; if its directory was called {stacks}, the data "
+    "stays in that stack's volumes",
+    "to keep using it, add `name: {stack}` to the Compose file",
+)

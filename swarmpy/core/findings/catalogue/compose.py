@@ -1,0 +1,122 @@
+"""Where a valid file runs differently than under Compose. The objects are paths of keys."""
+
+from functools import partial
+
+from swarmpy.core.findings.finding import note, warning
+
+_detail = partial(note, verbose=True)
+
+LATE_FIRST_CHECK = warning(
+    "LateFirstCheck",
+    "{objects}: the service gets no traffic until the first check, after {seconds}s",
+    "set start_period, during which checks run every 5s",
+)
+HEALTH_CHECK_ENFORCED = _detail(
+    "HealthCheckEnforced",
+    "{objects}: a container that does not pass it gets no traffic and is replaced, where Compose "
+    "leaves it running",
+    "set start_period to the longest time that a start can take",
+)
+WRITABLE_LAYER_RESET = _detail(
+    "WritableLayerReset",
+    "{objects}: a restart creates a new container, without the files that the old one wrote",
+    "keep them in a volume",
+)
+PGDATA_OUTSIDE_VOLUME = warning(
+    "PgdataOutsideVolume",
+    "{objects}: a restart creates a new container, without the files in PGDATA",
+    "keep them in a volume",
+)
+RABBITMQ_HOSTNAME = warning(
+    "RabbitmqHostname",
+    "{objects}: a restart changes the container's hostname, so RabbitMQ starts without its "
+    "earlier queues and users",
+    "set hostname",
+)
+NOT_RUN_AGAIN = _detail(
+    "NotRunAgain",
+    "{objects}: once it has completed, deploying it unchanged does not run it again",
+    "run swarmpy service update --force {service}",
+)
+RESTARTED_AFTER_SUCCESS = _detail(
+    "RestartedAfterSuccess",
+    "{objects}: the service is restarted even after exit code 0",
+    'set restart: "no" to run it once, or restart: always if it keeps running',
+)
+DEPENDENCY_REQUIRED = warning(
+    "DependencyRequired",
+    "{objects}: the service does not start if {other} fails, despite required: false",
+    "remove the dependency if it may fail",
+)
+CONDITION_NOT_AWAITED = warning(
+    "ConditionNotAwaited",
+    "{objects}: the service starts together with {other}, whose network it shares, and does not "
+    "wait for the condition",
+    "make its command wait",
+)
+SIDECAR_RESTARTED = warning(
+    "SidecarRestarted",
+    "{objects}: the service is restarted whenever it exits, because it shares the network of "
+    "{other}",
+    "end its command with sleep infinity",
+)
+AMBIGUOUS_LINK = warning(
+    "AmbiguousLink",
+    "{objects}: '{alias}' also names {other}, because a link's alias applies to the whole network",
+    "give each link its own alias",
+)
+REPLICA_NAME = warning(
+    "ReplicaName",
+    "{objects}: '{name}' does not name a single replica",
+    "set hostname: {stack}-{other}-{{{{.Task.Slot}}}} on {other}",
+)
+NAME_WITH_NETWORK = warning(
+    "NameWithNetwork", "{objects}: '{name}' does not resolve", "use the service's name alone"
+)
+VIRTUAL_IP = _detail(
+    "VirtualIp",
+    "{objects}: the name {name} resolves to one virtual IP instead of every replica",
+    "to list them, use tasks.{name}",
+)
+GATEWAY_ADDRESS = warning(
+    "GatewayAddress",
+    "{objects}: {address} is not the network's gateway here",
+    "use {gateway} to reach the node",
+)
+HOST_GATEWAY_LOOPBACK = warning(
+    "HostGatewayLoopback",
+    "{objects}: host-gateway does not reach the loopback ports of {other}",
+    "connect to the service by name, as in {other}:{port}",
+)
+HOST_GATEWAY_NODE = warning(
+    "HostGatewayNode",
+    "{objects}: host-gateway reaches {other} only from the same node",
+    "give both the same constraint node.hostname == NAME under deploy.placement.constraints",
+)
+NESTED_ENGINE_MTU = warning(
+    "NestedEngineMtu",
+    "{objects}: the network's MTU is lower than the 1500 that a nested engine assumes, so "
+    "downloads in its containers can stall",
+    "add --mtu=1350 to its command",
+)
+DOCKER_SOCKET = warning(
+    "DockerSocket",
+    "{objects}: the Docker socket shows only this node's containers, with Swarm's names and "
+    "labels instead of Compose's, and the swarm replaces any that a tool stops",
+    "use the tool's Swarm mode",
+)
+FILE_MODE = warning(
+    "FileMode",
+    "{objects}: {target} belongs to root with mode 0444, not {mode} as its source file",
+    "set mode, and uid if the container does not run as root",
+)
+GPU_NOT_SHARED = warning(
+    "GpuNotShared",
+    "{objects}: GPUs are reserved for one task, so the service cannot share those of {other}",
+    "to share them, use runtime: nvidia instead",
+)
+HARD_RESERVATION = _detail(
+    "HardReservation",
+    "{objects}: is not a soft limit: the task waits for a node with that much unreserved memory",
+    "lower it if the task stays pending",
+)
