@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
-from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, lookup_request
 from swarmpy.core.stack.git_source import short_id, title
 from swarmpy.errors import InvalidInput, InvalidManifest, NotFound
@@ -99,11 +98,7 @@ class GitDeployer:
                 )
             )  # fmt: skip
             ignored = await confined(lambda: list(_ignored_overrides(paths)))
-        findings = list(map(uncoded, loaded.important_warnings))
-        for one in (one for one in findings if one.message in loaded.unset_variables):
-            one.code = "UnsetVariable"
-            one.objects.extend(re.findall(r"variable (\S+) is not set", one.message))
-        return _ComposeCommit(calls, loaded, title(commit), [*ignored, *findings])
+        return _ComposeCommit(calls, loaded, title(commit), [*ignored, *loaded.findings])
 
     async def _confined(self, checkout: Checkout, work: Callable[[], T]) -> T:
         context = copy_context()

@@ -11,7 +11,6 @@ from typing import Any
 
 from swarmpy.client.streams import Changes, _to_changes
 from swarmpy.core.findings.catalogue.git import EMPTY_SECRET_KEY, UNREPLACED_VARIABLE
-from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE as KUBERNETES_TABLE
 from swarmpy.core.stack.git_source import is_named_in, title
 from swarmpy.errors import InvalidManifest
@@ -72,7 +71,7 @@ def load_manifests(
         if not value
     )
     unset = (UNREPLACED_VARIABLE(name, file=file) for name, file in sorted(values.unset))
-    findings = [*map(uncoded, loaded.warnings), *unset, *empty]
+    findings = [*loaded.findings, *unset, *empty]
     return KubernetesCommit(calls, source.name, commit, loaded.documents, findings)
 
 

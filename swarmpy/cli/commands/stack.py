@@ -44,7 +44,7 @@ from swarmpy.cli.flags.stack import (
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.changes import plain_change, show_changes, show_deployed
-from swarmpy.cli.output.findings import FindingPrinter
+from swarmpy.cli.output.findings import FindingPrinter, older_notes
 from swarmpy.cli.output.logs import LogFlags, print_merged_logs
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import enum_value_name, plain
@@ -296,7 +296,7 @@ def deploy(
         if name is None:
             warn_if_renamed(client, response.stack.name, response.changes)
         show_deployed(response.changes)
-        for note in (*response.volume_notes, *response.bind_notes):
+        for note in older_notes(response):
             render.note(note)
         try:
             wait(client, response, flags)
@@ -509,7 +509,7 @@ def _show_plan(
             if name is None:
                 warn_if_renamed(client, response.stack.name, response.changes)
     if output is not Format.TABLE:
-        printer.show(map(uncoded, (*response.volume_notes, *response.bind_notes)))  # older leaders
+        printer.show(map(uncoded, older_notes(response)))
         changes = [one for one in response.changes if one.action != "unchanged"]
         document = {
             "stack": loaded.spec.name,
@@ -523,9 +523,7 @@ def _show_plan(
     differs = show_changes(response.changes, show_values=flags.show_values)
     for forecast in response.forecasts:
         render.echo(f"tasks of {forecast.service}: {_format_forecast(forecast)}")
-        for note in forecast.loopback_notes:
-            render.echo(f"ports of {forecast.service}: {note}")
-    for note in (*response.volume_notes, *response.bind_notes):
+    for note in older_notes(response):
         render.echo(note)
     if differs:
         selection = (word for one in flags.services or () for word in ("--service", one))

@@ -16,10 +16,12 @@ from swarmpy.cli.flags.parse import duration_s, read_input_file
 from swarmpy.cli.flags.stack import ProfilesOption
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
-from swarmpy.cli.output.changes import note_deferred
+from swarmpy.cli.output.changes import show_deployed
+from swarmpy.cli.output.findings import FindingPrinter, older_notes
 from swarmpy.cli.output.progress import wait
 from swarmpy.cli.output.serialize import plain
 from swarmpy.cli.output.table import Columns
+from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.model.service import phase
 from swarmpy.core.stack.git_source import (
     INTERVAL_MAX_S,
@@ -254,8 +256,7 @@ def _until_ready(
 def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlags) -> None:
     """Print what became of the newest commit, wait for its outcome, and raise if that is bad."""
     commit = response.source.commits[-1]
-    for text in response.warnings:
-        render.warn(text)
+    FindingPrinter().show(response.findings or map(uncoded, response.warnings))
     if commit.state == COMMIT_STATE_HELD:
         for line in commit.plan:
             render.echo(line)
@@ -266,10 +267,8 @@ def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlag
     deployment = response.deployment
     if response.HasField("deployment"):
         render.echo(f"deploying {title(commit)}")
-        for change in deployment.changes:
-            render.echo(f"{change.action:9} {change.kind} {change.name}")
-        note_deferred(deployment.changes)
-        for note in (*deployment.volume_notes, *deployment.bind_notes):
+        show_deployed(deployment.changes)
+        for note in older_notes(deployment):
             render.note(note)
     if not flags.detach:
         if deployment.services:

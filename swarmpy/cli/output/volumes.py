@@ -7,7 +7,6 @@ from contextlib import contextmanager, suppress
 
 from swarmpy import SyncClient
 from swarmpy.cli.output import render
-from swarmpy.core.findings.catalogue.client import POSSIBLE_RENAME
 from swarmpy.core.findings.catalogue.nodes import (
     OLD_HOSTS_MUST_STAY_OFF,
     REMOVED_NODE_HAS_ONLY_COPY,
@@ -79,7 +78,6 @@ def warn_if_renamed(client: SyncClient, stack: str, changes: Sequence[StackChang
             others.setdefault(volume.spec.name.removesuffix(f"_{key}"), set()).add(key)
     if same := sorted(name for name, keys in others.items() if keys == new and name != stack):
         warn(STACK_MAY_BE_RENAMED(stack, others=" or ".join(same[:3]), name=same[0]))
-        warn(POSSIBLE_RENAME(stack, stacks=" or ".join(same[:3]), stack=same[0]))
 
 
 def report_removed(client: SyncClient, volumes: Iterable[Volume]) -> None:

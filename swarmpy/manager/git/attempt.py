@@ -118,6 +118,7 @@ class Attempt:
         self._objects: list[str] = []
         self._file_findings: Sequence[Finding] = ()
         self.findings: list[Finding] = []
+        self.silence: Sequence[str] = ()
         self.deployment: DeployStackResponse | None = None
         self.error: SwarmPyError | None = None
         """What `stack deploy` would have failed with."""

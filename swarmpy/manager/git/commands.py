@@ -6,6 +6,7 @@ from copy import deepcopy
 
 from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.findings.finding import merged, sentence
+from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, parse_url, title, validate
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound, StateConflict, WrongState
@@ -151,7 +152,7 @@ async def _poll(
     attempt = Attempt(ctx, source, head)
     needs_images = not (request.approve and known.waits_for_image)
     await attempt.run(None if is_new else approved, needs_images=needs_images)
-    response.findings.extend(merged(attempt.findings))
+    response.findings.extend(merged(unsilenced(attempt.findings, attempt.silence)))
     shown = (x for x in response.findings if x.severity > FINDING_SEVERITY_NOTE and not x.verbose)
     response.warnings.extend(map(sentence, shown))
     if attempt.deployment is not None:

@@ -19,9 +19,3 @@ FILES_NOT_SENT = warning(
     "absolute paths as this machine",
     "upgrade the managers",
 )
-POSSIBLE_RENAME = warning(
-    "PossibleRename",
-    "{object} is a new stack with its own volumes; if its directory was called {stacks}, the data "
-    "stays in that stack's volumes",
-    "to keep using it, add `name: {stack}` to the Compose file",
-)

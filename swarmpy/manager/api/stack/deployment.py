@@ -12,7 +12,8 @@ from functools import partial
 from typing import Any, Protocol
 
 from swarmpy.core.findings.catalogue.rollout import KUBERNETES_OBJECT_REPLACED
-from swarmpy.core.findings.finding import merged, sentence
+from swarmpy.core.findings.finding import merged
+from swarmpy.core.findings.policy import refuse, unsilenced
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
 from swarmpy.core.stack.plan import StackPlan
@@ -79,6 +80,8 @@ class Origin(WriteGuard, Protocol):
     """Who asked for a deployment. It collects the findings, and accepts or refuses them."""
 
     findings: list[Finding]
+    silence: Sequence[str]
+    """The codes that the deployed file or revision silences. `plan` sets them."""
     starts_stopped_services: bool
 
 
@@ -88,19 +91,15 @@ class ApiCall:
 
     request: DeployStackRequest
     findings: list[Finding] = field(default_factory=list)
+    silence: Sequence[str] = ()
     starts_stopped_services: bool = True
 
     def record(self, tx: Transaction, result: Any) -> None:
         """The stack's revision is the only record."""
 
     def confirm(self) -> None:
-        if self.request.fail_on and not self.request.dry_run:
-            refused = merged(x for x in self.findings if x.severity >= self.request.fail_on)
-            if lines := "".join(f"\n  {sentence(one)}" for one in refused):
-                raise StateConflict(
-                    f"nothing was deployed, because of --fail-on:{lines}",
-                    remedy="correct the file, or deploy without --fail-on to accept this",
-                )
+        if not self.request.dry_run:
+            refuse(unsilenced(self.findings, self.silence), self.request.fail_on)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +126,7 @@ async def deploy(
             response = await ctx.dry_run(partial(plan, ctx, intent), origin)
         else:
             response = await commit(ctx, broker, intent)
-    response.findings.extend(merged(origin.findings))
+    response.findings.extend(merged(unsilenced(origin.findings, origin.silence)))
     response.has_findings = response.planned_binds = True
     response.kept_content = bool(request.keep_content)
     return response
@@ -147,6 +146,7 @@ async def resolve(
 def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackResponse:
     request, binds = intent.request, intent.binds
     spec, digests = _stack_spec(tx.view, intent)
+    intent.origin.silence = spec.silence
     changes = StackChanges(ctx, tx, request.reason, expiring=intent.expiring)
     stack = changes.ensure_stack(spec.name)
     index = stack_revisions.index(tx.view, stack.id)
