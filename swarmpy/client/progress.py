@@ -18,15 +18,9 @@ from swarmpy.core.model.service import (
     requests_ports,
     update_pause_reason,
 )
-from swarmpy.core.model.task import awaits_handover, is_live, is_terminated
+from swarmpy.core.model.task import is_terminated
 from swarmpy.core.status.fallback import pause_message
-from swarmpy.core.status.replicas import (
-    Replica,
-    Replicas,
-    ReplicaState,
-    failing_task_id,
-    is_updated,
-)
+from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState, failing_task_id
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
     ROLLOUT_STATE_NONE,
@@ -185,7 +179,7 @@ def progress_of(
     undone = (
         rollout.state == ROLLOUT_STATE_ROLLED_BACK and service.spec_version != asked_spec_version
     )
-    has_outdated = any(is_live(task) and not is_updated(service, task) for task in replicas.tasks)
+    has_outdated = replicas.has_outdated
     is_paused = service.paused and has_outdated
     has_canary = rollout.HasField("canary") and service.version > since_version
     ports_ready = service.ports_allocated or not requests_ports(service)
@@ -220,7 +214,7 @@ def progress_of(
         is_stalled=is_stalled(rollout),
         phase=describe_phase(service),
         canary=rollout.canary if has_canary else None,
-        blocked=_blocked(replicas),
+        blocked=replicas.blocked,
         failing=_failing(replicas, since_version),
         done=done,
         has_outdated=has_outdated,
@@ -253,16 +247,6 @@ def failure_since(replica: Replica, version: int) -> str:
     return replica.failure([task for task in crashes if task.version > version])
 
 
-def _blocked(replicas: Replicas) -> str:
-    has_no_node = replicas.lacks_tasks and not replicas.size
-    service = replicas.service
-    return (
-        service.allocation_error
-        or service.volume_error
-        or ("no suitable node" if has_no_node else "")
-    )
-
-
 def _task_progress(replica: Replica, nodes: Mapping[str, Node]) -> TaskProgress:
     task = replica.task
     return TaskProgress(
@@ -272,8 +256,7 @@ def _task_progress(replica: Replica, nodes: Mapping[str, Node]) -> TaskProgress:
         reason="" if replica.is_converged else _reason(replica, nodes),
         node_id=task.node_id,
         served=replica.is_converged,
-        unplaced=replica.state in {ReplicaState.UNSCHEDULABLE, ReplicaState.NODE_DOWN}
-        and not awaits_handover(task),
+        unplaced=replica.is_unplaced,
     )
 
 

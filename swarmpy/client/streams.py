@@ -46,6 +46,7 @@ from swarmpy.pb.objects_pb2 import (
     Secret,
     Service,
     Stack,
+    StackRevision,
     Task,
     Volume,
 )
@@ -67,6 +68,7 @@ Row: TypeAlias = (
     | Secret
     | Volume
     | Stack
+    | StackRevision
     | Event
     | KubernetesObject
 )
@@ -112,6 +114,7 @@ class StreamCalls(Calls):
         kubernetes: KubernetesFilter | None = None,
         replay: bool = False,
         index_only: bool = False,
+        outcomes: bool = False,
     ) -> AsyncGenerator[Changes, None]:
         """Yield the current state, then every change. A lost connection causes a resync.
 
@@ -122,7 +125,7 @@ class StreamCalls(Calls):
         `kubernetes` selects some. Secrets among them are redacted unless `reads` covers them.
 
         With `replay`, the first state is the oldest that the leader still knows. With `index_only`,
-        no objects are sent.
+        no objects are sent. `outcomes` adds the revisions of `stack`, without their specs.
 
         Raises:
             PermissionDenied: one of `reads` is not allowed.
@@ -135,7 +138,7 @@ class StreamCalls(Calls):
         request = WatchRequest(
             tables=tables, service=service, stack=stack, reads=reads, kubernetes=kubernetes
         )
-        request.replay, request.index_only = replay, index_only
+        request.replay, request.index_only, request.outcomes = replay, index_only, outcomes
         backoff = delays()
         reopenings = 0
         while True:

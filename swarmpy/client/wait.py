@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterable
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
+from math import inf
 from typing import TypeAlias
 
 from swarmpy.client.cache import ObjectCache
@@ -23,7 +24,6 @@ from swarmpy.errors import (
     CannotBePlaced,
     InvalidInput,
     NotFound,
-    PermissionDenied,
     RolledBack,
     StateConflict,
     SwarmPyError,
@@ -32,6 +32,8 @@ from swarmpy.errors import (
 )
 from swarmpy.pb.control_pb2 import DeployStackResponse, GetStackResponse, SetStoppedResponse
 from swarmpy.pb.objects_pb2 import (
+    FAILURE_KIND_ROLLED_BACK,
+    FAILURE_KIND_UNPLACEABLE,
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
@@ -43,6 +45,7 @@ from swarmpy.pb.objects_pb2 import (
     Revision,
     Service,
     Stack,
+    StackRevision,
     Task,
     Volume,
 )
@@ -62,11 +65,8 @@ STEADY_S = 0.5
 """How long the converged state must hold, so that a command that exits at once is noticed."""
 SETTLED_S = 2.0
 """A deployment that changes nothing skips `STEADY_S` if the stack was stable for this long."""
-_VERDICT_S = 40.0
-"""How long a converged service may lack a verdict, beyond the periods that this names. Only a
-leader of an older release, which does not update it, lets that time pass."""
-_OUTCOME_POLLS, _OUTCOME_POLL_S = 60, 0.05
-"""The outcome of a stack's revision follows the verdicts of its services within moments."""
+_OUTCOME_POLL_S = 0.1
+_ERRORS = {FAILURE_KIND_UNPLACEABLE: CannotBePlaced, FAILURE_KIND_ROLLED_BACK: RolledBack}
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,14 +101,14 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         error's `fields["task"]` is the id of the failing task, if there is one. The tasks of a
         global service on down nodes are not awaited. After a deployment that changed nothing, the
         time for which the tasks had already been running without a restart counts for `steady_s`.
-        So does the monitor period of an update's last task.
 
         A stopped service has converged when none of its tasks runs on a node that is up.
 
         Unless `steady_s` is below its default, the wait also lasts until each new version has its
         verdict, which takes 5 s without a health check. After a deployment, its result is the
         outcome that the stack's history has. That includes the conversion of each volume whose
-        standby the deployment has added or removed.
+        standby the deployment has added or removed. With other values for `steady_s` or
+        `unplaced_s`, a deployment fails by those limits, which the history does not reflect.
 
         Raises:
             CannotBePlaced: tasks have been waiting for a node or a port for `unplaced_s`.
@@ -128,43 +128,28 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         if asked is None:
             asked = await (self.service(service) if service else self.stack(stack))
         target = _WaitTarget(asked, awaits_verdicts=steady_s >= STEADY_S)
+        outcomes = bool(target.revision) and (unplaced_s, steady_s) == (UNPLACED_S, STEADY_S)
         tables = ["services", "tasks", "nodes", "revisions"]
         tables += ["volumes"] if target.volume_versions else []
-        watch = self.watch(tables, service=target.service, stack=target.stack)
+        watch = self.watch(tables, service=target.service, stack=target.stack, outcomes=outcomes)
         limits = Limits(timeout_s + target.canary_s, unplaced_s, steady_s)
+        give_up_at = asyncio.get_running_loop().time() + limits.timeout_s
         async with (
             self._reporting_outages(target),
             aclosing(watch) as changes,
-            aclosing(_watch_progress(target, changes, limits)) as updates,
+            aclosing(_watch_progress(target, changes, limits, give_up_at)) as updates,
         ):
             async for progress in updates:
                 yield progress
-        if target.revision:
-            await self._check_outcome(target.stack, target.revision)
-
-    async def _check_outcome(self, stack: str, number: int) -> None:
-        """Raise unless the history says that a revision has succeeded."""
-        found = None
-        for _ in range(_OUTCOME_POLLS):
-            try:
-                revisions = await self.stack_revisions(stack)
-            except PermissionDenied:
-                return
-            found = next((row for row in revisions if row.number == number), None)
-            if found is None or found.outcome == REVISION_OUTCOME_SUPERSEDED:
-                raise StateConflict(
-                    f"revision {number} of stack {stack} was superseded before it had succeeded"
-                    + (f": {found.outcome_message}" if found and found.outcome_message else ""),
-                    remedy=f"swarmpy stack history {stack} shows what replaced it",
-                )
-            if found.outcome == REVISION_OUTCOME_SUCCEEDED:
-                return
+        while target.revision and target.stored.outcome != REVISION_OUTCOME_SUCCEEDED:
             await asyncio.sleep(_OUTCOME_POLL_S)
-        if found is not None and found.outcome == REVISION_OUTCOME_FAILED:
-            raise Unhealthy(
-                f"revision {number} of stack {stack} has failed: {found.outcome_message}",
-                remedy=f"see swarmpy stack ps {stack} for the cause, and deploy again",
-            )
+            target.read_outcome(await self.stack_revisions(target.stack))  # the watch had none
+            if target.stored.outcome == REVISION_OUTCOME_FAILED:
+                raise _stored_failure(target.stored, Progress(()))
+            if target.stored.outcome != REVISION_OUTCOME_IN_PROGRESS or target.has_stopped:
+                return
+            if asyncio.get_running_loop().time() >= give_up_at:
+                raise _wait_error(Progress(()), limits)
 
     @asynccontextmanager
     async def _reporting_outages(self, target: _WaitTarget) -> AsyncIterator[None]:
@@ -273,9 +258,10 @@ class _WaitTarget:
         self.revision: int = getattr(requested, "revision", 0) if is_deployment else 0
         """The stack revision whose outcome decides, or 0."""
         self.volume_versions: dict[str, int] = dict(getattr(requested, "awaited_volumes", {}))
-        self._asked_at_ms: int = max(
-            getattr(requested, "deployed_at_ms", 0), *(x.updated_at_ms for x in (*services, stack))
-        )
+        self.stored = StackRevision()
+        """That revision, once a manager has sent it."""
+        self.has_stopped = any(phase(row).is_stopped for row in self._services.values())
+        """If so, a new version gets its outcome only after the service's start."""
         self._unchanged_at_ms = 0
         """When a deployment changed nothing, on the leader's clock; otherwise 0."""
         if isinstance(requested, DeployStackResponse) and all(
@@ -330,12 +316,19 @@ class _WaitTarget:
             is_live(task) and task.previous.restarts for task in tasks
         )
 
-    def monitored_s(self, cache: ObjectCache) -> float:
-        """Return for how long no task had changed when the last update was completed."""
-        ends = (cache.services[key].rollout.completed_at_ms for key in self._services)
-        tasks = (task for task in cache.tasks.values() if task.service_id in self._services)
-        since_ms = max([self._asked_at_ms, *(task.updated_at_ms for task in tasks)])
-        return (max([since_ms, *ends]) - since_ms) / 1000
+    def read_outcome(
+        self, revisions: Collection[StackRevision], *, is_optional: bool = False
+    ) -> None:
+        """Find the awaited revision in a history. Raises StateConflict if it was superseded."""
+        is_known = revisions or not is_optional
+        gone = StackRevision(outcome=REVISION_OUTCOME_SUPERSEDED if is_known else None)
+        self.stored = next((row for row in revisions if row.number == self.revision), gone)
+        if self.stored.outcome == REVISION_OUTCOME_SUPERSEDED:
+            raise StateConflict(
+                f"revision {self.revision} of stack {self.stack} was superseded before it had "
+                f"succeeded: {self.stored.outcome_message}".removesuffix(": "),
+                remedy=f"swarmpy stack history {self.stack} shows what replaced it",
+            )
 
     def progress(self, cache: ObjectCache) -> Progress:
         """Return the current progress. Raises NotFound if one of the services was removed."""
@@ -395,45 +388,40 @@ class _WaitTarget:
 
 
 async def _watch_progress(
-    target: _WaitTarget, changes: AsyncIterator[Changes], limits: Limits
+    target: _WaitTarget, changes: AsyncIterator[Changes], limits: Limits, give_up_at: float
 ) -> AsyncGenerator[Progress, None]:
-    loop = asyncio.get_running_loop()
-    give_up_at = loop.time() + limits.timeout_s
-    done_since: float | None = None
-    unplaced_since: float | None = None
-    cache = ObjectCache()
+    """While the leader reports an open or failed revision, the progress decides nothing."""
+    done_at = unplaced_at = inf
+    cache, was_open = ObjectCache(), False
     progress: Progress | None = None
-    until, is_watched = give_up_at, False
-    while (batch := await _next(changes, until)) is not None:
+    while (batch := await _next(changes, min(give_up_at, done_at, unplaced_at))) is not None:
         cache.take(batch)
         if not target.caught_up(cache):
             continue
+        target.read_outcome(cache.tables["stack_revisions"].values(), is_optional=True)
         if target.is_replaced(cache):
             return
         before, progress = progress, target.progress(cache)
-        for error, remedy in map(conversion_failure, target.volumes(cache)):
-            if error:
-                raise Unhealthy(error, remedy=remedy)
         if progress != before:
             yield progress
-        _raise_if_failed(progress)
-        verdicts = [row.verdict for row in target.open_verdicts(cache).values()]
-        is_settled = progress.done and not verdicts
-        if is_settled and target.was_stable(cache, max(SETTLED_S, limits.steady_s)):
+        has_failed = target.stored.outcome == REVISION_OUTCOME_FAILED
+        if has_failed and (progress.unplaced or not _is_rolling_back(progress)):
+            break
+        is_judged = has_failed or target.stored.outcome == REVISION_OUTCOME_IN_PROGRESS
+        if not is_judged and (error := _observed_failure(progress, target.volumes(cache))):
+            raise error
+        is_open = bool(target.open_verdicts(cache)) or (is_judged and not target.has_stopped)
+        was_open |= is_open and limits.steady_s == STEADY_S  # the leader waits that long
+        is_done, now = progress.done and not is_open, asyncio.get_running_loop().time()
+        if is_done and (was_open or target.was_stable(cache, max(SETTLED_S, limits.steady_s))):
             return
-        periods_ms = (max(one.monitor_ms, 2 * one.crashed_after_ms) for one in verdicts)
-        hold_s = limits.steady_s + max((_VERDICT_S + ms / 1000 for ms in periods_ms), default=0)
-        now = loop.time()
-        done_since = (done_since or now - target.monitored_s(cache)) if progress.done else None
-        unplaced_since = (unplaced_since or now) if progress.unplaced else None
-        until = min(
-            give_up_at,
-            give_up_at if done_since is None else done_since + hold_s,
-            give_up_at if unplaced_since is None else unplaced_since + limits.unplaced_s,
-        )
-        is_watched = bool(verdicts)
-    if progress is None or not progress.done or (is_watched and until == give_up_at):
-        raise _wait_error(progress, limits)
+        done_at = min(done_at, now + limits.steady_s) if is_done else inf
+        is_unplaced = progress.unplaced and not is_judged
+        unplaced_at = min(unplaced_at, now + limits.unplaced_s) if is_unplaced else inf
+    if progress is not None and target.stored.outcome == REVISION_OUTCOME_FAILED:
+        raise _stored_failure(target.stored, progress, target.volumes(cache))
+    if done_at == inf:
+        raise _wait_error(progress, limits, is_unplaced=unplaced_at < inf)
 
 
 async def _next(changes: AsyncIterator[Changes], until: float) -> Changes | None:
@@ -448,65 +436,72 @@ async def _next(changes: AsyncIterator[Changes], until: float) -> Changes | None
         return None
 
 
-def _raise_if_failed(progress: Progress) -> None:
-    for service in progress.services:
+def _stored_failure(
+    revision: StackRevision, progress: Progress, volumes: Iterable[Volume] = ()
+) -> SwarmPyError:
+    """Return the error for the leader's kind of failure. The progress only adds detail."""
+    failure = revision.failure
+    own = Progress(tuple(one for one in progress.services if one.name == failure.service))
+    seen = _observed_failure(own, () if failure.service else volumes)
+    command = f"why {failure.service}" if failure.service else "status"
+    return _ERRORS.get(failure.kind, Unhealthy)(
+        seen.message if seen else revision.outcome_message,
+        remedy=seen.remedy if seen else f"swarmpy {command} shows the cause",
+        fields={"task": failure.task_id} if failure.task_id else {},
+    )
+
+
+def _is_rolling_back(progress: Progress) -> bool:
+    return any(service.rollout == ROLLOUT_STATE_ROLLING_BACK for service in progress.services)
+
+
+def _observed_failure(progress: Progress, volumes: Iterable[Volume]) -> SwarmPyError | None:
+    for message, remedy in map(conversion_failure, volumes):
+        if message:
+            return Unhealthy(message, remedy=remedy)
+    for service in sorted(progress.services, key=lambda one: bool(one.dependency_failure)):
+        name = service.name
         if service.unplaceable:
-            remedy = (
-                "the update continues when a node can run it"
-                if service.is_stalled
-                else "make room or change the service, and deploy again"
-            )
-            raise CannotBePlaced(
-                f"the new version of {service.name} was not started: {service.unplaceable}",
+            remedy = "make room or change the service, and deploy again"
+            remedy = "the update continues when a node can run it" if service.is_stalled else remedy
+            return CannotBePlaced(
+                f"the new version of {name} was not started: {service.unplaceable}",
                 remedy=f"its running tasks were left alone; {remedy}",
             )
         if service.undone:
-            raise RolledBack(
-                f"the update of {service.name} failed and was rolled back: "
-                f"{service.rollout_message}",
-                remedy=f"see swarmpy service ps {service.name} for the cause, then fix the spec "
-                "and update again",
-                fields=_task_field(service),
-            )
-        if service.rollout == ROLLOUT_STATE_PAUSED:
-            raise Unhealthy(
-                f"the update of {service.name} is paused: {service.rollout_message}",
-                remedy=(f"{service.hint}; " if service.hint else "")
-                + "deploy a working version, or retry this one by deploying it again or with "
-                f"swarmpy service resume {service.name}; to revert: swarmpy service rollback "
-                f"{service.name}",
-                fields=_task_field(service),
-            )
-        if service.failing:
-            raise Unhealthy(
-                f"{service.name} is unhealthy: {service.failing}",
-                remedy=service.hint
-                or f"see swarmpy service ps {service.name} for each attempt, and swarmpy "
-                f"service logs {service.name} for the output",
-                fields=_task_field(service),
-            )
-    if any(service.rollout == ROLLOUT_STATE_ROLLING_BACK for service in progress.services):
-        return  # its own error follows, and names the cause
-    for service in progress.services:
-        if service.dependency_failure:
-            raise Unhealthy(
-                f"the new version of {service.name} was not started: {service.dependency_failure}",
-                remedy="correct the cause and deploy again; running tasks keep their version",
-                fields=_task_field(service),
-            )
+            message = f"the update of {name} failed and was rolled back: {service.rollout_message}"
+            remedy = f"see swarmpy service ps {name} for the cause, then fix it and update again"
+        elif service.rollout == ROLLOUT_STATE_PAUSED:
+            message = f"the update of {name} is paused: {service.rollout_message}"
+            remedy = f"swarmpy service resume {name} continues it, and swarmpy service rollback "
+            remedy += f"{name} reverts it"
+        elif service.failing:
+            message = f"{name} is unhealthy: {service.failing}"
+            remedy = f"see swarmpy service ps {name} and swarmpy service logs {name}"
+        elif service.dependency_failure and not _is_rolling_back(progress):  # that names the cause
+            message = f"the new version of {name} was not started: {service.dependency_failure}"
+            remedy = "correct the cause and deploy again; running tasks keep their version"
+        else:
+            continue
+        error = RolledBack if service.undone else Unhealthy
+        remedy = "; ".join(filter(None, (service.hint, remedy)))
+        return error(message, remedy=remedy, fields=_task_field(service))
+    return None
 
 
 def _task_field(service: ServiceProgress) -> dict[str, str]:
     return {"task": service.failing_task_id} if service.failing_task_id else {}
 
 
-def _wait_error(progress: Progress | None, limits: Limits) -> SwarmPyError:
+def _wait_error(
+    progress: Progress | None, limits: Limits, *, is_unplaced: bool = False
+) -> SwarmPyError:
     if progress is None:
         return TimedOut(
             f"no manager reported the current state within {limits.timeout_s:g} s",
             remedy="check the managers with swarmpy doctor",
         )
-    if progress.conversions and not progress.unplaced:
+    if progress.conversions and not is_unplaced:
         return TimedOut(
             f"timed out after {limits.timeout_s:g} s while {progress.conversions[0]}",
             remedy="the conversion continues in the background; check with swarmpy volume ls, or "
@@ -519,7 +514,7 @@ def _wait_error(progress: Progress | None, limits: Limits) -> SwarmPyError:
         )
     unfinished = (service for service in progress.services if not service.done)
     lagging = min(unfinished, key=lambda service: bool(service.waiting_for))
-    if progress.unplaced:
+    if is_unplaced:
         return CannotBePlaced(
             f"{progress.unplaced}",
             remedy=f"swarmpy why {lagging.name} shows why each node is unsuitable",

@@ -4100,6 +4100,7 @@ class WatchRequest(_message.Message):
     KUBERNETES_FIELD_NUMBER: _builtins.int
     REPLAY_FIELD_NUMBER: _builtins.int
     INDEX_ONLY_FIELD_NUMBER: _builtins.int
+    OUTCOMES_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """With `service` or `stack`, nodes are included only if `tables` names them.
     restricts the watch to this service and its tasks
@@ -4112,6 +4113,8 @@ class WatchRequest(_message.Message):
     """
     index_only: _builtins.bool
     """Send one batch without changes, and stay open for as long as `reads` are allowed."""
+    outcomes: _builtins.bool
+    """With `stack`: also watch the outcomes of its revisions. A manager before 0.5 sends none."""
     @_builtins.property
     def tables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"services", "tasks", "nodes", "events", ...; empty: all"""
@@ -4134,10 +4137,11 @@ class WatchRequest(_message.Message):
         kubernetes: Global___KubernetesFilter | None = ...,
         replay: _builtins.bool = ...,
         index_only: _builtins.bool = ...,
+        outcomes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["kubernetes", b"kubernetes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index_only", b"index_only", "kubernetes", b"kubernetes", "reads", b"reads", "replay", b"replay", "service", b"service", "stack", b"stack", "tables", b"tables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index_only", b"index_only", "kubernetes", b"kubernetes", "outcomes", b"outcomes", "reads", b"reads", "replay", b"replay", "service", b"service", "stack", b"stack", "tables", b"tables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -4196,6 +4200,7 @@ class WatchChange(_message.Message):
     ROLE_FIELD_NUMBER: _builtins.int
     ROLE_BINDING_FIELD_NUMBER: _builtins.int
     KUBERNETES_OBJECT_FIELD_NUMBER: _builtins.int
+    STACK_REVISION_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node(self) -> _objects_pb2.Node: ...
     @_builtins.property
@@ -4234,6 +4239,10 @@ class WatchChange(_message.Message):
     def role_binding(self) -> _objects_pb2.RoleBinding: ...
     @_builtins.property
     def kubernetes_object(self) -> _objects_pb2.KubernetesObject: ...
+    @_builtins.property
+    def stack_revision(self) -> _objects_pb2.StackRevision:
+        """without its spec"""
+
     def __init__(
         self,
         *,
@@ -4256,12 +4265,13 @@ class WatchChange(_message.Message):
         role: _objects_pb2.Role | None = ...,
         role_binding: _objects_pb2.RoleBinding | None = ...,
         kubernetes_object: _objects_pb2.KubernetesObject | None = ...,
+        stack_revision: _objects_pb2.StackRevision | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "config", b"config", "cron_job", b"cron_job", "event", b"event", "kubernetes_object", b"kubernetes_object", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "row", b"row", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "config", b"config", "cron_job", b"cron_job", "event", b"event", "kubernetes_object", b"kubernetes_object", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "row", b"row", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_revision", b"stack_revision", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "config", b"config", "cron_job", b"cron_job", "event", b"event", "kubernetes_object", b"kubernetes_object", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "row", b"row", "secret", b"secret", "service", b"service", "stack", b"stack", "task", b"task", "volume", b"volume"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account", b"account", "config", b"config", "cron_job", b"cron_job", "event", b"event", "kubernetes_object", b"kubernetes_object", "load_balancer", b"load_balancer", "network", b"network", "network_policy", b"network_policy", "node", b"node", "removed", b"removed", "revision", b"revision", "role", b"role", "role_binding", b"role_binding", "route", b"route", "row", b"row", "secret", b"secret", "service", b"service", "stack", b"stack", "stack_revision", b"stack_revision", "task", b"task", "volume", b"volume"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_row: _TypeAlias = _typing.Literal["node", "service", "task", "network", "config", "secret", "stack", "event", "removed", "cron_job", "volume", "load_balancer", "route", "network_policy", "revision", "account", "role", "role_binding", "kubernetes_object"]  # noqa: Y015
+    _WhichOneofReturnType_row: _TypeAlias = _typing.Literal["node", "service", "task", "network", "config", "secret", "stack", "event", "removed", "cron_job", "volume", "load_balancer", "route", "network_policy", "revision", "account", "role", "role_binding", "kubernetes_object", "stack_revision"]  # noqa: Y015
     _WhichOneofArgType_row: _TypeAlias = _typing.Literal["row", b"row"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_row) -> _WhichOneofReturnType_row | None: ...
 

@@ -168,6 +168,37 @@ REVISION_OUTCOME_SUPERSEDED: RevisionOutcome.ValueType  # 4
 """replaced by the next revision before its rollout ended"""
 Global___RevisionOutcome: _TypeAlias = RevisionOutcome  # noqa: Y015
 
+class _FailureKind:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _FailureKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FailureKind.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    FAILURE_KIND_UNKNOWN: _FailureKind.ValueType  # 0
+    FAILURE_KIND_UNHEALTHY: _FailureKind.ValueType  # 1
+    """a task, a job or a conversion has failed, or missed its deadline"""
+    FAILURE_KIND_UNPLACEABLE: _FailureKind.ValueType  # 2
+    """a task has no node or no port"""
+    FAILURE_KIND_ROLLED_BACK: _FailureKind.ValueType  # 3
+    FAILURE_KIND_PAUSED: _FailureKind.ValueType  # 4
+    """a user has paused the service's updates"""
+    FAILURE_KIND_DEPENDENCY: _FailureKind.ValueType  # 5
+    """a service in its depends_on has not reached its condition"""
+
+class FailureKind(_FailureKind, metaclass=_FailureKindEnumTypeWrapper): ...
+
+FAILURE_KIND_UNKNOWN: FailureKind.ValueType  # 0
+FAILURE_KIND_UNHEALTHY: FailureKind.ValueType  # 1
+"""a task, a job or a conversion has failed, or missed its deadline"""
+FAILURE_KIND_UNPLACEABLE: FailureKind.ValueType  # 2
+"""a task has no node or no port"""
+FAILURE_KIND_ROLLED_BACK: FailureKind.ValueType  # 3
+FAILURE_KIND_PAUSED: FailureKind.ValueType  # 4
+"""a user has paused the service's updates"""
+FAILURE_KIND_DEPENDENCY: FailureKind.ValueType  # 5
+"""a service in its depends_on has not reached its condition"""
+Global___FailureKind: _TypeAlias = FailureKind  # noqa: Y015
+
 class _EventLevel:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -3231,6 +3262,7 @@ class StackRevision(_message.Message):
     DEPLOYED_BY_FIELD_NUMBER: _builtins.int
     REQUESTED_AT_MS_FIELD_NUMBER: _builtins.int
     AWAITED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
+    FAILURE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3269,6 +3301,10 @@ class StackRevision(_message.Message):
     def awaited_volume_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """it changed their standby, and awaits any conversion"""
 
+    @_builtins.property
+    def failure(self) -> Global___DeploymentFailure:
+        """set if it has failed, except by a leader before 0.5"""
+
     def __init__(
         self,
         *,
@@ -3289,14 +3325,43 @@ class StackRevision(_message.Message):
         deployed_by: _builtins.str = ...,
         requested_at_ms: _builtins.int = ...,
         awaited_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
+        failure: Global___DeploymentFailure | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "requested_at_ms", b"requested_at_ms", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "requested_at_ms", b"requested_at_ms", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackRevision: _TypeAlias = StackRevision  # noqa: Y015
+
+@_typing.final
+class DeploymentFailure(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    TASK_ID_FIELD_NUMBER: _builtins.int
+    kind: Global___FailureKind.ValueType
+    """determines the exit code"""
+    service: _builtins.str
+    """its name; empty if the conversion of a volume has failed"""
+    task_id: _builtins.str
+    """the task whose logs explain the failure, if any"""
+    def __init__(
+        self,
+        *,
+        kind: Global___FailureKind.ValueType = ...,
+        service: _builtins.str = ...,
+        task_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "service", b"service", "task_id", b"task_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeploymentFailure: _TypeAlias = DeploymentFailure  # noqa: Y015
 
 @_typing.final
 class Stack(_message.Message):

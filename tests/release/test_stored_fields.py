@@ -27,6 +27,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "GitSource.accepted": "it compares the sentences in `accepted_risks`",
     "StackSpec.silence": "its warnings have no codes, and are all shown",
     "ClusterSpec.store_secrets": "under such a leader, no node stores secrets",
+    "StackRevision.failure": "it is read only while the outcome is failed, and has a default",
+    "WatchRequest.outcomes": "the client waits for convergence, and then reads the history",
     "Task.may_force_start": "it is set only in assignments",
     "NodeDescription.has_placeholders": "the node gets no restarts until its address is back",
     "Task.skips_image_health_check": "it is set only in assignments",

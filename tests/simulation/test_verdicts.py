@@ -5,11 +5,13 @@ import asyncio
 import grpc
 import pytest
 
+from swarmpy.core.model.actions import NO_ACTION
 from swarmpy.core.model.task import is_serving
-from swarmpy.errors import CannotBePlaced, RolledBack, StateConflict, Unhealthy
+from swarmpy.errors import CannotBePlaced, RolledBack, StateConflict, TimedOut, Unhealthy
+from swarmpy.manager.controllers.verdicts import StackOutcomeController
 from swarmpy.manager.queries.service_status import service_statuses
 from swarmpy.pb.control_pb2 import DeployStackRequest
-from swarmpy.pb.objects_pb2 import RevisionOutcome
+from swarmpy.pb.objects_pb2 import FAILURE_KIND_PAUSED, FAILURE_KIND_UNPLACEABLE, RevisionOutcome
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
 from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_CONTINUE,
@@ -540,3 +542,38 @@ async def test_a_client_that_does_not_read_the_outcome_is_warned_of_new_services
     assert warnings == []
     assert not await is_warned(app(2))
     assert await is_warned(app(2, name="renamed"))
+
+
+@pytest.mark.parametrize("case", ["global", "job", "paused"])
+@pytest.mark.parametrize("limits", [{}, {"unplaced_s": 10.01}], ids=["stored", "as 0.4"])
+@simulated
+async def test_the_history_has_the_failure_that_ends_the_wait(client, swarm, case, limits):
+    spec, error, kind = on("nowhere", app(2)), CannotBePlaced, FAILURE_KIND_UNPLACEABLE
+    if case == "global":
+        getattr(spec, "global").SetInParent()
+    elif case == "job":
+        spec.replicated_job.completions = 1
+        spec.task.restart.condition = RESTART_CONDITION_NONE
+    else:
+        await deploy(client, app(1))
+        await client.pause("shop_web")
+        spec, error, kind = app(2), Unhealthy, FAILURE_KIND_PAUSED
+    with pytest.raises(error):
+        await client.wait_done(await client.deploy(shop(spec)), **limits)
+    await swarm.run_for(0.1 if limits else 0)
+    failure = (await client.stack_revisions("shop"))[-1].failure
+    assert (failure.kind, failure.service) == (kind, "shop_web")
+    assert (await history(client))[-1] == (await verdicts(client))[-1] == "failed"
+    if case == "paused":
+        await client.wait_done(await client.resume("shop_web"))
+        await swarm.run_for(1)
+        assert await history(client) == ["succeeded"] * 2
+
+
+@pytest.mark.parametrize("limits", [{}, {"steady_s": 1}])
+@simulated
+async def test_an_unknown_outcome_is_no_success(client, swarm, monkeypatch, limits):
+    monkeypatch.setattr(StackOutcomeController, "decide", lambda *_: NO_ACTION)
+    with pytest.raises(TimedOut):
+        await client.wait_done(await client.deploy(shop(app(1))), timeout_s=12, **limits)
+    assert (serving(swarm), await history(client)) == (["web:1"], ["in_progress"])

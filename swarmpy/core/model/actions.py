@@ -11,6 +11,7 @@ from swarmpy.core.model.volumes import NO_AFFINITY, VolumeAffinity
 from swarmpy.pb.http_pb2 import RouteBackend
 from swarmpy.pb.objects_pb2 import (
     DependencyStatus,
+    DeploymentFailure,
     JobStatus,
     NetworkAddress,
     Retirement,
@@ -397,6 +398,7 @@ class SetRevisionOutcome:
     revision_id: str
     outcome: RevisionOutcome.ValueType
     message: str
+    failure: DeploymentFailure | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,11 +18,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
-from swarmpy.core.model.service import phase
+from swarmpy.core.model.service import dependency_wait, is_job, phase, runs_to_completion
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
-from swarmpy.core.status.replicas import Replicas
+from swarmpy.core.status.replicas import Replicas, failing_task_id
 from swarmpy.core.update.verdict import STEADY_MS, SUCCEEDED, Assessment, Convergence, paused, worst
 from swarmpy.pb.objects_pb2 import (
+    FAILURE_KIND_DEPENDENCY,
+    FAILURE_KIND_PAUSED,
+    FAILURE_KIND_ROLLED_BACK,
+    FAILURE_KIND_UNHEALTHY,
+    FAILURE_KIND_UNPLACEABLE,
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
@@ -31,6 +36,8 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLED_BACK,
     ROLLOUT_STATE_ROLLING_BACK,
+    ROLLOUT_STATE_UPDATING,
+    DeploymentFailure,
     Node,
     Revision,
     Service,
@@ -50,7 +57,6 @@ class StackState:
     services: Mapping[str, Service]
     tasks: Mapping[str, Sequence[Task]]
     nodes: Mapping[str, Node]
-    """At least the nodes that the tasks are on."""
     verdicts: Verdicts
     volumes: Sequence[Volume] = ()
 
@@ -67,7 +73,8 @@ def revocation(revision: StackRevision, verdicts: Verdicts) -> Assessment | None
             verdict = verdicts.get(key, Revision()).verdict
             if verdict.has_crash_loop:
                 remedy = "swarmpy stack rollback also undoes the revision's other changes"
-                return Assessment(verdict.outcome, f"{verdict.message}; {remedy}")
+                failure = DeploymentFailure(kind=FAILURE_KIND_UNHEALTHY, service=key[0])
+                return Assessment(verdict.outcome, f"{verdict.message}; {remedy}", failure=failure)
             if verdict.outcome == REVISION_OUTCOME_SUPERSEDED:
                 return Assessment(verdict.outcome, verdict.message)
     return None
@@ -98,16 +105,44 @@ def final_outcome(revision: StackRevision, state: StackState, now_ms: int) -> As
 def _assess(
     revision: StackRevision, state: StackState, now_ms: int, *, is_final: bool
 ) -> Assessment:
-    found = [
-        _assess_service(name, version, revision, state, now_ms, is_final=is_final)
-        for name, version in sorted(revision.spec_versions.items())
-    ]
+    found = []
+    for name, version in sorted(revision.spec_versions.items()):
+        one = _assess_service(name, version, revision, state, now_ms, is_final=is_final)
+        is_failed = one.outcome == REVISION_OUTCOME_FAILED
+        found.append(_with_failure(one, state.services[name], version, state) if is_failed else one)
     for volume in (row for row in state.volumes if row.id in revision.awaited_volume_ids):
         if error := conversion_failure(volume)[0]:
-            found.append(Assessment(REVISION_OUTCOME_FAILED, error))
+            failure = DeploymentFailure(kind=FAILURE_KIND_UNHEALTHY)
+            found.append(Assessment(REVISION_OUTCOME_FAILED, error, failure=failure))
         elif progress := conversion_progress(volume):
             found.append(Assessment(REVISION_OUTCOME_IN_PROGRESS, f"it was still {progress}"))
-    return worst(found)
+    # A failed dependency comes last, after its cause.
+    return worst(sorted(found, key=lambda one: one.failure.kind if one.failure else 0))
+
+
+def _with_failure(
+    found: Assessment, service: Service, version: int, state: StackState
+) -> Assessment:
+    """Add the kind of failure. A task may lack a node while another service may still make room."""
+    kind, wait = FAILURE_KIND_UNHEALTHY, dependency_wait(service)
+    if found.is_unplaceable or service.rollout.unplaceable:
+        kind = FAILURE_KIND_UNPLACEABLE
+        others = (row for row in state.services.values() if row is not service)
+        if not service.rollout.unplaceable and any(_may_make_room(row, state) for row in others):
+            return replace(found, outcome=REVISION_OUTCOME_IN_PROGRESS)
+    elif service.spec_version != version:
+        kind = FAILURE_KIND_ROLLED_BACK
+    elif service.paused or wait:
+        kind = FAILURE_KIND_PAUSED if service.paused else FAILURE_KIND_DEPENDENCY
+    task_id = wait.failed_task_id if wait else failing_task_id(state.tasks[service.id], version)
+    failure = DeploymentFailure(kind=kind, service=service.spec.name, task_id=task_id)
+    return replace(found, failure=failure)
+
+
+def _may_make_room(service: Service, state: StackState) -> bool:
+    replicas = Replicas(service, state.tasks[service.id], state.nodes)
+    is_updating = service.rollout.state == ROLLOUT_STATE_UPDATING and not replicas.pending
+    return bool(replicas.live) and (is_updating or is_job(service) or runs_to_completion(service))
 
 
 def _assess_service(  # noqa: PLR0911  one for each state of the service
@@ -127,12 +162,12 @@ def _assess_service(  # noqa: PLR0911  one for each state of the service
     rollout, is_replaced = service.rollout, service.spec_version != version
     if is_replaced and rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}:
         return Assessment(REVISION_OUTCOME_FAILED, f"{name} was rolled back: {rollout.message}")
-    if verdict.outcome == REVISION_OUTCOME_FAILED:
+    if verdict.outcome == REVISION_OUTCOME_FAILED and (is_replaced or not verdict.is_unplaceable):
         return Assessment(verdict.outcome, verdict.message)
     if is_replaced:
         return Assessment(REVISION_OUTCOME_SUPERSEDED, f"{name} was updated separately")
     if phase(service).is_stopped:  # a version that has not worked yet is judged after its start
-        is_open = verdict.outcome == REVISION_OUTCOME_IN_PROGRESS
+        is_open = verdict.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
         return Assessment(verdict.outcome, f"{name} was stopped") if is_open else SUCCEEDED
     replicas = Replicas(service, state.tasks[service.id], state.nodes)
     at_ms = now_ms + STEADY_MS if is_final else now_ms
@@ -140,7 +175,8 @@ def _assess_service(  # noqa: PLR0911  one for each state of the service
     found = Convergence(
         replicas, revision.created_at_ms, at_ms, state.services.get, has_failed=has_failed
     ).assess()
-    is_watched = verdict.outcome == REVISION_OUTCOME_IN_PROGRESS and not is_final
+    is_placed = verdict.is_unplaceable and not found.is_unplaceable
+    is_watched = (verdict.outcome == REVISION_OUTCOME_IN_PROGRESS or is_placed) and not is_final
     if is_watched and found.outcome != REVISION_OUTCOME_IN_PROGRESS:
         return Assessment(REVISION_OUTCOME_IN_PROGRESS)
     return found

@@ -96,7 +96,7 @@ def _state_to_retry(service: Service, tasks: Sequence[Task], reruns: Reruns) -> 
     verdict, slots = reruns.verdict_of(service), Replicas(service, tasks, {}).slots
     has_failed = verdict.outcome == REVISION_OUTCOME_FAILED and not dependency_wait(service)
     if any(one.state is ReplicaState.ABANDONED for one in slots) or (
-        has_failed and not verdict.is_unplaceable
+        has_failed and not (verdict.is_unplaceable or service.paused)
     ):
         return "failed"
     return _UNPLACED if has_failed else ""

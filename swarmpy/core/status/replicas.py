@@ -33,6 +33,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import SlotKey, oldest_first, slot_key, slots_of
 from swarmpy.core.model.task import (
+    awaits_handover,
     has_completed,
     has_failed,
     has_node,
@@ -138,6 +139,12 @@ class Replica:
         """Whether a deployment waits for it. A global service's down nodes catch up later."""
         return bool(self.task.slot) or self.state is not ReplicaState.NODE_DOWN
 
+    @property
+    def is_unplaced(self) -> bool:
+        """Whether it lacks a working node. One that waits for a stopping task will get one."""
+        states = {ReplicaState.UNSCHEDULABLE, ReplicaState.NODE_DOWN}
+        return self.state in states and not awaits_handover(self.task)
+
     def crashes(self) -> list[Task]:
         """Return the tasks of the current version that ended unexpectedly, oldest first."""
         return [
@@ -241,6 +248,16 @@ class Replicas:
         if desired_replicas(self.service) is None and mode_of(self.service) != REPLICATED_JOB:
             return not any(replica.is_awaited for replica in self.slots)
         return max(self.occupied, self.completed) < self.size
+
+    @property
+    def blocked(self) -> str:
+        """Why no task can be created or placed, or ""."""
+        no_node = "no suitable node" if self.lacks_tasks and not self.size else ""
+        return self.service.allocation_error or self.service.volume_error or no_node
+
+    @property
+    def has_outdated(self) -> bool:
+        return any(is_live(task) and not is_updated(self.service, task) for task in self.tasks)
 
     @cached_property
     def pending(self) -> list[Task]:

@@ -30,7 +30,7 @@ from swarmpy.core.model.service import (
     rules_of,
     runs_to_completion,
 )
-from swarmpy.core.model.task import awaits_handover, is_ready, ran_ms, readiness_since_ms, since_ms
+from swarmpy.core.model.task import is_ready, ran_ms, readiness_since_ms, since_ms
 from swarmpy.core.orchestrator.task_factory import can_create_tasks
 from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
@@ -50,6 +50,8 @@ from swarmpy.pb.objects_pb2 import (
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_UPDATING,
     DependencyStatus,
+    DeploymentFailure,
+    Node,
     Revision,
     RevisionOutcome,
     RolloutStatus,
@@ -59,10 +61,10 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE
 
-STEADY_MS = 250
-"""How long a task with a health check must be ready. A waiting command takes longer anyway."""
+STEADY_MS = 500
+"""How long a task must be ready, so that a command that exits at once is noticed."""
 UNPLACED_MS = 8_000
-"""How long a task may lack a node. A waiting command gives up shortly afterwards."""
+"""How long a task may lack a node. A client of release 0.4 gives up shortly afterwards."""
 PROBATION_MS = 300_000
 
 
@@ -75,6 +77,8 @@ class Assessment:
     requeue_at_ms: int | None = None
     """When the outcome may change through time alone."""
     is_unplaceable: bool = False
+    failure: DeploymentFailure | None = None
+    """Set for a stack's revision that has failed."""
 
 
 SUCCEEDED = Assessment(REVISION_OUTCOME_SUCCEEDED)
@@ -87,8 +91,7 @@ def worst(assessments: Sequence[Assessment]) -> Assessment:
     for outcome in _WORST_FIRST:
         for one in assessments:
             if one.outcome == outcome:
-                at_ms = min(times, default=None)
-                return Assessment(outcome, one.message, at_ms, one.is_unplaceable)
+                return replace(one, requeue_at_ms=min(times, default=None))
     return SUCCEEDED
 
 
@@ -208,13 +211,19 @@ class Convergence:
     has_failed: bool = False
     """Whether the deployment has failed, so that a pause between two crashes is no recovery."""
 
-    def assess(self) -> Assessment:
+    def assess(self) -> Assessment:  # noqa: PLR0911  one for each state of the service
         service = self.replicas.service
         name, rollout = service.spec.name, service.rollout
+        if service.paused and self.replicas.has_outdated and not is_deployment(service):
+            return Assessment(REVISION_OUTCOME_FAILED, f"a user has paused the updates of {name}")
         if (wait := dependency_wait(service)) is not None:
             return self._dependencies(wait)
         if is_job(service):
-            return _job(service)
+            return (
+                SUCCEEDED
+                if (job := _job(service)) == SUCCEEDED
+                else worst([job, *self._unplaced()])
+            )
         if rollout.state == ROLLOUT_STATE_PAUSED:
             recovery = self._tasks() if rollout.has_crash_loop else None
             if recovery == SUCCEEDED:
@@ -297,22 +306,20 @@ class Convergence:
         return Assessment(REVISION_OUTCOME_IN_PROGRESS, message, at_ms)
 
     def _unplaced(self) -> list[Assessment]:
-        """Fail if tasks have no node. Those that wait for a stopping task will get one."""
-        replicas, rollout = self.replicas, self.replicas.service.rollout
-        waits = [
-            (task.created_at_ms, task.pending_reason)
-            for task in replicas.pending
-            if not awaits_handover(task)
-        ]
-        if rollout.unplaceable_since_ms:
-            waits.append((rollout.unplaceable_since_ms, rollout.unplaceable))
-        if error := replicas.service.allocation_error:
-            waits.append((self.since_ms, error))
-        if not waits:
-            return []
-        created_ms, reason = min(waits)
-        at_ms = max(created_ms, self.since_ms) + UNPLACED_MS
-        message = f"{replicas.service.spec.name} cannot be placed: {reason}"
+        """Fail if only tasks without a node are missing, and nothing has changed for a while."""
+        replicas, service = self.replicas, self.replicas.service
+        slots = [one for one in replicas.slots if one.is_awaited] or replicas.slots
+        missing = [one for one in slots if one.is_updated and not one.is_converged]
+        times = [self.since_ms, service.dependencies.met_at_ms]
+        is_done = not replicas.lacks_tasks and all(one.is_converged for one in slots)
+        if not (reason := service.allocation_error if is_done else replicas.blocked):
+            if not missing or not all(one.is_unplaced for one in missing):
+                return []
+            task = missing[0].task
+            reason = task.pending_reason or f"the node of {task_name(task)} is down"
+            times += (since_ms(x.task) if x.is_converged else x.task.created_at_ms for x in slots)
+            times.append(replicas.nodes.get(task.node_id, Node()).status.since_ms)
+        at_ms, message = max(times) + UNPLACED_MS, f"{service.spec.name} cannot be placed: {reason}"
         if self.now_ms < at_ms:
             return [Assessment(REVISION_OUTCOME_IN_PROGRESS, message, at_ms)]
         return [Assessment(REVISION_OUTCOME_FAILED, message, is_unplaceable=True)]

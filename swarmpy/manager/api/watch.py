@@ -163,6 +163,8 @@ class WatchFilter:
         self.tables = tuple(request.tables) or tuple(FIELD_OF)
         if request.HasField("kubernetes"):
             self.tables += (kubernetes_object.TABLE,)
+        if request.outcomes and request.stack:
+            self.tables += ("stack_revisions",)
         self._kubernetes = request.kubernetes
         self.topics = {*self.tables, *RIGHTS_TABLES}
         """What a watch with `replay` reports; see store/recent.py."""
@@ -210,7 +212,11 @@ class WatchFilter:
                 rows = [row for row in by_id.values() if row is not None]
             if self._is_filtered or table in {"accounts", kubernetes_object.TABLE}:
                 rows = [row for row in rows if self._matches(view, table, row)]
-            if table in {"secrets", kubernetes_object.TABLE}:  # these are redacted
+            if table in {
+                "secrets",
+                "stack_revisions",
+                kubernetes_object.TABLE,
+            }:  # these are redacted
                 batch.changes.extend(self._to_change(table, row) for row in rows)
             else:
                 for row in rows:
@@ -250,6 +256,8 @@ class WatchFilter:
                 return bool(row.id == self._stack_id)
             case "nodes":
                 return table in self._named_tables
+            case "stack_revisions":
+                return bool(row.stack_id == self._stack_id)
             case "volumes":
                 return table in self._named_tables and row.stack_id == self._stack_id != ""
             case "events":
@@ -270,6 +278,10 @@ class WatchFilter:
         if table == kubernetes_object.TABLE:
             shown = row if self._reads_values(row) else kubernetes_object.redact(row)
             return WatchChange(kubernetes_object=shown)
+        if table == "stack_revisions":
+            change = WatchChange(stack_revision=row)
+            change.stack_revision.ClearField("spec")
+            return change
         if table == "secrets":
             row = without_data(row)
         fields: dict[str, Any] = {FIELD_OF[table]: row}

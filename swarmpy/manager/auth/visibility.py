@@ -99,6 +99,8 @@ class Visibility:
         return visible
 
     def _shows_related(self, table: str, row: Any) -> bool:
+        if table == "stack_revisions":  # a watch omits their specs
+            return self._may_read("services", namespace_of(self.view, row), whole=True)
         if self.shows(table, row):
             return True
         if table not in CONTAINER_FIELDS:

@@ -84,7 +84,7 @@ from swarmpy.manager.queries.service_revisions import revert_to_revision, store_
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
 from swarmpy.manager.storage.volumes.binding import claim_volumes, must_wait
-from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
+from swarmpy.pb.objects_pb2 import Event, Eviction, Service, StackRevision, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_PENDING,
@@ -339,9 +339,11 @@ def _edit_other(
             tx.nodes.check(node_id)
             with tx.volumes.edit(volume_id) as volume:
                 _set_volume_nodes(volume, action)
-        case SetRevisionOutcome(revision_id, outcome, message):
+        case SetRevisionOutcome(revision_id, outcome, message, failure):
             with tx.stack_revisions.edit(revision_id) as revision:
                 revision.outcome, revision.outcome_message = outcome, message
+                revision.ClearField("failure")
+                revision.MergeFrom(StackRevision(failure=failure))
         case SetVerdict(service_id, verdict):
             store_verdict(tx, service_id, verdict)
         case SetMaintenance(node_id, is_open):

@@ -206,7 +206,7 @@ class StackOutcomeController(_OpenKeyController):
         ]
         verdicts = verdicts_of(view, key)
         actions += (
-            SetRevisionOutcome(row.id, found.outcome, found.message)
+            SetRevisionOutcome(row.id, found.outcome, found.message, found.failure)
             for row in revisions
             if (found := revocation(row, verdicts)) is not None
         )
@@ -217,5 +217,7 @@ class StackOutcomeController(_OpenKeyController):
         self._keep_open(view, key, state.services.values(), now_ms)
         found = evaluate_outcome(newest, state, now_ms)
         if found.outcome != newest.outcome:
-            actions.append(SetRevisionOutcome(newest.id, found.outcome, found.message))
+            actions.append(
+                SetRevisionOutcome(newest.id, found.outcome, found.message, found.failure)
+            )
         return Decision(tuple(actions), found.requeue_at_ms)

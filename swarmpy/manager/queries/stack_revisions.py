@@ -63,13 +63,9 @@ def state_of(view: View, stack_id: str) -> StackState:
     """Return what the outcome of a stack's newest revision depends on."""
     services = view.services.by("stack_id", stack_id)
     tasks = {service.id: view.tasks.by("service_id", service.id) for service in services}
-    node_ids = {task.node_id for rows in tasks.values() for task in rows}
-    nodes = {
-        node_id: node for node_id in node_ids if (node := view.nodes.find(node_id)) is not None
-    }
     by_name = {service.spec.name: service for service in services}
     volumes = view.volumes.by("stack_id", stack_id)
-    return StackState(by_name, tasks, nodes, verdicts_of(view, stack_id), volumes)
+    return StackState(by_name, tasks, view.nodes.by_id(), verdicts_of(view, stack_id), volumes)
 
 
 def verdicts_of(view: View, stack_id: str) -> Verdicts:
@@ -151,6 +147,8 @@ def _close(view: View, revision: StackRevision, now_ms: int) -> None:
     state = state_of(view, revision.stack_id)
     found = final_outcome(revision, state, now_ms)
     revision.outcome, revision.outcome_message = found.outcome, found.message
+    if found.failure:
+        revision.failure.CopyFrom(found.failure)
     if revision.outcome == REVISION_OUTCOME_FAILED:
         return  # its services may have returned to other digests
     # A service that was updated separately since may no longer run what this revision ran.
