@@ -11,7 +11,7 @@ from swarmpy.core.container.probe import ProbeKind
 from swarmpy.core.container.requests import DRAIN_TIMEOUT_S
 from swarmpy.core.container.state import Container
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.storage.writers import persistent_sources
+from swarmpy.core.storage.model import data_keys
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec, EndpointSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE, TASK_STATE_RUNNING
@@ -223,7 +223,7 @@ def wait_for_mounts(task: Task, observed: ObservedState, now_ms: int) -> Step | 
     """
     check = observed.mount_check
     if check is None:
-        has_data = persistent_sources(task.spec) or keeps_anonymous_volumes(task, observed)
+        has_data = data_keys(task.spec) or keeps_anonymous_volumes(task, observed)
         return CheckMounts() if has_data else None
     if not check.wait_reason:
         return None

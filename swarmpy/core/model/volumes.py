@@ -21,12 +21,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import islice
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.binds import bind_mounts, sources_only_on
-from swarmpy.core.model.events import RecordEvent, node_event, node_name, task_event
+from swarmpy.core.model.events import RecordEvent, node_event
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import desired_replicas, is_one_off, phase
 from swarmpy.core.model.task import is_live, occupies_slot
@@ -331,14 +329,6 @@ def mounted_volumes(spec: TaskSpec) -> Iterator[str]:
                 yield mount.source
 
 
-def keeps_data_on_node(task: Task) -> bool:
-    """Return whether a task may have data on its node, in a volume or at a host path."""
-    if task.status.has_anonymous_volumes or task.volumes or any(mounted_volumes(task.spec)):
-        return True
-    paths = () if follows_kubernetes_rules(task.spec) else bind_mounts(task.spec)
-    return not all(mount.read_only or is_engine_socket(mount.source) for mount in paths)
-
-
 def volume_uses(task: Task, find: VolumeLookup) -> list[VolumeUse]:
     """Return the recorded data that a task uses: volumes, host paths and anonymous volumes."""
     found = _named_uses(task, find)
@@ -610,41 +600,6 @@ def nonlocal_data_reason(spec: VolumeSpec) -> str:
     if spec.options:
         return f"it has driver options ({', '.join(sorted(spec.options))})"
     return ""
-
-
-def empty_copy_warning(
-    task: Task, node_id: str, used: list[VolumeUse], find_node: Callable[[str], Node | None]
-) -> RecordEvent | None:
-    """Return a warning if a task that is assigned to a node leaves data behind on other nodes."""
-
-    def names(node_ids: Iterable[str]) -> str:
-        return ", ".join(node_name(find_node(key), key) for key in islice(node_ids, 5))
-
-    for volume in (use.declared for use in used if has_separate_copies(use.declared)):
-        if volume.node_ids and node_id not in volume.node_ids:
-            message = (
-                f"starts on {names([node_id])} with a new, empty copy of volume "
-                f"{volume.spec.name}; the existing data is on {names(volume.node_ids)}"
-            )
-            return task_event(task, "EmptyVolume", message, warning=True)
-    for use in used:
-        if use.is_optional and node_id not in use.declared.node_ids:
-            message = (
-                f"starts on {names([node_id])} without its {describe(use.declared)}, which stays "
-                f"on {names(use.declared.node_ids)}"
-            )
-            is_needed = not is_dispensable(use.declared)
-            return task_event(task, "EmptyVolume", message, warning=True) if is_needed else None
-    has_unknown = not used or len(used) < sum(1 for _ in mounted_volumes(task.spec))
-    if task.loopback_ports and not keeps_data_on_node(task):
-        return None  # it prefers a node because of its ports
-    if has_unknown and task.preferred_node_ids and node_id not in task.preferred_node_ids:
-        message = (
-            f"starts on {names([node_id])}, where its local volumes do not have the data that its "
-            f"predecessor wrote on {names(task.preferred_node_ids)}"
-        )
-        return task_event(task, "EmptyVolume", message, warning=True)
-    return None
 
 
 def local_data_warnings(

@@ -20,8 +20,13 @@ from swarmpy.core.model.pod import PROBE_AND_HOOK_FIELDS, follows_kubernetes_rul
 from swarmpy.core.model.service import desired_slots, is_one_off, is_stateful, set_stateful_identity
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import has_node, is_terminated, is_up, occupies_slot
-from swarmpy.core.model.volumes import VolumeLookup, VolumeUse, has_separate_copies, volume_uses
-from swarmpy.core.storage.writers import persistent_sources
+from swarmpy.core.model.volumes import (
+    VolumeLookup,
+    VolumeUse,
+    has_separate_copies,
+    mount_sources,
+    volume_uses,
+)
 from swarmpy.errors import NotFound, SwarmPyError, TaskRefused, Unavailable, WrongState
 from swarmpy.pb.control_pb2 import RunTaskRequest
 from swarmpy.pb.objects_pb2 import ImagePins, Node, OneOff, Service, Task
@@ -198,7 +203,7 @@ def _constraints(replica: Task, uses: list[VolumeUse], nodes: Mapping[str, Node]
         return []  # the allocator follows the volume, even if it moves meanwhile
     shared = {use.name for use in uses if not has_separate_copies(use.declared)}
     copies = [key for use in uses if use.name not in shared for key in use.declared.node_ids]
-    local = persistent_sources(replica.spec) - shared
+    local = set(mount_sources(replica.spec)) - shared  # not only data: it may need a socket there
     node_id = next((key for key in (replica.node_id, *reversed(copies)) if key in nodes), "")
     if local and node_id:
         _require_support([nodes[node_id]])

@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from swarmpy.core.model.actions import Action, Decision, Evict, Nominate, batch_steps
 from swarmpy.core.model.service import REPLICATED, REPLICATED_JOB, mode_of
 from swarmpy.core.model.task import has_node, is_live, occupies_slot
-from swarmpy.core.model.volumes import keeps_data_on_node
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import (
     NODE_FILTERS,
@@ -27,6 +26,7 @@ from swarmpy.core.scheduler.filters.pipeline import (
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import is_pending
 from swarmpy.core.scheduler.topology import TopologyIndex
+from swarmpy.core.storage.model import keeps_data_on_node
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 
 PREEMPTIBLE_MODES = frozenset({REPLICATED, REPLICATED_JOB})

@@ -20,11 +20,11 @@ from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.node import is_schedulable
 from swarmpy.core.model.service import REPLICATED, SETTLED_ROLLOUT_STATES, mode_of
 from swarmpy.core.model.task import is_live, is_serving, occupies_slot
-from swarmpy.core.model.volumes import keeps_data_on_node
 from swarmpy.core.scheduler.constraint import value_of
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
 from swarmpy.core.scheduler.place import has_required_affinity, place
+from swarmpy.core.storage.model import keeps_data_on_node
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import PLACEMENT_STRATEGY_BINPACK, TASK_STATE_PENDING
 

@@ -22,8 +22,9 @@ from swarmpy.core.model.service import (
     set_stateful_identity,
 )
 from swarmpy.core.model.task import has_node
-from swarmpy.core.model.volumes import keeps_data_on_node, mount_sources
+from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.orchestrator.stop_first import is_held_for_data
+from swarmpy.core.storage.model import keeps_data_on_node
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 from swarmpy.pb.types_pb2 import (

@@ -39,7 +39,7 @@ from swarmpy.core.model.task import (
 from swarmpy.core.model.volumes import VolumeLookup, mount_sources
 from swarmpy.core.scheduler.place import Placement
 from swarmpy.core.status.fallback import Fallback, assess_tasks, describe_changes
-from swarmpy.core.storage.model import Location, data_of, written_keys
+from swarmpy.core.storage.model import data_keys, written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
@@ -84,7 +84,7 @@ def needed_claim(
     if not retirement.claims:
         return ""
     needs = claims_of(spec, (), find)
-    needs.update(one.key for one in data_of(spec, find) if one.location is not Location.NOWHERE)
+    needs.update(data_keys(spec, find))
     needs.update(f"port {port_name(port.protocol, port.published)}" for port in ports)
     return shared_source(retirement.claims, needs - {""})
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 
 from swarmpy.core.model.binds import all_constraints
-from swarmpy.core.model.events import task_name
+from swarmpy.core.model.events import RecordEvent, node_name, task_event, task_name
 from swarmpy.core.model.task import awaits_handover, is_unschedulable, occupies_slot
 from swarmpy.core.model.volumes import (
     NO_AFFINITY,
@@ -21,14 +21,17 @@ from swarmpy.core.model.volumes import (
     VolumeLookup,
     VolumeUse,
     data_kind,
+    describe,
     has_separate_copies,
+    is_dispensable,
     is_single,
     may_have_data,
+    mounted_volumes,
     volume_affinity_of,
     volume_uses,
     workload_of,
 )
-from swarmpy.core.storage.model import DataGroup, data_group
+from swarmpy.core.storage.model import DataGroup, data_group, keeps_data_on_node
 from swarmpy.core.storage.writers import DepartingWriters
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
@@ -160,3 +163,38 @@ class VolumeAffinityResolver:
                 if use.awaits_first_task
             }
         return self._first
+
+
+def empty_copy_warning(
+    task: Task, node_id: str, used: list[VolumeUse], find_node: Callable[[str], Node | None]
+) -> RecordEvent | None:
+    """Return a warning if a task that is assigned to a node leaves data behind on other nodes."""
+
+    def names(node_ids: Iterable[str]) -> str:
+        return ", ".join(node_name(find_node(key), key) for key in islice(node_ids, 5))
+
+    for volume in (use.declared for use in used if has_separate_copies(use.declared)):
+        if volume.node_ids and node_id not in volume.node_ids:
+            message = (
+                f"starts on {names([node_id])} with a new, empty copy of volume "
+                f"{volume.spec.name}; the existing data is on {names(volume.node_ids)}"
+            )
+            return task_event(task, "EmptyVolume", message, warning=True)
+    for use in used:
+        if use.is_optional and node_id not in use.declared.node_ids:
+            message = (
+                f"starts on {names([node_id])} without its {describe(use.declared)}, which stays "
+                f"on {names(use.declared.node_ids)}"
+            )
+            is_needed = not is_dispensable(use.declared)
+            return task_event(task, "EmptyVolume", message, warning=True) if is_needed else None
+    has_unknown = not used or len(used) < sum(1 for _ in mounted_volumes(task.spec))
+    if task.loopback_ports and not keeps_data_on_node(task):
+        return None  # it prefers a node because of its ports
+    if has_unknown and task.preferred_node_ids and node_id not in task.preferred_node_ids:
+        message = (
+            f"starts on {names([node_id])}, where its local volumes do not have the data that its "
+            f"predecessor wrote on {names(task.preferred_node_ids)}"
+        )
+        return task_event(task, "EmptyVolume", message, warning=True)
+    return None

@@ -13,11 +13,11 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.pod import all_containers, mount_path
+from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, mount_path
 from swarmpy.core.model.standby import has_standby_on
 from swarmpy.core.model.volumes import VolumeLookup, bound_path, is_network_volume, no_volume
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_PRESENT
-from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import (
     DATA_POLICY_DISPOSABLE,
     DATA_POLICY_LOCAL,
@@ -136,6 +136,20 @@ def written_targets(spec: TaskSpec, anonymous: Iterable[str] = ()) -> set[str]:
     policies = {path: one for x in all_containers(spec) for path, one in x.data.items()}
     kept = (x for x in map(mount_path, anonymous) if policies.get(x) != DATA_POLICY_DISPOSABLE)
     return {*kept, *(mount_path(data.mount.target) for data in data_of(spec) if data.is_written)}
+
+
+def data_keys(spec: TaskSpec, find: VolumeLookup = no_volume) -> set[str]:
+    """Like `written_keys`, including the data that the task only reads."""
+    return {one.key for one in data_of(spec, find) if one.location is not Location.NOWHERE} - {""}
+
+
+def keeps_data_on_node(task: Task) -> bool:
+    """Return whether a task may have data on its node. A pod's host paths do not count."""
+    if task.status.has_anonymous_volumes or task.volumes:
+        return True
+    local = (one for one in data_of(task.spec) if one.location is Location.NODE)
+    has_paths = not follows_kubernetes_rules(task.spec)
+    return any(has_paths and one.is_written if one.path else one.key for one in local)
 
 
 def overlaps(key: str, other: str) -> bool:

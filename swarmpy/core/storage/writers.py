@@ -11,17 +11,13 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
-from swarmpy.core.container.docker_socket import is_engine_socket
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import has_node, is_live, should_run, since_ms
 from swarmpy.core.model.volumes import GENERATED_NAME, VolumeLookup, has_separate_copies
-from swarmpy.core.storage.model import Location, data_of, overlaps, written_keys
+from swarmpy.core.storage.model import data_keys, overlaps, written_keys
 from swarmpy.pb.objects_pb2 import Node, Service, Task
-from swarmpy.pb.specs_pb2 import TaskSpec
-from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_VOLUME, Mount
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,14 +57,14 @@ class DepartingWriters:
             if (is_settled and not is_gone) or not (has_node(task) and is_live(task)):
                 continue
             if written := written_by(task, self._find):
-                kept = set() if service is None or is_gone else self._mounted(service.spec.task)
+                kept = data_keys(service.spec.task, self._find) if service and not is_gone else ()
                 given_up = {key for key in written if not shared_source([key], kept)}
                 found.append((task, written, set() if task.workload and not is_gone else given_up))
         return found
 
     def wait_reason(self, task: Task, node_id: str) -> str:
         """Return why a task has to wait, or "". `node_id` is the node that it is bound to."""
-        mounted = self._mounted(task.spec) if self._writers else set()
+        mounted = data_keys(task.spec, self._find) if self._writers else set()
         for other, written, given_up in self._writers if mounted else ():
             node = self._nodes.get(other.node_id)
             if node is None or (is_down(node) and node.id != node_id):
@@ -92,13 +88,9 @@ class DepartingWriters:
         return bool(task.workload) or any(
             one.status.started_at_ms
             and (is_live(one) or since_ms(one) > other.status.started_at_ms)
-            and shared_source([key], self._mounted(one.spec))
+            and shared_source([key], data_keys(one.spec, self._find))
             for one in self._tasks_of(task.service_id)
         )
-
-    def _mounted(self, spec: TaskSpec) -> set[str]:
-        mounts = data_of(spec, self._find)
-        return {data.key for data in mounts if data.key and data.location is not Location.NOWHERE}
 
 
 def written_by(task: Task, find: VolumeLookup) -> set[str]:
@@ -110,31 +102,10 @@ def written_by(task: Task, find: VolumeLookup) -> set[str]:
 def takes_over_data(heir: Service | None, service: Service, tasks: Iterable[Task]) -> bool:
     """Return whether `heir` mounts data that a service's tasks write, and its new spec gives up."""
     running = (task for task in tasks if is_live(task) and has_node(task))
-    kept = persistent_sources(service.spec.task)
+    kept = data_keys(service.spec.task)
     written = {key for task in running for key in written_keys(task.spec)}
     given_up = (key for key in written if not shared_source([key], kept))
-    return heir is not None and bool(shared_source(given_up, persistent_sources(heir.spec.task)))
-
-
-def persistent_sources(spec: TaskSpec) -> set[str]:
-    """Return the named volumes and the host paths that a task mounts."""
-    return {
-        mount.source
-        for container in all_containers(spec)
-        for mount in container.mounts
-        if mount.source and mount.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND}
-    }
-
-
-def writable_mounts(spec: TaskSpec) -> list[Mount]:
-    """Return the volumes and bind mounts through which a task can change stored data."""
-    return [
-        mount
-        for container in all_containers(spec)
-        for mount in container.mounts
-        if mount.type in {MOUNT_TYPE_VOLUME, MOUNT_TYPE_BIND}
-        and not (mount.read_only or is_engine_socket(mount.source))
-    ]
+    return heir is not None and bool(shared_source(given_up, data_keys(heir.spec.task)))
 
 
 def shared_source(sources: Iterable[str], others: Collection[str]) -> str:
@@ -164,7 +135,7 @@ def conflicting_source(task: Task, other: Task) -> str:
     """Return a volume or host path that `task` shares with another task of its slot, or ""."""
     if task.id == other.id or not is_same_slot(task, other):
         return ""
-    return shared_source(persistent_sources(task.spec), persistent_sources(other.spec))
+    return shared_source(data_keys(task.spec), data_keys(other.spec))
 
 
 def wait_reason(

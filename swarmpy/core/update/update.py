@@ -16,7 +16,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.slots import Slot, slot_key
 from swarmpy.core.model.task import is_ready, readiness_since_ms
-from swarmpy.core.storage.writers import persistent_sources
+from swarmpy.core.storage.model import data_keys
 from swarmpy.core.update.progress import (
     DEFAULT_MONITOR_MS,
     ProgressCriteria,
@@ -112,7 +112,7 @@ class Update:
         """
         config, spec, slots = self.config, self.service.spec.task, self.progress.slots
         is_paced = config.monitor_s or config.delay_s or config.order == UPDATE_ORDER_START_FIRST
-        has_data = is_stateful(self.service) or persistent_sources(spec)
+        has_data = is_stateful(self.service) or data_keys(spec)
         if (
             is_paced
             or has_data

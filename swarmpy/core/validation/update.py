@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.service import GLOBAL, REPLICATED
-from swarmpy.core.storage.writers import writable_mounts
+from swarmpy.core.storage.model import written_keys
 from swarmpy.core.update.canary import has_route
 from swarmpy.core.update.strategies import has_budgets
 from swarmpy.core.validation.errors import DURATION_MAX_S, REPLICAS_MAX, ErrorList
@@ -115,10 +115,9 @@ def _exclusive_use(spec: ServiceSpec) -> tuple[str, str]:
         if port.mode == PUBLISH_MODE_HOST and port.published:
             return f"it publishes host port {port_name(port.protocol, port.published)}", ""
     overlaps = spec.update.order == UPDATE_ORDER_START_FIRST or _is_nonzero(spec.update.max_surge)
-    for mount in () if overlaps else writable_mounts(spec.task):
-        if mount.source:  # each task has its own anonymous volumes
-            remedy = ", mount it read-only, or set order: start-first if two tasks can share it"
-            return f"it writes to {mount.source}", remedy
+    if not overlaps and (written := written_keys(spec.task)):
+        remedy = ", mount it read-only, or set order: start-first if two tasks can share it"
+        return f"it writes to {min(written)}", remedy
     return "", ""
 
 

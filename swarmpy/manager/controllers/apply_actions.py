@@ -63,13 +63,10 @@ from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.kubernetes.claims import release
 from swarmpy.core.model.service import resize
 from swarmpy.core.model.task import is_serving, is_valid_transition
-from swarmpy.core.model.volumes import (
-    data_kind,
-    empty_copy_warning,
-    volume_uses,
-)
+from swarmpy.core.model.volumes import data_kind, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
+from swarmpy.core.storage.affinity import empty_copy_warning
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.hold import replacement_of
 from swarmpy.ids import IdSource

@@ -2,13 +2,23 @@
 
 import pytest
 
-from swarmpy.core.storage.model import Location, classify, data_group, may_delete, overlaps
+from swarmpy.core.storage.model import (
+    Location,
+    classify,
+    data_group,
+    keeps_data_on_node,
+    may_delete,
+    overlaps,
+)
+from swarmpy.core.storage.writers import conflicting_source
+from swarmpy.core.validation.update import _exclusive_use
 from swarmpy.pb.binds_pb2 import PATH_STATE_EMPTY, PATH_STATE_MISSING, PATH_STATE_PRESENT
-from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.objects_pb2 import Node, Task, Volume
 from swarmpy.pb.specs_pb2 import (
     DATA_POLICY_DISPOSABLE,
     DATA_POLICY_LOCAL,
     DATA_POLICY_SHARED,
+    ServiceSpec,
     VolumeSpec,
 )
 from swarmpy.pb.storage_pb2 import DataFacts
@@ -112,3 +122,23 @@ def test_a_group_follows_shared_data_transitively():
 def test_a_copy_stays_while_it_may_be_all_that_is_left(owner, fields, expected):
     nodes = {"n1": Node(status={"state": owner}), "n2": Node(status={"state": NODE_STATE_READY})}
     assert may_delete(Volume(node_ids=["n1"], **fields), "n2", nodes.get) is expected
+
+
+@pytest.mark.parametrize(
+    ("source", "policy", "is_data", "is_local"),
+    [
+        ("/srv/db", 0, True, True),
+        ("/srv/db", DATA_POLICY_SHARED, True, False),
+        ("/srv/db", DATA_POLICY_DISPOSABLE, False, False),
+        ("/etc/localtime", 0, False, False),
+        ("/var/run/docker.sock", 0, False, False),
+        ("/var/log", DATA_POLICY_LOCAL, True, True),
+    ],
+)
+def test_canaries_evictions_and_starts_agree_on_what_is_data(source, policy, is_data, is_local):
+    spec = ServiceSpec(replicated={})
+    spec.task.containers.add(mounts=[path(source)], data={"/data": policy})
+    task, other = Task(id="a", spec=spec.task), Task(id="b", spec=spec.task)
+    assert bool(_exclusive_use(spec)[0]) == is_data
+    assert bool(conflicting_source(task, other)) == is_data
+    assert keeps_data_on_node(task) == is_local
