@@ -13,6 +13,7 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from swarmpy.pb import access_pb2 as _access_pb2
 from swarmpy.pb import backups_pb2 as _backups_pb2
 from swarmpy.pb import binds_pb2 as _binds_pb2
+from swarmpy.pb import causes_pb2 as _causes_pb2
 from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
@@ -957,6 +958,7 @@ class RolloutStatus(_message.Message):
 
     STATE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
     STARTED_AT_MS_FIELD_NUMBER: _builtins.int
     COMPLETED_AT_MS_FIELD_NUMBER: _builtins.int
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
@@ -970,6 +972,8 @@ class RolloutStatus(_message.Message):
     DEADLINE_EXCEEDED_FIELD_NUMBER: _builtins.int
     state: Global___RolloutState.ValueType
     message: _builtins.str
+    cause: _causes_pb2.Cause.ValueType
+    """of `message`"""
     started_at_ms: _builtins.int
     completed_at_ms: _builtins.int
     spec_version: _builtins.int
@@ -1002,6 +1006,7 @@ class RolloutStatus(_message.Message):
         *,
         state: Global___RolloutState.ValueType = ...,
         message: _builtins.str = ...,
+        cause: _causes_pb2.Cause.ValueType = ...,
         started_at_ms: _builtins.int = ...,
         completed_at_ms: _builtins.int = ...,
         spec_version: _builtins.int = ...,
@@ -1016,7 +1021,7 @@ class RolloutStatus(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "image_pull", b"image_pull"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "completed_at_ms", b"completed_at_ms", "deadline_exceeded", b"deadline_exceeded", "has_crash_loop", b"has_crash_loop", "image_pull", b"image_pull", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "stalled_at_ms", b"stalled_at_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unplaceable", b"unplaceable", "unplaceable_since_ms", b"unplaceable_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["canary", b"canary", "cause", b"cause", "completed_at_ms", b"completed_at_ms", "deadline_exceeded", b"deadline_exceeded", "has_crash_loop", b"has_crash_loop", "image_pull", b"image_pull", "message", b"message", "resumed_at_ms", b"resumed_at_ms", "spec_version", b"spec_version", "stalled_at_ms", b"stalled_at_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unplaceable", b"unplaceable", "unplaceable_since_ms", b"unplaceable_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1177,6 +1182,7 @@ class JobStatus(_message.Message):
 
     STATE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
     STARTED_AT_MS_FIELD_NUMBER: _builtins.int
     ENDED_AT_MS_FIELD_NUMBER: _builtins.int
     SPEC_VERSION_FIELD_NUMBER: _builtins.int
@@ -1185,6 +1191,8 @@ class JobStatus(_message.Message):
     state: Global___JobState.ValueType
     message: _builtins.str
     """why it failed"""
+    cause: _causes_pb2.Cause.ValueType
+    """of `message`"""
     started_at_ms: _builtins.int
     ended_at_ms: _builtins.int
     spec_version: _builtins.int
@@ -1198,6 +1206,7 @@ class JobStatus(_message.Message):
         *,
         state: Global___JobState.ValueType = ...,
         message: _builtins.str = ...,
+        cause: _causes_pb2.Cause.ValueType = ...,
         started_at_ms: _builtins.int = ...,
         ended_at_ms: _builtins.int = ...,
         spec_version: _builtins.int = ...,
@@ -1206,7 +1215,7 @@ class JobStatus(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["completions", b"completions", "ended_at_ms", b"ended_at_ms", "iteration", b"iteration", "message", b"message", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "completions", b"completions", "ended_at_ms", b"ended_at_ms", "iteration", b"iteration", "message", b"message", "spec_version", b"spec_version", "started_at_ms", b"started_at_ms", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2007,6 +2016,26 @@ class TaskStatus(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class WarningCausesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _causes_pb2.Cause.ValueType
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _causes_pb2.Cause.ValueType = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class VolumeIdentitiesEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -2030,6 +2059,7 @@ class TaskStatus(_message.Message):
     SINCE_MS_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
     CONTAINER_ID_FIELD_NUMBER: _builtins.int
     EXIT_CODE_FIELD_NUMBER: _builtins.int
     EXITED_FIELD_NUMBER: _builtins.int
@@ -2041,6 +2071,7 @@ class TaskStatus(_message.Message):
     IMAGE_DIGESTS_FIELD_NUMBER: _builtins.int
     ACCEPTED_AT_MS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    WARNING_CAUSES_FIELD_NUMBER: _builtins.int
     VOLUME_IDENTITIES_FIELD_NUMBER: _builtins.int
     VOLUME_ERROR_FIELD_NUMBER: _builtins.int
     HAS_ANONYMOUS_VOLUMES_FIELD_NUMBER: _builtins.int
@@ -2059,6 +2090,8 @@ class TaskStatus(_message.Message):
     """one human-readable line"""
     error: _builtins.str
     """empty unless something failed"""
+    cause: _causes_pb2.Cause.ValueType
+    """of `error`"""
     container_id: _builtins.str
     exit_code: _builtins.int
     exited: _builtins.bool
@@ -2096,6 +2129,10 @@ class TaskStatus(_message.Message):
         """from the engine, when it created the containers"""
 
     @_builtins.property
+    def warning_causes(self) -> _containers.ScalarMap[_builtins.str, _causes_pb2.Cause.ValueType]:
+        """for those of `warnings` that have one"""
+
+    @_builtins.property
     def volume_identities(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """engine name -> identity, of its bound volumes"""
 
@@ -2124,6 +2161,7 @@ class TaskStatus(_message.Message):
         since_ms: _builtins.int = ...,
         message: _builtins.str = ...,
         error: _builtins.str = ...,
+        cause: _causes_pb2.Cause.ValueType = ...,
         container_id: _builtins.str = ...,
         exit_code: _builtins.int = ...,
         exited: _builtins.bool = ...,
@@ -2135,6 +2173,7 @@ class TaskStatus(_message.Message):
         image_digests: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         accepted_at_ms: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        warning_causes: _abc.Mapping[_builtins.str, _causes_pb2.Cause.ValueType] | None = ...,
         volume_identities: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         volume_error: _builtins.str = ...,
         has_anonymous_volumes: _builtins.bool = ...,
@@ -2149,7 +2188,7 @@ class TaskStatus(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["data_changes", b"data_changes", "listening", b"listening", "offline_restarts", b"offline_restarts"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted_at_ms", b"accepted_at_ms", "cause", b"cause", "container_id", b"container_id", "containers", b"containers", "data_changes", b"data_changes", "data_check", b"data_check", "error", b"error", "exit_code", b"exit_code", "exited", b"exited", "has_anonymous_volumes", b"has_anonymous_volumes", "has_health_check", b"has_health_check", "image_digests", b"image_digests", "listening", b"listening", "loopback_targets", b"loopback_targets", "memory_kill_container", b"memory_kill_container", "memory_kill_ms", b"memory_kill_ms", "message", b"message", "offline_restarts", b"offline_restarts", "ports", b"ports", "readiness_since_ms", b"readiness_since_ms", "since_ms", b"since_ms", "started_at_ms", b"started_at_ms", "state", b"state", "unready", b"unready", "volume_error", b"volume_error", "volume_identities", b"volume_identities", "warning_causes", b"warning_causes", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2259,6 +2298,7 @@ class PreviousAttempt(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     EXIT_CODE_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
     STARTED_AT_MS_FIELD_NUMBER: _builtins.int
     ENDED_AT_MS_FIELD_NUMBER: _builtins.int
     DELAY_MS_FIELD_NUMBER: _builtins.int
@@ -2270,6 +2310,8 @@ class PreviousAttempt(_message.Message):
     state: _types_pb2.TaskState.ValueType
     exit_code: _builtins.int
     error: _builtins.str
+    cause: _causes_pb2.Cause.ValueType
+    """of `error`"""
     started_at_ms: _builtins.int
     ended_at_ms: _builtins.int
     delay_ms: _builtins.int
@@ -2288,6 +2330,7 @@ class PreviousAttempt(_message.Message):
         state: _types_pb2.TaskState.ValueType = ...,
         exit_code: _builtins.int = ...,
         error: _builtins.str = ...,
+        cause: _causes_pb2.Cause.ValueType = ...,
         started_at_ms: _builtins.int = ...,
         ended_at_ms: _builtins.int = ...,
         delay_ms: _builtins.int = ...,
@@ -2296,7 +2339,7 @@ class PreviousAttempt(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempts_ms", b"attempts_ms", "delay_ms", b"delay_ms", "ended_at_ms", b"ended_at_ms", "error", b"error", "exit_code", b"exit_code", "failures", b"failures", "restarts", b"restarts", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempts_ms", b"attempts_ms", "cause", b"cause", "delay_ms", b"delay_ms", "ended_at_ms", b"ended_at_ms", "error", b"error", "exit_code", b"exit_code", "failures", b"failures", "restarts", b"restarts", "started_at_ms", b"started_at_ms", "state", b"state", "task_id", b"task_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2685,6 +2728,7 @@ class Task(_message.Message):
     ADDRESSES_FIELD_NUMBER: _builtins.int
     START_AFTER_MS_FIELD_NUMBER: _builtins.int
     PENDING_REASON_FIELD_NUMBER: _builtins.int
+    PENDING_CAUSE_FIELD_NUMBER: _builtins.int
     DRAIN_S_FIELD_NUMBER: _builtins.int
     DRAIN_TIMEOUT_S_FIELD_NUMBER: _builtins.int
     JOB_ITERATION_FIELD_NUMBER: _builtins.int
@@ -2746,6 +2790,8 @@ class Task(_message.Message):
     """earliest start time; this persists the restart delay"""
     pending_reason: _builtins.str
     """why the scheduler has not assigned a node"""
+    pending_cause: _causes_pb2.Cause.ValueType
+    """of `pending_reason`"""
     drain_s: _builtins.float
     """as in EndpointSpec"""
     drain_timeout_s: _builtins.float
@@ -2904,6 +2950,7 @@ class Task(_message.Message):
         addresses: _abc.Iterable[Global___NetworkAddress] | None = ...,
         start_after_ms: _builtins.int = ...,
         pending_reason: _builtins.str = ...,
+        pending_cause: _causes_pb2.Cause.ValueType = ...,
         drain_s: _builtins.float = ...,
         drain_timeout_s: _builtins.float | None = ...,
         job_iteration: _builtins.int = ...,
@@ -2950,7 +2997,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015
@@ -3625,6 +3672,7 @@ class Volume(_message.Message):
     IMPLICIT_FIELD_NUMBER: _builtins.int
     IDENTITY_FIELD_NUMBER: _builtins.int
     MISSING_FIELD_NUMBER: _builtins.int
+    MISSING_CAUSE_FIELD_NUMBER: _builtins.int
     FOUND_IDENTITIES_FIELD_NUMBER: _builtins.int
     DISCARDED_IDENTITIES_FIELD_NUMBER: _builtins.int
     CLAIM_FIELD_NUMBER: _builtins.int
@@ -3668,6 +3716,8 @@ class Volume(_message.Message):
     """Identifies the data on its one node, as the runtime reports it; empty until a task has used it."""
     missing: _builtins.str
     """why its node no longer has that data; no task starts while it is set"""
+    missing_cause: _causes_pb2.Cause.ValueType
+    """of `missing`"""
     standalone: _builtins.bool
     """as in Service"""
     storage: _standby_pb2.VolumeStorage.ValueType
@@ -3759,6 +3809,7 @@ class Volume(_message.Message):
         implicit: _builtins.bool = ...,
         identity: _builtins.str = ...,
         missing: _builtins.str = ...,
+        missing_cause: _causes_pb2.Cause.ValueType = ...,
         found_identities: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         discarded_identities: _abc.Iterable[_builtins.str] | None = ...,
         claim: Global___ClaimState | None = ...,
@@ -3777,7 +3828,7 @@ class Volume(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "claim", b"claim", "copy_check", b"copy_check", "hold", b"hold", "host_path", b"host_path", "last_restore", b"last_restore", "move", b"move", "restore", b"restore", "spec", b"spec", "standby", b"standby"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anonymous", b"anonymous", "backup", b"backup", "binding", b"binding", "candidate_node_ids", b"candidate_node_ids", "claim", b"claim", "confirmed_at_ms", b"confirmed_at_ms", "copies", b"copies", "copy_check", b"copy_check", "created_at_ms", b"created_at_ms", "discarded_identities", b"discarded_identities", "engine_name", b"engine_name", "found_engine_names", b"found_engine_names", "found_identities", b"found_identities", "has_sub_paths", b"has_sub_paths", "hold", b"hold", "host_path", b"host_path", "id", b"id", "identity", b"identity", "implicit", b"implicit", "last_restore", b"last_restore", "made_like", b"made_like", "missing", b"missing", "missing_cause", b"missing_cause", "move", b"move", "node_ids", b"node_ids", "origin_stack", b"origin_stack", "removing", b"removing", "restore", b"restore", "rewinds", b"rewinds", "service_id", b"service_id", "slot", b"slot", "spec", b"spec", "stack_id", b"stack_id", "standalone", b"standalone", "standby", b"standby", "storage", b"storage", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -22,35 +22,36 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from swarmpy.pb import causes_pb2 as swarmpy_dot_pb_dot_causes__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarmpy/pb/standby.proto\x12\nswarmpy.v1\"\x90\x01\n\rStandbyPolicy\x12\x12\n\ninterval_s\x18\x01 \x01(\x01\x12*\n\x08\x66\x61ilover\x18\x02 \x01(\x0e\x32\x18.swarmpy.v1.FailoverMode\x12\x18\n\x10\x66\x61ilover_after_s\x18\x03 \x01(\x01\x12\x11\n\tmax_age_s\x18\x04 \x01(\x01\x12\x12\n\npool_bytes\x18\x05 \x01(\x03\"\xdf\x03\n\rStandbyStatus\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12-\n\x08snapshot\x18\x03 \x01(\x0b\x32\x1b.swarmpy.v1.StandbySnapshot\x12\x10\n\x08since_ms\x18\x04 \x01(\x03\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x0e\n\x06remedy\x18\x06 \x01(\t\x12*\n\x0bsource_pool\x18\x07 \x01(\x0b\x32\x15.swarmpy.v1.PoolUsage\x12+\n\x0cstandby_pool\x18\x08 \x01(\x0b\x32\x15.swarmpy.v1.PoolUsage\x12*\n\x08\x64iverged\x18\t \x03(\x0b\x32\x18.swarmpy.v1.DivergedCopy\x12&\n\x05lease\x18\n \x01(\x0b\x32\x17.swarmpy.v1.VolumeLease\x12\x17\n\x0esource_node_id\x18\xcc\x03 \x01(\t\x12\x15\n\x0cnext_node_id\x18\xcd\x03 \x01(\t\x12\x16\n\rpool_node_ids\x18\xce\x03 \x03(\t\x12\x11\n\x08\x64iscards\x18\xcf\x03 \x01(\x04\x12\x19\n\x10pool_limit_bytes\x18\xbe\x06 \x01(\x03\x12\x13\n\npool_quota\x18\xbf\x06 \x01(\t\x12\x16\n\rexceeds_quota\x18\x84\x07 \x01(\x08\"F\n\x0fStandbySnapshot\x12\n\n\x02id\x18\x01 \x01(\t\x12\x13\n\x0btaken_at_ms\x18\x02 \x01(\x03\x12\x12\n\nsent_bytes\x18\x03 \x01(\x04\"\x89\x01\n\tPoolUsage\x12\x13\n\x0btotal_bytes\x18\x01 \x01(\x03\x12\x12\n\nfree_bytes\x18\x02 \x01(\x03\x12\x17\n\x0fhost_free_bytes\x18\x03 \x01(\x03\x12\x10\n\x08\x63\x61n_grow\x18\x04 \x01(\x08\x12\x13\n\nfile_bytes\x18\xbe\x06 \x01(\x03\x12\x13\n\nroom_bytes\x18\xbf\x06 \x01(\x03\"\x91\x01\n\x0c\x44ivergedCopy\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x10\n\x08hostname\x18\x03 \x01(\t\x12\x19\n\x11\x66\x61iled_over_at_ms\x18\x04 \x01(\x03\x12\x16\n\x0esnapshot_at_ms\x18\x05 \x01(\x03\x12\x0c\n\x04path\x18\x06 \x01(\t\x12\x11\n\x08obsolete\x18\xcc\x03 \x01(\x08\",\n\x1aPruneDivergedCopiesRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\"G\n\x1bPruneDivergedCopiesResponse\x12(\n\x06\x63opies\x18\x01 \x03(\x0b\x32\x18.swarmpy.v1.DivergedCopy\"\x90\x01\n\x0bVolumeLease\x12\x13\n\x0b\x61rmed_epoch\x18\x01 \x01(\x04\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12&\n\x05terms\x18\xf4\x03 \x01(\x0b\x32\x16.swarmpy.v1.LeaseTerms\x12\x12\n\tended_for\x18\xf5\x03 \x01(\t\x12\x11\n\x08released\x18\xb4\x06 \x01(\x08\"\x8b\x01\n\nLeaseTerms\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x16\n\x0esource_node_id\x18\x03 \x01(\t\x12\x17\n\x0fstandby_node_id\x18\x04 \x01(\t\x12\x18\n\x10\x66\x61ilover_after_s\x18\x05 \x01(\x01\x12\x17\n\x0esource_address\x18\xb6\x07 \x01(\t*@\n\x0c\x46\x61iloverMode\x12\x18\n\x14\x46\x41ILOVER_MODE_MANUAL\x10\x00\x12\x16\n\x12\x46\x41ILOVER_MODE_AUTO\x10\x01*K\n\rVolumeStorage\x12\x1c\n\x18VOLUME_STORAGE_DIRECTORY\x10\x00\x12\x1c\n\x18VOLUME_STORAGE_SUBVOLUME\x10\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18swarmpy/pb/standby.proto\x12\nswarmpy.v1\x1a\x17swarmpy/pb/causes.proto\"\x90\x01\n\rStandbyPolicy\x12\x12\n\ninterval_s\x18\x01 \x01(\x01\x12*\n\x08\x66\x61ilover\x18\x02 \x01(\x0e\x32\x18.swarmpy.v1.FailoverMode\x12\x18\n\x10\x66\x61ilover_after_s\x18\x03 \x01(\x01\x12\x11\n\tmax_age_s\x18\x04 \x01(\x01\x12\x12\n\npool_bytes\x18\x05 \x01(\x03\"\x82\x04\n\rStandbyStatus\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12-\n\x08snapshot\x18\x03 \x01(\x0b\x32\x1b.swarmpy.v1.StandbySnapshot\x12\x10\n\x08since_ms\x18\x04 \x01(\x03\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12!\n\x05\x63\x61use\x18\xd8\t \x01(\x0e\x32\x11.swarmpy.v1.Cause\x12\x0e\n\x06remedy\x18\x06 \x01(\t\x12*\n\x0bsource_pool\x18\x07 \x01(\x0b\x32\x15.swarmpy.v1.PoolUsage\x12+\n\x0cstandby_pool\x18\x08 \x01(\x0b\x32\x15.swarmpy.v1.PoolUsage\x12*\n\x08\x64iverged\x18\t \x03(\x0b\x32\x18.swarmpy.v1.DivergedCopy\x12&\n\x05lease\x18\n \x01(\x0b\x32\x17.swarmpy.v1.VolumeLease\x12\x17\n\x0esource_node_id\x18\xcc\x03 \x01(\t\x12\x15\n\x0cnext_node_id\x18\xcd\x03 \x01(\t\x12\x16\n\rpool_node_ids\x18\xce\x03 \x03(\t\x12\x11\n\x08\x64iscards\x18\xcf\x03 \x01(\x04\x12\x19\n\x10pool_limit_bytes\x18\xbe\x06 \x01(\x03\x12\x13\n\npool_quota\x18\xbf\x06 \x01(\t\x12\x16\n\rexceeds_quota\x18\x84\x07 \x01(\x08\"F\n\x0fStandbySnapshot\x12\n\n\x02id\x18\x01 \x01(\t\x12\x13\n\x0btaken_at_ms\x18\x02 \x01(\x03\x12\x12\n\nsent_bytes\x18\x03 \x01(\x04\"\x89\x01\n\tPoolUsage\x12\x13\n\x0btotal_bytes\x18\x01 \x01(\x03\x12\x12\n\nfree_bytes\x18\x02 \x01(\x03\x12\x17\n\x0fhost_free_bytes\x18\x03 \x01(\x03\x12\x10\n\x08\x63\x61n_grow\x18\x04 \x01(\x08\x12\x13\n\nfile_bytes\x18\xbe\x06 \x01(\x03\x12\x13\n\nroom_bytes\x18\xbf\x06 \x01(\x03\"\x91\x01\n\x0c\x44ivergedCopy\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x10\n\x08hostname\x18\x03 \x01(\t\x12\x19\n\x11\x66\x61iled_over_at_ms\x18\x04 \x01(\x03\x12\x16\n\x0esnapshot_at_ms\x18\x05 \x01(\x03\x12\x0c\n\x04path\x18\x06 \x01(\t\x12\x11\n\x08obsolete\x18\xcc\x03 \x01(\x08\",\n\x1aPruneDivergedCopiesRequest\x12\x0e\n\x06volume\x18\x01 \x01(\t\"G\n\x1bPruneDivergedCopiesResponse\x12(\n\x06\x63opies\x18\x01 \x03(\x0b\x32\x18.swarmpy.v1.DivergedCopy\"\x90\x01\n\x0bVolumeLease\x12\x13\n\x0b\x61rmed_epoch\x18\x01 \x01(\x04\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12&\n\x05terms\x18\xf4\x03 \x01(\x0b\x32\x16.swarmpy.v1.LeaseTerms\x12\x12\n\tended_for\x18\xf5\x03 \x01(\t\x12\x11\n\x08released\x18\xb4\x06 \x01(\x08\"\x8b\x01\n\nLeaseTerms\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12\x16\n\x0esource_node_id\x18\x03 \x01(\t\x12\x17\n\x0fstandby_node_id\x18\x04 \x01(\t\x12\x18\n\x10\x66\x61ilover_after_s\x18\x05 \x01(\x01\x12\x17\n\x0esource_address\x18\xb6\x07 \x01(\t*@\n\x0c\x46\x61iloverMode\x12\x18\n\x14\x46\x41ILOVER_MODE_MANUAL\x10\x00\x12\x16\n\x12\x46\x41ILOVER_MODE_AUTO\x10\x01*K\n\rVolumeStorage\x12\x1c\n\x18VOLUME_STORAGE_DIRECTORY\x10\x00\x12\x1c\n\x18VOLUME_STORAGE_SUBVOLUME\x10\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'swarmpy.pb.standby_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_FAILOVERMODE']._serialized_start=1437
-  _globals['_FAILOVERMODE']._serialized_end=1501
-  _globals['_VOLUMESTORAGE']._serialized_start=1503
-  _globals['_VOLUMESTORAGE']._serialized_end=1578
-  _globals['_STANDBYPOLICY']._serialized_start=41
-  _globals['_STANDBYPOLICY']._serialized_end=185
-  _globals['_STANDBYSTATUS']._serialized_start=188
-  _globals['_STANDBYSTATUS']._serialized_end=667
-  _globals['_STANDBYSNAPSHOT']._serialized_start=669
-  _globals['_STANDBYSNAPSHOT']._serialized_end=739
-  _globals['_POOLUSAGE']._serialized_start=742
-  _globals['_POOLUSAGE']._serialized_end=879
-  _globals['_DIVERGEDCOPY']._serialized_start=882
-  _globals['_DIVERGEDCOPY']._serialized_end=1027
-  _globals['_PRUNEDIVERGEDCOPIESREQUEST']._serialized_start=1029
-  _globals['_PRUNEDIVERGEDCOPIESREQUEST']._serialized_end=1073
-  _globals['_PRUNEDIVERGEDCOPIESRESPONSE']._serialized_start=1075
-  _globals['_PRUNEDIVERGEDCOPIESRESPONSE']._serialized_end=1146
-  _globals['_VOLUMELEASE']._serialized_start=1149
-  _globals['_VOLUMELEASE']._serialized_end=1293
-  _globals['_LEASETERMS']._serialized_start=1296
-  _globals['_LEASETERMS']._serialized_end=1435
+  _globals['_FAILOVERMODE']._serialized_start=1497
+  _globals['_FAILOVERMODE']._serialized_end=1561
+  _globals['_VOLUMESTORAGE']._serialized_start=1563
+  _globals['_VOLUMESTORAGE']._serialized_end=1638
+  _globals['_STANDBYPOLICY']._serialized_start=66
+  _globals['_STANDBYPOLICY']._serialized_end=210
+  _globals['_STANDBYSTATUS']._serialized_start=213
+  _globals['_STANDBYSTATUS']._serialized_end=727
+  _globals['_STANDBYSNAPSHOT']._serialized_start=729
+  _globals['_STANDBYSNAPSHOT']._serialized_end=799
+  _globals['_POOLUSAGE']._serialized_start=802
+  _globals['_POOLUSAGE']._serialized_end=939
+  _globals['_DIVERGEDCOPY']._serialized_start=942
+  _globals['_DIVERGEDCOPY']._serialized_end=1087
+  _globals['_PRUNEDIVERGEDCOPIESREQUEST']._serialized_start=1089
+  _globals['_PRUNEDIVERGEDCOPIESREQUEST']._serialized_end=1133
+  _globals['_PRUNEDIVERGEDCOPIESRESPONSE']._serialized_start=1135
+  _globals['_PRUNEDIVERGEDCOPIESRESPONSE']._serialized_end=1206
+  _globals['_VOLUMELEASE']._serialized_start=1209
+  _globals['_VOLUMELEASE']._serialized_end=1353
+  _globals['_LEASETERMS']._serialized_start=1356
+  _globals['_LEASETERMS']._serialized_end=1495
 # @@protoc_insertion_point(module_scope)

@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarmpy.pb import causes_pb2 as _causes_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -100,6 +101,7 @@ class StandbyStatus(_message.Message):
     SNAPSHOT_FIELD_NUMBER: _builtins.int
     SINCE_MS_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
     SOURCE_POOL_FIELD_NUMBER: _builtins.int
     STANDBY_POOL_FIELD_NUMBER: _builtins.int
@@ -120,6 +122,8 @@ class StandbyStatus(_message.Message):
     """when the epoch began"""
     error: _builtins.str
     """why there is no standby node, or why the last round failed"""
+    cause: _causes_pb2.Cause.ValueType
+    """of `error`"""
     remedy: _builtins.str
     source_node_id: _builtins.str
     """the volume's node in this epoch"""
@@ -157,6 +161,7 @@ class StandbyStatus(_message.Message):
         snapshot: Global___StandbySnapshot | None = ...,
         since_ms: _builtins.int = ...,
         error: _builtins.str = ...,
+        cause: _causes_pb2.Cause.ValueType = ...,
         remedy: _builtins.str = ...,
         source_pool: Global___PoolUsage | None = ...,
         standby_pool: Global___PoolUsage | None = ...,
@@ -172,7 +177,7 @@ class StandbyStatus(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["lease", b"lease", "snapshot", b"snapshot", "source_pool", b"source_pool", "standby_pool", b"standby_pool"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["discards", b"discards", "diverged", b"diverged", "epoch", b"epoch", "error", b"error", "exceeds_quota", b"exceeds_quota", "lease", b"lease", "next_node_id", b"next_node_id", "node_id", b"node_id", "pool_limit_bytes", b"pool_limit_bytes", "pool_node_ids", b"pool_node_ids", "pool_quota", b"pool_quota", "remedy", b"remedy", "since_ms", b"since_ms", "snapshot", b"snapshot", "source_node_id", b"source_node_id", "source_pool", b"source_pool", "standby_pool", b"standby_pool"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "discards", b"discards", "diverged", b"diverged", "epoch", b"epoch", "error", b"error", "exceeds_quota", b"exceeds_quota", "lease", b"lease", "next_node_id", b"next_node_id", "node_id", b"node_id", "pool_limit_bytes", b"pool_limit_bytes", "pool_node_ids", b"pool_node_ids", "pool_quota", b"pool_quota", "remedy", b"remedy", "since_ms", b"since_ms", "snapshot", b"snapshot", "source_node_id", b"source_node_id", "source_pool", b"source_pool", "standby_pool", b"standby_pool"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

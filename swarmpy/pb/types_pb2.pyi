@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from swarmpy.pb import causes_pb2 as _causes_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -1550,6 +1551,7 @@ class ContainerStatus(_message.Message):
     FAILURES_FIELD_NUMBER: _builtins.int
     POST_STARTED_FIELD_NUMBER: _builtins.int
     KILLED_BECAUSE_FIELD_NUMBER: _builtins.int
+    KILL_CAUSE_FIELD_NUMBER: _builtins.int
     OOM_KILLED_FIELD_NUMBER: _builtins.int
     LAST_STARTED_AT_MS_FIELD_NUMBER: _builtins.int
     FINISHED_AT_MS_FIELD_NUMBER: _builtins.int
@@ -1584,6 +1586,8 @@ class ContainerStatus(_message.Message):
     """its post-start hook has run"""
     killed_because: _builtins.str
     """why the node killed, or is killing, this run"""
+    kill_cause: _causes_pb2.Cause.ValueType
+    """of `killed_because`"""
     oom_killed: _builtins.bool
     """from the last exit, like the next two fields"""
     last_started_at_ms: _builtins.int
@@ -1616,6 +1620,7 @@ class ContainerStatus(_message.Message):
         failures: _builtins.int = ...,
         post_started: _builtins.bool = ...,
         killed_because: _builtins.str = ...,
+        kill_cause: _causes_pb2.Cause.ValueType = ...,
         oom_killed: _builtins.bool = ...,
         last_started_at_ms: _builtins.int = ...,
         finished_at_ms: _builtins.int = ...,
@@ -1627,7 +1632,7 @@ class ContainerStatus(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["back_off_until_ms", b"back_off_until_ms", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "image_id", b"image_id", "init", b"init", "killed_because", b"killed_because", "last_started_at_ms", b"last_started_at_ms", "log_start_ms", b"log_start_ms", "message", b"message", "name", b"name", "oom_killed", b"oom_killed", "post_started", b"post_started", "previous_log_start_ms", b"previous_log_start_ms", "ready", b"ready", "restarts", b"restarts", "run_id", b"run_id", "start_failed", b"start_failed", "started", b"started", "started_at_ms", b"started_at_ms", "state", b"state", "termination_message", b"termination_message"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["back_off_until_ms", b"back_off_until_ms", "container_id", b"container_id", "exit_code", b"exit_code", "exited", b"exited", "failures", b"failures", "finished_at_ms", b"finished_at_ms", "image_id", b"image_id", "init", b"init", "kill_cause", b"kill_cause", "killed_because", b"killed_because", "last_started_at_ms", b"last_started_at_ms", "log_start_ms", b"log_start_ms", "message", b"message", "name", b"name", "oom_killed", b"oom_killed", "post_started", b"post_started", "previous_log_start_ms", b"previous_log_start_ms", "ready", b"ready", "restarts", b"restarts", "run_id", b"run_id", "start_failed", b"start_failed", "started", b"started", "started_at_ms", b"started_at_ms", "state", b"state", "termination_message", b"termination_message"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -92,6 +92,7 @@ class EncryptedBackup:
             raise InvalidInput(
                 f"{name} was written by a newer swarmpy (format {file.format})",
                 remedy="install the version of swarmpy that wrote it, or a newer one",
+                fields={"format": str(file.format)},
             )
         if not file.format or file.sha256 != _checksum(file.header, file.sealed):
             raise self._damaged()

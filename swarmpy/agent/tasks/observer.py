@@ -24,10 +24,12 @@ from swarmpy.core.container.step import (
     retry_delay_s,
     should_stop,
 )
+from swarmpy.core.findings.causes import cause_in, coded
 from swarmpy.core.model.pod import all_containers, needs_sandbox
 from swarmpy.core.model.requests import limits_of
-from swarmpy.errors import SwarmPyError, TaskRefused
+from swarmpy.errors import ImageMissing, SwarmPyError, TaskRefused
 from swarmpy.interfaces import Clock, Runtime
+from swarmpy.pb.causes_pb2 import CAUSE_IMAGE_PULL, CAUSE_UNSPECIFIED
 from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.task_group import TaskGroup
 
@@ -169,7 +171,8 @@ class TaskObserver:
             result = await work
         except (SwarmPyError, OSError) as error:
             if may_refuse and isinstance(error, TaskRefused):
-                self.update(refused=format_error(error))
+                default = CAUSE_IMAGE_PULL if isinstance(error, ImageMissing) else CAUSE_UNSPECIFIED
+                self.update(refused=coded(cause_in(error.message) or default, format_error(error)))
             else:
                 self._record_failure(operation, error)
             return None

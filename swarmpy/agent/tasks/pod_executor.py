@@ -14,7 +14,6 @@ from swarmpy.agent.tasks.observer import TaskObserver, format_error, watch_conta
 from swarmpy.agent.tasks.pod_status import ports_of
 from swarmpy.agent.tasks.prober import Target, attempt
 from swarmpy.agent.tasks.stopping import run_pre_stop
-from swarmpy.core.container.messages import SUB_PATH_ERROR
 from swarmpy.core.container.pod_container import HookResult
 from swarmpy.core.container.probe import probe_of
 from swarmpy.core.container.probe import timeout_s as probe_timeout_s
@@ -28,9 +27,11 @@ from swarmpy.core.container.step import (
     Start,
     Stop,
 )
+from swarmpy.core.findings.causes import cause_in
 from swarmpy.core.model.pod import SANDBOX, all_containers, follows_kubernetes_rules
 from swarmpy.errors import TaskRefused
 from swarmpy.interfaces import Clock, Runtime
+from swarmpy.pb.causes_pb2 import CAUSE_SUB_PATH
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import TASK_STATE_STARTING, Hook, Probe
@@ -154,7 +155,7 @@ class PodExecutor:
             sandbox = (await self._runtime.inspect_pod(task.id)).get(SANDBOX)
             status, pod = self._observer.observed.status, self._observer.observed.pod
             if (sandbox is not None and not sandbox.running) or (
-                error.message.startswith(SUB_PATH_ERROR) and status.state < TASK_STATE_STARTING
+                cause_in(error.message) == CAUSE_SUB_PATH and status.state < TASK_STATE_STARTING
             ):
                 raise
             restarts = sum(one.restarts for one in status.containers if one.name == name)

@@ -12,6 +12,7 @@ from swarmpy.core.container.pod_container import (
     termination_message,
 )
 from swarmpy.core.container.step import ObservedState, Report
+from swarmpy.core.findings.causes import add_warnings, set_message
 from swarmpy.core.model.pod import SANDBOX, all_containers, follows_kubernetes_rules
 from swarmpy.core.network.loopback import loopback_targets
 from swarmpy.pb.objects_pb2 import OfflineRestarts, Task, TaskStatus
@@ -53,7 +54,7 @@ def report(
 ) -> Report:
     """Return the report of a new state."""
     status = _status(observed, state, now_ms)
-    status.error = error
+    set_message(status, error)
     if task.spec.pod.active_deadline_s and not status.accepted_at_ms:
         status.accepted_at_ms = now_ms
     if observed.pod.containers:
@@ -92,7 +93,7 @@ def _status(observed: ObservedState, state: TaskState.ValueType, now_ms: int) ->
         status.unready = False
     for container in observed.pod.containers.values():
         status.image_digests.update(container.image_digests)
-        status.warnings.extend([text for text in container.warnings if text not in status.warnings])
+        add_warnings(status, *container.warnings)
     return status
 
 

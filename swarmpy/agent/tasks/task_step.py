@@ -45,6 +45,7 @@ from swarmpy.core.container.step import (
     wait_for_mounts,
     wait_for_policies,
 )
+from swarmpy.core.findings.causes import add_warnings, cause_in
 from swarmpy.core.model.clock_steps import is_delayed
 from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.model.requests import has_gpus
@@ -247,6 +248,7 @@ def _report(
         state=state,
         since_ms=now_ms if before.state != state else before.since_ms,
         error=error,
+        cause=cause_in(error),
         container_id=before.container_id,
         ports=before.ports,
         loopback_targets=before.loopback_targets,
@@ -256,8 +258,11 @@ def _report(
         memory_kill_ms=before.memory_kill_ms,
         has_health_check=before.has_health_check,
         volume_identities=before.volume_identities,
-        warnings=before.warnings or (container.warnings if container else ()),
+        warnings=before.warnings,
+        warning_causes=before.warning_causes,
     )
+    if container and container.warnings and not before.warnings:
+        add_warnings(status, *container.warnings)
     if before.HasField("offline_restarts"):
         status.offline_restarts.CopyFrom(before.offline_restarts)
     if before.HasField("listening"):

@@ -30,6 +30,7 @@ from swarmpy.cli.output import render, time
 from swarmpy.cli.output.prompts import prompt_secret
 from swarmpy.cli.output.table import Columns, format_size
 from swarmpy.cli.output.volumes import warn_about_old_hosts
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.volumes import missing_reason
 from swarmpy.core.storage.backups.repositories import validate_repository
 from swarmpy.core.storage.backups.snapshots import SHORT_ID_LENGTH
@@ -280,7 +281,7 @@ def _wait_for_data(client: SyncClient, volume: Volume) -> str:
         row = client.volume(volume.id).volume
     except NotFound:
         return ""
-    return row.missing and missing_reason(row.spec, row.missing)
+    return row.missing and missing_reason(row.spec, row.missing, cause_of(row))
 
 
 def _start(prepared: PreparedNode, keys: KeyOptions, swarm_id: str, flags: NodeFlags) -> None:

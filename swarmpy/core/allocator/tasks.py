@@ -12,6 +12,7 @@ from swarmpy.core.allocator.addresses import AddressPool, HeldAddresses
 from swarmpy.core.allocator.holdings import Holdings
 from swarmpy.core.allocator.subnets import no_subnet_message
 from swarmpy.core.allocator.vxlan_ids import needs_vxlan_id, no_vxlan_id_message
+from swarmpy.core.findings.causes import cause_in
 from swarmpy.core.model.actions import Action, AllocateTask, SetPendingReason
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.task import occupies_slot
@@ -131,7 +132,7 @@ def allocate_tasks(
                     yield RecordEvent(_no_address_event(exhausted, reason))
         if not reason:
             yield AllocateTask(task.id, allocated, affinity)
-        elif reason != task.pending_reason:
+        elif reason != task.pending_reason or task.pending_cause not in {0, cause_in(reason)}:
             yield SetPendingReason(task.id, reason)
 
 

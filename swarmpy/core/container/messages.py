@@ -13,14 +13,15 @@ import re
 from typing import Final
 
 from swarmpy.core.container.state import Exit
+from swarmpy.core.findings.causes import coded
+from swarmpy.pb.causes_pb2 import CAUSE_EXIT_CODE, CAUSE_INTERRUPTED, CAUSE_OUT_OF_MEMORY
 
-SIGNALED: Final = "stopped from outside the swarm, by an engine shutdown or `docker stop`"
-RESTARTED: Final = "stopped when the Docker Engine or the host restarted"
-SHUT_DOWN: Final = "stopped from outside the swarm, as in a host shutdown"
-INTERRUPTIONS: Final = frozenset({SIGNALED, RESTARTED, SHUT_DOWN})
-"""The errors of tasks that ended through no fault of their own."""
-OUT_OF_MEMORY: Final = "killed for exceeding its memory limit"
-SUB_PATH_ERROR: Final = "cannot mount subPath"
+SIGNALED: Final = coded(
+    CAUSE_INTERRUPTED, "stopped from outside the swarm, by an engine shutdown or `docker stop`"
+)
+RESTARTED: Final = coded(CAUSE_INTERRUPTED, "stopped when the Docker Engine or the host restarted")
+SHUT_DOWN: Final = coded(CAUSE_INTERRUPTED, "stopped from outside the swarm, as in a host shutdown")
+OUT_OF_MEMORY: Final = coded(CAUSE_OUT_OF_MEMORY, "killed for exceeding its memory limit")
 
 _SIGNALED: Final = 128
 _STANDARD_SIGNALS: Final = (
@@ -64,7 +65,7 @@ def describe_exit_code(code: int) -> str:
     name = _signal_name(code - _SIGNALED)
     signal_suffix = f" ({name})" if name else ""
     cause = f": {_EXIT_CODE_CAUSES[code]}" if code in _EXIT_CODE_CAUSES else ""
-    return f"terminated with exit code {code}{signal_suffix}{cause}"
+    return coded(CAUSE_EXIT_CODE, f"terminated with exit code {code}{signal_suffix}{cause}")
 
 
 def _signal_name(number: int) -> str:

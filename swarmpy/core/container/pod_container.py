@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from swarmpy.core.container.messages import describe_exit
 from swarmpy.core.container.probe import ProbeKey, ProbeKind, ProbeState, probe_of
 from swarmpy.core.container.state import Container, Exit
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.pod import (
     BACK_OFF_MAX_S,
     BACK_OFF_RESET_S,
@@ -81,7 +82,8 @@ def current_container_status(
     if container.running:
         _update_running(status, spec, container, observed, now_ms)
     elif before.state == CONTAINER_STATE_WAITING and before.restarts == restarts:
-        status.started_at_ms, status.killed_because = now_ms, ""
+        status.started_at_ms = now_ms
+        set_message(status, "")
         _update_exited(status, task, container, Exit(START_FAILED_CODE, error=error), now_ms)
         status.start_failed, status.termination_message = True, error
     elif container.exit is not None and _is_new_exit(before, container):
@@ -120,7 +122,7 @@ def _update_running(
         status.run_id = container.run_id
         status.started_at_ms = now_ms
         status.started = status.ready = status.post_started = False
-        status.killed_because = ""
+        set_message(status, "")
     status.state = CONTAINER_STATE_RUNNING
     status.back_off_until_ms = 0
     hook = observed.hooks.get(spec.name)
@@ -142,9 +144,8 @@ def _update_running(
     elif passes is None:
         passes = status.ready
     status.ready = status.started and passes and container.healthy is not False
-    status.killed_because = status.killed_because or _kill_reason(
-        container, hook, startup, liveness
-    )
+    if not status.killed_because and (reason := _kill_reason(container, hook, startup, liveness)):
+        set_message(status, reason)
     status.message = status.killed_because or _unready_reason(status, container, readiness)
 
 
@@ -174,9 +175,10 @@ def _update_exited(
 ) -> None:
     ran_ms = now_ms - status.started_at_ms if status.run_id == container.run_id else 0
     if status.run_id != container.run_id:
-        status.killed_because = ""
+        set_message(status, "")
         status.started_at_ms = now_ms
-    status.killed_because = status.killed_because or ended.interrupted
+    if not status.killed_because:
+        set_message(status, ended.interrupted)
     status.last_started_at_ms, status.finished_at_ms = status.started_at_ms, now_ms
     status.oom_killed, status.start_failed = ended.oom_killed, False
     count = len(task.containers) + len(task.init_containers)

@@ -17,8 +17,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from swarmpy.core.container.state import Container, Listeners
+from swarmpy.core.findings.causes import add_warnings, coded, warning_cause
 from swarmpy.core.model.pod import needs_sandbox
 from swarmpy.core.routes.fallback_port import DEFAULT_PORT
+from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING
 from swarmpy.pb.objects_pb2 import Listening, Task, TaskStatus
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, TASK_STATE_RUNNING
 
@@ -36,10 +38,6 @@ FALLBACK_MS: Final = 3_000
 """How long port 80 is awaited in preference to a fallback port, if no predecessor used either."""
 FIRST_EPHEMERAL_PORT: Final = 32768
 MAX_OTHER_PORTS: Final = 16
-NOT_LISTENING: Final = "the task does not listen on "
-"""The start of the warning and of the error."""
-NOT_PUBLISHED: Final = "the engine has not opened "
-"""The start of the warning about a port that other nodes cannot reach."""
 
 
 # --- the manager's part
@@ -124,16 +122,18 @@ def check_ports(  # noqa: PLR0911
         return _wait(waited_ms)
 
     when = "yet, and neither did its predecessor" if is_skipped else f"after {waited_ms // 1000} s"
-    problem = f"{NOT_LISTENING}{describe_ports(awaited)} {when}"
+    problem = f"the task does not listen on {describe_ports(awaited)} {when}"
     if local := awaited & found.loopback:
         problem += f"; it listens on {describe_ports(local)} only at localhost, so bind 0.0.0.0"
     elif others:
         problem += f"; it listens on {describe_ports(others)}"
     if may_fail:
         remedy = "correct the port, or give a slow start a health check that tests it"
-        return PortCheck(is_waiting=True, error=f"{problem}; {remedy}")
+        return PortCheck(is_waiting=True, error=coded(CAUSE_NOT_LISTENING, f"{problem}; {remedy}"))
     warning = f"{problem}; requests to its published ports and routes fail until it does"
-    return PortCheck(listening=result, warning=warning, next_s=LATE_POLL_S)
+    return PortCheck(
+        listening=result, warning=coded(CAUSE_NOT_LISTENING, warning), next_s=LATE_POLL_S
+    )
 
 
 def _check_fallback(task: Task, status: TaskStatus, result: Listening, waited_ms: int) -> PortCheck:
@@ -175,8 +175,10 @@ def record_check(status: TaskStatus, check: PortCheck) -> None:
     """Write the result of a finished wait to a status. It replaces that of an earlier one."""
     if check.listening is not None:
         status.listening.CopyFrom(check.listening)
-        kept = [text for text in status.warnings if not text.startswith(NOT_LISTENING)]
-        status.warnings[:] = [*kept, check.warning] if check.warning else kept
+        for text in [x for x in status.warnings if warning_cause(status, x) == CAUSE_NOT_LISTENING]:
+            status.warnings.remove(text)
+            status.warning_causes.pop(text, None)
+        add_warnings(status, check.warning)
 
 
 def describe_ports(ports: Collection[int]) -> str:

@@ -17,6 +17,7 @@ from swarmpy.core.container.template import (
     expand_variables,
     render,
 )
+from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.binds import DIRECTORY_KEY
 from swarmpy.core.model.file_versions import contents, is_live
 from swarmpy.core.model.kubernetes.pod_identity import hostname_of
@@ -26,6 +27,7 @@ from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.storage.binds.tree import parse_directory
 from swarmpy.errors import InvalidInput, TaskRefused
 from swarmpy.pb.binds_pb2 import FileTree
+from swarmpy.pb.causes_pb2 import CAUSE_CONFIG
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.specs_pb2 import ConfigSpec, ContainerSpec, EnvironmentSource, SecretSpec
 from swarmpy.pb.types_pb2 import FileReference
@@ -110,7 +112,7 @@ def projected_directories(container: ContainerSpec, find: FindSpec) -> list[tupl
             try:
                 found.append((reference.target, parse_directory(data)))
             except InvalidInput as error:
-                raise TaskRefused(f"secret {reference.name!r}: {error.message}") from error
+                raise _invalid(f"secret {reference.name!r}: {error.message}") from error
     return found
 
 
@@ -140,7 +142,7 @@ def expand_task(task: Task, find: FindSpec, values: Mapping[str, str]) -> Task:
             mount.target = _render_field("mount target", mount.target, values)
             mount.sub_path = _render_field("subPath", mount.sub_path, values)
             if not is_sub_path(mount.sub_path):
-                raise TaskRefused(
+                raise _invalid(
                     f"subPath {mount.sub_path!r} is outside its volume",
                     remedy="use a relative path without '..'",
                 )
@@ -294,7 +296,7 @@ def _files(
 def _require(kind: str, reference: FileReference, find: FindSpec) -> ConfigSpec | SecretSpec:
     spec = find(kind, reference)
     if spec is None:
-        raise TaskRefused(f"{kind} {reference.name!r} was not sent to the node with the task")
+        raise _invalid(f"{kind} {reference.name!r} was not sent to the node with the task")
     return spec
 
 
@@ -305,7 +307,7 @@ def _parts(
     if not reference.key:
         return contents(spec)
     if reference.key not in spec.entries:
-        raise TaskRefused(f"{kind} {reference.name!r} has no key {reference.key!r}")
+        raise _invalid(f"{kind} {reference.name!r} has no key {reference.key!r}")
     return {reference.key: spec.entries[reference.key]}
 
 
@@ -320,7 +322,7 @@ def _variables(source: EnvironmentSource, find: FindSpec) -> Iterator[tuple[str,
             return
         raise
     if source.variable and len(parts) > 1:
-        raise TaskRefused(
+        raise _invalid(
             f"variable {source.variable} needs a single value, but {kind} {reference.name!r} "
             f"has {len(parts)} keys",
             remedy="specify the key",
@@ -347,7 +349,7 @@ def _render_file(
                 parts = _parts(of_kind, one, _require(of_kind, one, find))
                 if len(parts) == 1:
                     return _decode(f"{of_kind} {name!r}", next(iter(parts.values())))
-        raise TaskRefused(
+        raise _invalid(
             f"{kind} {reference.name!r} uses {{{{{of_kind} {name!r}}}}}, "
             f"but the container has no single-file {of_kind} with that name"
         )
@@ -361,7 +363,7 @@ def _render_file(
     try:
         return render(_decode(subject, data), values, functions).encode()
     except InvalidInput as error:
-        raise TaskRefused(f"{subject} {error.message}", remedy=error.remedy) from error
+        raise _invalid(f"{subject} {error.message}", remedy=error.remedy) from error
 
 
 def _render_field(subject: str, text: str, values: Mapping[str, str]) -> str:
@@ -370,16 +372,20 @@ def _render_field(subject: str, text: str, values: Mapping[str, str]) -> str:
     try:
         return render(text, values, {})
     except InvalidInput as error:
-        raise TaskRefused(f"{subject} {error.message}", remedy=error.remedy) from error
+        raise _invalid(f"{subject} {error.message}", remedy=error.remedy) from error
 
 
 def _decode(subject: str, data: bytes) -> str:
     try:
         text = data.decode()
     except UnicodeDecodeError as error:
-        raise TaskRefused(
+        raise _invalid(
             f"{subject} is not valid UTF-8: {error.reason} at byte {error.start}"
         ) from error
     if "\0" in text:
-        raise TaskRefused(f"{subject} contains a NUL byte")
+        raise _invalid(f"{subject} contains a NUL byte")
     return text
+
+
+def _invalid(message: str, *, remedy: str = "") -> TaskRefused:
+    return TaskRefused(coded(CAUSE_CONFIG, message), remedy=remedy)

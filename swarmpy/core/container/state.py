@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from swarmpy.core.model.task import HEALTH_CHECK_FAILED
+from swarmpy.core.findings.causes import coded
+from swarmpy.pb.causes_pb2 import CAUSE_UNHEALTHY
 from swarmpy.pb.types_pb2 import PortBinding, Probe
 
 
@@ -79,6 +80,5 @@ class Container:
     @property
     def unhealthy_reason(self) -> str:
         """The status message for an unhealthy container; "" for any other."""
-        if not self.unhealthy:
-            return ""
-        return HEALTH_CHECK_FAILED + (f": {self.health_output}" if self.health_output else "")
+        output = self.health_output and f": {self.health_output}"
+        return coded(CAUSE_UNHEALTHY, f"health check failed{output}") if self.unhealthy else ""

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarmpy.core.findings.causes import cause_in, coded
 from swarmpy.core.model import events
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.service import (
@@ -30,6 +31,7 @@ from swarmpy.core.model.task import (
     is_unstarted_pod,
     should_run,
 )
+from swarmpy.pb.causes_pb2 import CAUSE_DEADLINE
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -39,7 +41,6 @@ from swarmpy.pb.objects_pb2 import (
     Task,
 )
 
-DEADLINE_ERROR = "job exceeded its deadline"
 DEFAULT_BACKOFF_LIMIT = 6
 """Failed tasks allowed per run, unless the spec sets a backoff limit or `max_attempts`.
 
@@ -67,7 +68,7 @@ def compute_job_status(
         status.state = JOB_STATE_COMPLETE
         status.completions = service.spec.replicated_job.completions
     elif reason := _failure_reason(service, slots, status, now_ms):
-        status.state, status.message = JOB_STATE_FAILED, reason
+        status.state, status.message, status.cause = JOB_STATE_FAILED, reason, cause_in(reason)
     has_finished = status.state != JOB_STATE_RUNNING
     status.ended_at_ms = (previous.ended_at_ms or now_ms) if has_finished else 0
     return status
@@ -125,7 +126,8 @@ def _is_complete(service: Service, slots: list[Slot], previous: JobStatus) -> bo
 def _failure_reason(service: Service, slots: list[Slot], status: JobStatus, now_ms: int) -> str:
     deadline_ms = active_deadline_ms(service, status)
     if deadline_ms is not None and now_ms >= deadline_ms:
-        return f"{DEADLINE_ERROR} of {service.spec.job.active_deadline_s:g} s"
+        limit_s = service.spec.job.active_deadline_s
+        return coded(CAUSE_DEADLINE, f"job exceeded its deadline of {limit_s:g} s")
     too_many = _backoff_limit_error(service, (task for slot in slots for task in slot.tasks))
     if too_many:
         return too_many

@@ -11,6 +11,8 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from operator import methodcaller
 
+from swarmpy.core.findings.causes import coded
+from swarmpy.pb.causes_pb2 import CAUSE_DEADLINE
 from swarmpy.pb.specs_pb2 import (
     CONTAINER_RESTART_ALWAYS,
     CONTAINER_RESTART_NEVER,
@@ -34,7 +36,7 @@ PROBE_AND_HOOK_FIELDS = (
 CONTAINER_PREFIX = "container:"
 """In `HostOptions.pid`, it precedes the name of another container of the pod."""
 TERMINATION_MESSAGE_PATH = "/dev/termination-log"
-DEADLINE_EXCEEDED = "the pod was active for longer than its deadline"
+DEADLINE_EXCEEDED = coded(CAUSE_DEADLINE, "the pod was active for longer than its deadline")
 BACK_OFF_MIN_S = 10.0
 BACK_OFF_MAX_S = 300.0
 CRASH_LOOP_THRESHOLD = 3

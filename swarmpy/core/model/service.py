@@ -19,8 +19,10 @@ from functools import cache
 from math import ceil, floor
 from typing import NamedTuple
 
+from swarmpy.core.findings.causes import cause_of, coded
 from swarmpy.core.model.pod import follows_kubernetes_rules
-from swarmpy.core.model.task import HEALTH_CHECK_FAILED, is_terminated
+from swarmpy.core.model.task import is_terminated
+from swarmpy.pb.causes_pb2 import CAUSE_MANUAL_ROLLBACK, CAUSE_UNHEALTHY
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
@@ -293,11 +295,9 @@ def run_once_hint(service: Service, task: Task) -> str:
 
 def restart_hint(service: Service, task: Task) -> str:
     """Return the advice for a restart that `docker compose up` would not have made, or ""."""
-    error = task.status.error if is_terminated(task) else task.previous.error
+    cause = cause_of(task.status if is_terminated(task) else task.previous)
     has_recovered = task.status.state == TASK_STATE_RUNNING
-    if error.startswith(HEALTH_CHECK_FAILED) and not (
-        has_recovered or follows_kubernetes_rules(task.spec)
-    ):
+    if cause == CAUSE_UNHEALTHY and not (has_recovered or follows_kubernetes_rules(task.spec)):
         return (
             f"{service.spec.name} is replaced when its health check, or its image's, fails; if it "
             "starts slowly, raise healthcheck.start_period (--health-start-period), and otherwise "
@@ -309,14 +309,14 @@ def restart_hint(service: Service, task: Task) -> str:
 SETTLED_ROLLOUT_STATES = frozenset(
     {ROLLOUT_STATE_NONE, ROLLOUT_STATE_COMPLETED, ROLLOUT_STATE_ROLLED_BACK}
 )
-MANUAL_ROLLBACK = "rollback requested"
+MANUAL_ROLLBACK = coded(CAUSE_MANUAL_ROLLBACK, "rollback requested")
 """The message of a rollback that a user started."""
 
 
 def reports_rollback(service: Service) -> bool:
     """Return whether a failed update was rolled back, with no deployment since."""
     is_rollback = service.rollout.state in {ROLLOUT_STATE_ROLLING_BACK, ROLLOUT_STATE_ROLLED_BACK}
-    return is_rollback and service.rollout.message != MANUAL_ROLLBACK
+    return is_rollback and cause_of(service.rollout) != CAUSE_MANUAL_ROLLBACK
 
 
 def is_stalled(rollout: RolloutStatus) -> bool:

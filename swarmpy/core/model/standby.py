@@ -6,8 +6,10 @@ import re
 from typing import Final
 
 from swarmpy.core.cluster.capabilities import VOLUME_STANDBYS, has_capability
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.volumes import is_moving, is_per_node
 from swarmpy.errors import InvalidInput
+from swarmpy.pb.causes_pb2 import CAUSE_CONVERSION
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.standby_pb2 import (
     FAILOVER_MODE_AUTO,
@@ -31,8 +33,6 @@ MIN_INTERVAL_S: Final = 1.0
 DEFAULT_FAILOVER_AFTER_S: Final = 60.0
 MIN_FAILOVER_AFTER_S: Final = 20.0
 MIN_POOL_BYTES: Final = 256 << 20
-CANNOT_CONVERT: Final = "cannot convert "
-"""Starts the `StandbyStatus.error` of a conversion that cannot begin."""
 _SNAPSHOT_ID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,99}")
 
 
@@ -109,7 +109,7 @@ def conversion_failure(volume: Volume) -> tuple[str, str]:
         if is_failed_conversion(volume.move):
             return volume.move.error, volume.move.remedy
         is_delayed = has_kept_subvolume(volume, volume.node_ids[0])
-        if volume.standby.error.startswith(CANNOT_CONVERT) and not is_delayed:
+        if cause_of(volume.standby) == CAUSE_CONVERSION and not is_delayed:
             return volume.standby.error, volume.standby.remedy
     return "", ""
 

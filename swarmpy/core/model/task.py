@@ -16,11 +16,12 @@ and each decision reads all of its tasks.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox, restarts_of
+from swarmpy.pb.causes_pb2 import CAUSE_HANDOVER
 from swarmpy.pb.objects_pb2 import Node, Task
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
@@ -36,9 +37,6 @@ from swarmpy.pb.types_pb2 import (
 )
 
 FAILED_STATES = frozenset({TASK_STATE_FAILED, TASK_STATE_REJECTED})
-_HANDOVER = re.compile(r"volume \S+ is held for a |waiting for \S+ to stop[^;]*$")
-HEALTH_CHECK_FAILED = "health check failed"
-"""How the error of a task that was stopped as unhealthy begins."""
 
 
 def is_valid_transition(current: TaskState.ValueType, next_state: TaskState.ValueType) -> bool:
@@ -142,7 +140,7 @@ def is_unschedulable(task: Task) -> bool:
 
 def awaits_handover(task: Task) -> bool:
     """Return whether a pending task only waits for a volume's hold or a departing writer."""
-    return bool(_HANDOVER.match(task.pending_reason))
+    return cause_of(task) == CAUSE_HANDOVER
 
 
 def should_run(task: Task) -> bool:

@@ -23,11 +23,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple, TypeAlias
 
+from swarmpy.core.findings.causes import cause_of, coded
 from swarmpy.core.model.binds import bind_mounts, sources_only_on
 from swarmpy.core.model.events import RecordEvent, node_event
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import desired_replicas, is_one_off, phase
 from swarmpy.core.model.task import is_live, occupies_slot
+from swarmpy.pb.causes_pb2 import CAUSE_DUPLICATE_NODE, CAUSE_HANDOVER, CAUSE_VOLUME_PLACEMENT
 from swarmpy.pb.objects_pb2 import (
     VOLUME_BINDING_BOUND,
     VOLUME_BINDING_DISPOSABLE,
@@ -188,7 +190,6 @@ def has_identity(volume: Volume) -> bool:
     return is_bound(volume) and not has_external_storage(volume)
 
 
-ON_DUPLICATE = "may be on the refused one of that node's two hosts"
 DUPLICATE_REMEDY = "delete and restore nothing; first resolve DuplicateNode in swarmpy status"
 
 
@@ -201,10 +202,10 @@ def host_path_remedy(spec: VolumeSpec) -> str:
     )
 
 
-def missing_reason(spec: VolumeSpec, missing: str) -> str:
+def missing_reason(spec: VolumeSpec, missing: str, cause: int) -> str:
     """Return why the tasks of a missing volume wait, with the remedies from the safest on."""
     name = spec.name
-    if remedy := DUPLICATE_REMEDY if missing.endswith(ON_DUPLICATE) else host_path_remedy(spec):
+    if remedy := DUPLICATE_REMEDY if cause == CAUSE_DUPLICATE_NODE else host_path_remedy(spec):
         return f"volume {name} is missing: {missing}; {remedy}"
     return (
         f"volume {name} is missing: {missing}; restore a backup: swarmpy volume restore {name} "
@@ -465,12 +466,13 @@ def volume_affinity_of(task: Task, used: list[VolumeUse]) -> VolumeAffinity:
     first = bound[0]
     for use in bound:
         if use.node_id != first.node_id:
-            return VolumeAffinity(
-                conflict=f"volume {first.name} is on node {first.node_id}, and volume {use.name} "
+            reason = (
+                f"volume {first.name} is on node {first.node_id}, and volume {use.name} "
                 f"on node {use.node_id}; they must be on one node: swarmpy volume move VOLUME "
                 "NODE; or, if one node holds the data of both (swarmpy volume ls): "
                 "swarmpy volume reattach VOLUME NODE; otherwise mount only one of them"
             )
+            return VolumeAffinity(conflict=coded(CAUSE_VOLUME_PLACEMENT, reason))
     if task.node_id not in {"", first.node_id}:
         return VolumeAffinity(
             conflict=f"volume {first.name} is on node {first.node_id}, and this task must run on "
@@ -528,12 +530,10 @@ def _data_unavailable_reason(name: str, volume: Volume) -> str:
             f"its data is back{error}"
         )
     if is_held(volume):
-        return (
-            f"volume {name} is held for a {volume.hold.purpose}; the task starts when "
-            "that has finished"
-        )
+        held = f"volume {name} is held for a {volume.hold.purpose}"
+        return coded(CAUSE_HANDOVER, f"{held}; the task starts when that has finished")
     if volume.missing:
-        return missing_reason(volume.spec, volume.missing)
+        return missing_reason(volume.spec, volume.missing, cause_of(volume))
     if volume.candidate_node_ids and not volume.node_ids:
         return (
             f"{describe(volume)} has no node, but its data exists (swarmpy volume ls): "

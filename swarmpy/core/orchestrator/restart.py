@@ -190,6 +190,7 @@ def _as_previous_attempt(terminated: _TerminatedTask, wait_ms: int) -> PreviousA
         state=task.status.state,
         exit_code=task.status.exit_code,
         error=task.status.error,
+        cause=task.status.cause,
         started_at_ms=task.status.started_at_ms,
         ended_at_ms=since_ms(task),
         delay_ms=wait_ms,

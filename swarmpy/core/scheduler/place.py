@@ -285,7 +285,7 @@ class _SchedulingPass:
         reason = self._reason(unplaced[0], requirements)
         self._on_unschedulable(unplaced, self._obstacle(unplaced[0], requirements))
         for task in unplaced:
-            if task.pending_reason != reason:
+            if task.pending_reason != reason or task.pending_cause:  # a 0.4 leader can leave one
                 yield SetPendingReason(task.id, reason)
 
     def _reason(self, first: Task, requirements: TaskRequirements) -> str:

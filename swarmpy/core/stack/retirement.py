@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeAlias
 
+from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.actions import (
     Action,
     AssignTask,
@@ -41,6 +42,7 @@ from swarmpy.core.scheduler.place import Placement
 from swarmpy.core.status.fallback import Fallback, assess_tasks, describe_changes
 from swarmpy.core.storage.model import data_keys, written_keys
 from swarmpy.core.storage.writers import shared_source
+from swarmpy.pb.causes_pb2 import CAUSE_HANDOVER
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
@@ -211,7 +213,8 @@ def wait_reason(handovers: Iterable[Handover], task: Task) -> str:
             if task.service_id not in one.stack:
                 return f"{waiting}; to remove it now: swarmpy service rm {name}"
             if not one.has_stopped:
-                return "; ".join(filter(None, (waiting, retirement.obstacle)))
+                obstacle = retirement.obstacle
+                return f"{waiting}; {obstacle}" if obstacle else coded(CAUSE_HANDOVER, waiting)
     return ""
 
 

@@ -9,21 +9,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from swarmpy.core.container.messages import INTERRUPTIONS, OUT_OF_MEMORY, describe_exit_code
+from swarmpy.core.container.messages import OUT_OF_MEMORY, describe_exit_code
+from swarmpy.core.findings.causes import cause_in, cause_of
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.node import is_ready, needs_repair
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.requests import limits_of
 from swarmpy.core.model.service import is_job, runs_to_completion
-from swarmpy.core.model.task import (
-    HEALTH_CHECK_FAILED,
-    has_failed,
-    is_serving,
-    ran_ms,
-    readiness_since_ms,
-)
+from swarmpy.core.model.task import has_failed, is_serving, ran_ms, readiness_since_ms
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas
+from swarmpy.pb.causes_pb2 import (
+    CAUSE_EXIT_CODE,
+    CAUSE_INTERRUPTED,
+    CAUSE_OUT_OF_MEMORY,
+    CAUSE_UNHEALTHY,
+)
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import CrashHistory, Node, Service, Task
 
@@ -35,7 +36,6 @@ MEMORY_KILL_INTERVAL_MS: Final = 600_000
 """The least time between two recorded kills of a service's child processes."""
 NEIGHBOR_START_MS: Final = 600_000
 """A service that is not in `depends_on` excuses crashes only for this long while it starts."""
-_FROM_OUTSIDE = INTERRUPTIONS | {describe_exit_code(137), describe_exit_code(143)}
 
 
 class Neighbor(NamedTuple):
@@ -48,9 +48,14 @@ class Neighbor(NamedTuple):
 
 def has_crashed(task: Task) -> bool:
     """Return whether a task failed by its own fault, and was not stopped from outside."""
-    status = task.status
-    is_own = bool(status.exit_code) and status.error not in _FROM_OUTSIDE
-    return has_failed(task) and (is_own or status.error.startswith(HEALTH_CHECK_FAILED))
+    if not has_failed(task):
+        return False
+    code, cause = task.status.exit_code, cause_of(task.status)
+    return cause == CAUSE_UNHEALTHY or (code != 0 and not _is_from_outside(cause, code))
+
+
+def _is_from_outside(cause: int, exit_code: int) -> bool:
+    return cause == CAUSE_INTERRUPTED or (cause == CAUSE_EXIT_CODE and exit_code in {137, 143})
 
 
 def is_healthy_node(node: Node | None) -> bool:
@@ -63,22 +68,24 @@ def new_crash(old: Task, new: Task) -> str:
     """Describe the crash that a task's new status shows, or return ""."""
     if not new.status.containers:
         is_new = has_crashed(new) and not has_failed(old)
-        return _describe(new, "", new.status.error) if is_new else ""
+        return _describe(new, "", new.status.error, cause_of(new.status)) if is_new else ""
     known_ms = {one.name: one.finished_at_ms for one in old.status.containers}
     for one in new.status.containers:
         exit_cause = describe_exit_code(one.exit_code) if one.exit_code else ""
-        cause = one.killed_because or (OUT_OF_MEMORY if one.oom_killed else exit_cause)
-        if one.finished_at_ms != known_ms.get(one.name, 0) and cause not in {"", *_FROM_OUTSIDE}:
-            return _describe(new, one.name, cause)
+        text = one.killed_because or (OUT_OF_MEMORY if one.oom_killed else exit_cause)
+        if text and one.finished_at_ms != known_ms.get(one.name, 0):
+            cause = cause_of(one) or cause_in(text)
+            if not _is_from_outside(cause, one.exit_code):
+                return _describe(new, one.name, text, cause)
     return ""
 
 
-def _describe(task: Task, container: str, cause: str) -> str:
+def _describe(task: Task, container: str, text: str, cause: int) -> str:
     spec = next((one for one in all_containers(task.spec) if container in {"", one.name}), None)
     limit_bytes = limits_of(task.spec, spec).memory_bytes if spec else 0
-    if limit_bytes and cause.endswith(OUT_OF_MEMORY):
-        cause += f" of {limit_bytes / 2**20:g} MiB"
-    return f"{task_name(task)}{container and f', container {container}'}: {cause}"
+    if limit_bytes and cause == CAUSE_OUT_OF_MEMORY:
+        text += f" of {limit_bytes / 2**20:g} MiB"
+    return f"{task_name(task)}{container and f', container {container}'}: {text}"
 
 
 def _is_within(time_ms: int, now_ms: int, span_ms: int) -> bool:
@@ -144,7 +151,8 @@ def with_memory_kill(service: Service, task: Task, now_ms: int) -> CrashHistory 
     if _is_within(history.memory_kill_ms, now_ms, MEMORY_KILL_INTERVAL_MS):
         return None
     history.memory_kill_ms = now_ms
-    history.memory_kill = _describe(task, container, f"a process was {OUT_OF_MEMORY}")
+    text = f"a process was {OUT_OF_MEMORY}"
+    history.memory_kill = _describe(task, container, text, CAUSE_OUT_OF_MEMORY)
     return history
 
 

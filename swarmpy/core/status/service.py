@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from swarmpy.core.container.messages import describe_exit_code
-from swarmpy.core.container.port_readiness import NOT_LISTENING, NOT_PUBLISHED
+from swarmpy.core.findings.causes import warning_cause
 from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
@@ -41,6 +41,7 @@ from swarmpy.core.status.fallback import pause_message
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.status.retirement import WAITS, removal_problems
+from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING, CAUSE_NOT_PUBLISHED
 from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
@@ -227,14 +228,15 @@ def _port_problems(replicas: Replicas, now_ms: int) -> Iterator[Problem]:
         (task, warning)
         for task in replicas.tasks
         for warning in task.status.warnings
-        if warning.startswith((NOT_LISTENING, NOT_PUBLISHED))
+        if warning_cause(task.status, warning) in {CAUSE_NOT_LISTENING, CAUSE_NOT_PUBLISHED}
         and replicas.state_of(task) is ReplicaState.READY
         and now_ms - task.created_at_ms >= OUTAGE_GRACE_MS
     ]
     for task, warning in found[:1]:
         severity = SEVERITY_CRITICAL if len(found) >= replicas.ready else SEVERITY_WARNING
         remedy = "correct the port in the file, or remove it if nothing is meant to listen there"
-        remedy = remedy if warning.startswith(NOT_LISTENING) else "then restart the engine"
+        if warning_cause(task.status, warning) == CAUSE_NOT_PUBLISHED:
+            remedy = "then restart the engine"
         yield Problem(severity, "PortNotListening", f"{task_name(task)}: {warning}", remedy)
 
 

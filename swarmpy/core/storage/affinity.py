@@ -7,14 +7,14 @@ scheduled at a time, and the others wait until that task has a node. All data of
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import islice
 
+from swarmpy.core.findings.causes import cause_of, coded
 from swarmpy.core.model.binds import all_constraints
 from swarmpy.core.model.events import RecordEvent, node_name, task_event, task_name
-from swarmpy.core.model.task import awaits_handover, is_unschedulable, occupies_slot
+from swarmpy.core.model.task import is_unschedulable, occupies_slot
 from swarmpy.core.model.volumes import (
     NO_AFFINITY,
     VolumeAffinity,
@@ -33,10 +33,9 @@ from swarmpy.core.model.volumes import (
 )
 from swarmpy.core.storage.model import DataGroup, data_group, keeps_data_on_node
 from swarmpy.core.storage.writers import DepartingWriters
+from swarmpy.pb.causes_pb2 import CAUSE_HANDOVER, CAUSE_VOLUME_PLACEMENT
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
-
-_BRIEF_WAIT = re.compile(r"volume \S+ (has no node until|is on node \S+, and volume) ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +62,7 @@ def awaits_data(task: Task) -> bool:
 
     These waits end by themselves, unlike that for a missing volume.
     """
-    return awaits_handover(task) or bool(_BRIEF_WAIT.match(task.pending_reason))
+    return cause_of(task) in {CAUSE_HANDOVER, CAUSE_VOLUME_PLACEMENT}
 
 
 def group_of(volumes: Iterable[Volume], state: AffinityState) -> DataGroup[Service]:
@@ -113,7 +112,7 @@ class VolumeAffinityResolver:
             first = binding.get(name)
             if first is not None and (name in own or not is_unschedulable(first)):
                 reason = f"volume {name} has no node until {task_name(first)} is scheduled"
-                return VolumeAffinity(conflict=reason)
+                return VolumeAffinity(conflict=coded(CAUSE_VOLUME_PLACEMENT, reason))
         binding.update(dict.fromkeys(own, task))
         placed = [row for row in map(self._state.find, group.keys) if row and row.node_ids]
         rules = {

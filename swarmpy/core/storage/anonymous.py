@@ -18,21 +18,17 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.actions import Action, BindVolume, DeleteRow, RemoveVolume
 from swarmpy.core.model.events import node_name, volume_event
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, mount_path
 from swarmpy.core.model.service import desired_slots, is_stateful
 from swarmpy.core.model.task import is_live, occupies_slot, should_run
-from swarmpy.core.model.volumes import (
-    ON_DUPLICATE,
-    data_kind,
-    is_dispensable,
-    is_moving,
-    workload_of,
-)
+from swarmpy.core.model.volumes import data_kind, is_dispensable, is_moving, workload_of
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.storage.volumes.reattach import owner_id, stop_waiting
+from swarmpy.pb.causes_pb2 import CAUSE_DUPLICATE_NODE
 from swarmpy.pb.dispatcher_pb2 import AnonymousVolumeReport
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import DATA_POLICY_DISPOSABLE, ContainerSpec, TaskSpec
@@ -227,7 +223,7 @@ def _update(
         is_back = task is not None and is_live(task) and should_run(task)
         one.stranded = bool(one.slot) and (is_lost or (one.stranded and not is_back))
     one.superseded |= is_superseded
-    is_lost &= node is None or not row.missing.endswith(ON_DUPLICATE)  # it waits for that host
+    is_lost &= node is None or cause_of(row) != CAUSE_DUPLICATE_NODE  # it waits for that host
     one.optional = is_lost or one.superseded or one.disposable or not is_needed
 
 

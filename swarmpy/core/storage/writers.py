@@ -11,12 +11,14 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
+from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import has_node, is_live, should_run, since_ms
 from swarmpy.core.model.volumes import GENERATED_NAME, VolumeLookup, has_separate_copies
 from swarmpy.core.storage.model import data_keys, overlaps, written_keys
+from swarmpy.pb.causes_pb2 import CAUSE_HANDOVER
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 
 
@@ -80,7 +82,8 @@ class DepartingWriters:
                 key = shared_source(given_up, mounted)
                 key = "" if should_run(other) and self._has_shared(task, other, key) else key
             if key:
-                return f"waiting for {task_name(other)} to stop, because it still writes to {key}"
+                reason = f"waiting for {task_name(other)} to stop, because it still writes to {key}"
+                return coded(CAUSE_HANDOVER, reason)
         return ""
 
     def _has_shared(self, task: Task, other: Task, key: str) -> bool:

@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from swarmpy.core.container.messages import INTERRUPTIONS
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.pod import crash_loop_message, follows_kubernetes_rules
 from swarmpy.core.model.service import may_complete
 from swarmpy.core.model.slots import Slot, occupied_slots
@@ -39,6 +39,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.orchestrator.stop_first import is_held_indefinitely
 from swarmpy.core.orchestrator.task_factory import is_current
+from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_COMPLETE
 
@@ -239,7 +240,7 @@ def _did_not_stay_up(criteria: ProgressCriteria, task: Task) -> bool:
         return False
     node_up_ms = _node_up_since_ms(criteria.nodes.get(task.node_id))
     is_excused = (
-        task.status.error in INTERRUPTIONS
+        cause_of(task.status) == CAUSE_INTERRUPTED
         or task.created_at_ms < node_up_ms <= since_ms(task)
         or (task.status.exited and task.created_at_ms < criteria.calm_since_ms)
     )

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model import events
 from swarmpy.core.model.actions import Action, Decision, SetRollout
 from swarmpy.core.model.pod import crash_loop_message
@@ -162,7 +163,8 @@ def _with_state(update: Update, state: RolloutState.ValueType, message: str) -> 
     status = RolloutStatus()
     status.CopyFrom(update.status)
     status.state = state
-    status.message = message
+    if message != status.message:
+        set_message(status, message)
     status.stalled_at_ms, status.deadline_exceeded = 0, False
     status.ClearField("image_pull")
     return status

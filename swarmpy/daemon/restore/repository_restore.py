@@ -254,7 +254,7 @@ class SavedSwarm:
         try:
             return EncryptedBackup(name, bytes(data)).open(self.source.recovery_key)
         except (InvalidInput, PermissionDenied) as error:
-            remedy = error.remedy if "newer" in error.message else "use an earlier one with --at"
+            remedy = error.remedy if "format" in error.fields else "use an earlier one with --at"
             raise StorageCorrupt(error.message, remedy=remedy) from error
 
     def _histories(self, snapshots: Sequence[Snapshot]) -> list[History]:

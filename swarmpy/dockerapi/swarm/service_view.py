@@ -10,7 +10,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache, lru_cache
 
-from swarmpy.core.model.service import MANUAL_ROLLBACK, is_current_version, is_job, mode_of
+from swarmpy.core.findings.causes import cause_of
+from swarmpy.core.model.service import is_current_version, is_job, mode_of
 from swarmpy.core.model.task import has_completed, is_live, occupies_slot, since_ms
 from swarmpy.dockerapi.swarm.exchange import encode, encoded_meta, timestamp
 from swarmpy.dockerapi.swarm.from_native import PROTOCOLS, ports_of
@@ -21,6 +22,7 @@ from swarmpy.dockerapi.swarm.stored import read_spec
 from swarmpy.dockerapi.swarm.to_native import NANOSECONDS
 from swarmpy.pb import objects_pb2 as objects
 from swarmpy.pb import types_pb2 as types
+from swarmpy.pb.causes_pb2 import CAUSE_EXIT_CODE, CAUSE_MANUAL_ROLLBACK
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.pb.specs_pb2 import ServiceSpec
 
@@ -143,7 +145,7 @@ def update_status(service: Service) -> Json:
     if rollout.state not in UPDATE_STATES:
         return {}
     state, message = UPDATE_STATES[rollout.state]
-    if rollout.message == MANUAL_ROLLBACK:
+    if cause_of(rollout) == CAUSE_MANUAL_ROLLBACK:
         is_started = rollout.state == objects.ROLLOUT_STATE_ROLLING_BACK
         message = "manually requested rollback" if is_started else message
     elif rollout.message:
@@ -286,7 +288,7 @@ def _task_status(task: Task) -> str:
 def _task_error(task: Task, state: str) -> str:
     status = task.status
     if state == "failed" and status.exit_code:
-        is_plain = status.error.startswith("terminated with exit code")
+        is_plain = cause_of(status) == CAUSE_EXIT_CODE
         detail = "" if is_plain or not status.error else f": {status.error}"
         return f"task: non-zero exit ({status.exit_code}){detail}"
     if state == "pending" and task.pending_reason:

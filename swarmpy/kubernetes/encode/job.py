@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from swarmpy.core.model.job_status import DEADLINE_ERROR
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.service import JOB, active_runs, recorded_job_status
 from swarmpy.kubernetes.encode.cluster import ClusterView, Object
 from swarmpy.kubernetes.encode.counts import job_counts
@@ -18,6 +18,7 @@ from swarmpy.kubernetes.encode.metadata import (
 )
 from swarmpy.kubernetes.encode.stored import job_selector
 from swarmpy.kubernetes.encode.workload import services_of, workload
+from swarmpy.pb.causes_pb2 import CAUSE_DEADLINE
 from swarmpy.pb.objects_pb2 import JOB_STATE_COMPLETE, JOB_STATE_FAILED, CronJob, JobStatus, Service
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_FORBID, CONCURRENCY_POLICY_REPLACE
 
@@ -71,7 +72,7 @@ def _conditions(run: JobStatus) -> list[Object]:
 def _reason(run: JobStatus) -> str:
     if run.state == JOB_STATE_COMPLETE:
         return "CompletionsReached"
-    return "DeadlineExceeded" if run.message.startswith(DEADLINE_ERROR) else "BackoffLimitExceeded"
+    return "DeadlineExceeded" if cause_of(run) == CAUSE_DEADLINE else "BackoffLimitExceeded"
 
 
 def _owner(swarm: ClusterView, service: Service) -> dict[str, Any] | None:

@@ -11,6 +11,7 @@ from typing import TypeVar, assert_never
 
 from swarmpy.core.allocator.ports import set_ports
 from swarmpy.core.container.images import digests_for
+from swarmpy.core.findings.causes import coded, set_message
 from swarmpy.core.model.actions import (
     Action,
     AdoptTask,
@@ -81,6 +82,7 @@ from swarmpy.manager.queries.service_revisions import revert_to_revision, store_
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
 from swarmpy.manager.storage.volumes.binding import claim_volumes, must_wait
+from swarmpy.pb.causes_pb2 import CAUSE_CONFIG, CAUSE_UNSPECIFIED
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, StackRevision, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
@@ -260,7 +262,8 @@ def _edit_volume(  # noqa: C901  # one case per action
                 if not status.ByteSize():
                     volume.ClearField("standby")
             case SetVolumeIdentity(_, identity, missing, found):
-                volume.identity, volume.missing = identity, missing
+                volume.identity = identity
+                set_message(volume, missing)
                 volume.ClearField("copy_check")
                 for node_id in volume.node_ids:
                     volume.found_identities.pop(node_id, None)
@@ -270,7 +273,8 @@ def _edit_volume(  # noqa: C901  # one case per action
 
 def _set_volume_nodes(volume: Volume, action: SetVolumeNodes) -> None:
     if action.identity is not None or volume.node_ids != [action.node_id]:
-        volume.identity, volume.missing = action.identity or "", ""
+        volume.identity = action.identity or ""
+        set_message(volume, "")
         volume.ClearField("copy_check")
     volume.node_ids[:] = [action.node_id]
     volume.candidate_node_ids[:] = action.candidate_node_ids
@@ -427,17 +431,17 @@ def _edit_task(  # noqa: C901  one case for each action
                 task.addresses.extend(addresses)
                 tx.reserve(sum(address.ByteSize() for address in addresses))
                 home.apply_to(task)
-                task.pending_reason = ""
+                task.pending_reason, task.pending_cause = "", CAUSE_UNSPECIFIED
                 _set_state(task, TASK_STATE_PENDING, now_ms)
             case SetPendingReason(_, reason):
-                task.pending_reason = reason
+                set_message(task, reason)
                 tx.reserve(len(reason))
             case Evict(_, reason, at_once):
                 task.eviction.CopyFrom(Eviction(reason=reason, at_once=at_once))
             case Nominate(_, node_id):
                 task.nominated_node_id = node_id
             case EndTask(_, state, error):
-                task.status.error = error
+                set_message(task.status, error)
                 _set_state(task, state, now_ms)
 
 
@@ -453,13 +457,13 @@ def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: 
         if warning is not None:
             _create(tx, warning, ids)
         task.node_id = node_id
-        task.pending_reason = ""
+        task.pending_reason, task.pending_cause = "", CAUSE_UNSPECIFIED
         task.nominated_node_id = ""
         _set_state(task, TASK_STATE_ASSIGNED, now_ms)
         set_service_variables(tx, task)
         set_file_versions(tx, task)
         if reason := deleted_file_reason(tx.view, task):  # deleted while it waited for a node
-            task.status.error = reason
+            set_message(task.status, coded(CAUSE_CONFIG, reason))
             _set_state(task, TASK_STATE_REJECTED, now_ms)
         if task.loopback_ports:
             stamp_claims(task, tx.view.tasks.by("service_id", task.service_id), now_ms)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from swarmpy.core.container.images import digests_for, restored_pins, set_pins
-from swarmpy.core.model.service import MANUAL_ROLLBACK, with_current_scale
+from swarmpy.core.findings.causes import cause_of
+from swarmpy.core.model.service import with_current_scale
 from swarmpy.ids import IdSource
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.queries.image_pins import digests_of_revision
+from swarmpy.pb.causes_pb2 import CAUSE_MANUAL_ROLLBACK
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
@@ -124,7 +126,10 @@ def _next_verdict(tx: Transaction, service: Service) -> Verdict:
         verdict.outcome == REVISION_OUTCOME_SUCCEEDED and verdict.crashes
     ):
         rollout = service.rollout
-        if rollout.state == ROLLOUT_STATE_ROLLING_BACK and rollout.message != MANUAL_ROLLBACK:
+        if (
+            rollout.state == ROLLOUT_STATE_ROLLING_BACK
+            and cause_of(rollout) != CAUSE_MANUAL_ROLLBACK
+        ):
             verdict.outcome, verdict.message = REVISION_OUTCOME_FAILED, rollout.message
         elif service.proven_version == verdict.spec_version:
             verdict.outcome = REVISION_OUTCOME_SUCCEEDED

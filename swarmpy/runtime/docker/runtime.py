@@ -19,8 +19,8 @@ from docker.errors import APIError, NotFound
 from swarmpy import __version__
 from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE
 from swarmpy.core.container.devices import plugin_name
-from swarmpy.core.container.port_readiness import NOT_PUBLISHED
 from swarmpy.core.container.state import Container, Exit, Listeners
+from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name
@@ -30,6 +30,7 @@ from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, Store
 from swarmpy.interfaces.runtime import DataBaseline
 from swarmpy.interfaces.volume_snapshots import VolumeSnapshots
 from swarmpy.pb.binds_pb2 import NewPath, PathState
+from swarmpy.pb.causes_pb2 import CAUSE_NOT_PUBLISHED
 from swarmpy.pb.dispatcher_pb2 import (
     AnonymousVolumeReport,
     ExecInput,
@@ -215,7 +216,8 @@ class DockerRuntime:
         warnings = self._containers.warnings(container.task_id, container.name)
         if ports := ", ".join(unbound_ipv6_ports(inspected)):
             remedy = 'set "userland-proxy": true in its daemon.json'
-            warnings += (f"{NOT_PUBLISHED}{ports} on the node's IPv6 address; {remedy}",)
+            text = f"the engine has not opened {ports} on the node's IPv6 address; {remedy}"
+            warnings += (coded(CAUSE_NOT_PUBLISHED, text),)
         if warnings:
             container = replace(container, warnings=warnings)
         kill_ms = self._events.memory_kills_ms.get(container.task_id, {}).get(inspected["Id"])

@@ -6,10 +6,11 @@ import contextlib
 import pytest
 from docker.errors import ImageNotFound
 
+from swarmpy.core.findings.causes import cause_in
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import ImageMissing
 from swarmpy.interfaces import Dependencies
-from swarmpy.kubernetes.encode.pods.pod_containers import creation_failure_reason
+from swarmpy.pb.causes_pb2 import CAUSE_NEVER_PULL
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
@@ -59,7 +60,7 @@ async def test_another_namespaces_image_needs_a_login_and_a_pull(failure, image,
     assert f"login {registry} --username USER --namespace blog`" in error.remedy
     assert "docker pull" not in error.remedy
     assert "shop" not in error.message + error.remedy
-    assert creation_failure_reason(error.message) == "ErrImageNeverPull"
+    assert cause_in(error.message) == CAUSE_NEVER_PULL
 
 
 async def test_an_absent_image_can_be_pulled_on_the_node(failure):

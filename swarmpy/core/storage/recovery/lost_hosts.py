@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.binds import bind_locations
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.volumes import (
@@ -50,7 +51,9 @@ def recover(volume: Volume, restore: VolumeRestore) -> None:
         del volume.node_ids[:]  # any node can mount it
         volume.identity = ""
     elif reason := nonlocal_data_reason(volume.spec):
-        volume.missing = f"its node was lost, and it has no backup: {reason}" if had_data else ""
+        set_message(
+            volume, f"its node was lost, and it has no backup: {reason}" if had_data else ""
+        )
     elif had_data or volume.spec.HasField("backup") or pending.id:
         volume.restore.CopyFrom(restore)
         if pending.is_automatic:  # the swarm was lost again before this volume was back
@@ -60,7 +63,7 @@ def recover(volume: Volume, restore: VolumeRestore) -> None:
             volume.restore.not_after_ms = min(limits, default=0)
         elif pending.id and not had_data:
             volume.ClearField("restore")
-            volume.missing = f"its restore from {pending.repository} had not finished"
+            set_message(volume, f"its restore from {pending.repository} had not finished")
 
 
 def unsaved_reason(volume: Volume) -> str:

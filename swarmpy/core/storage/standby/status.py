@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 
+from swarmpy.core.findings.causes import cause_of, coded, set_message
 from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import node_name, volume_event
 from swarmpy.core.model.node import is_ready
@@ -19,6 +20,7 @@ from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import is_before_switch, is_bound
 from swarmpy.core.storage.volumes.identity import is_known
 from swarmpy.core.storage.volumes.reattach import owner_id
+from swarmpy.pb.causes_pb2 import CAUSE_PER_NODE
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE, Node, Volume
 from swarmpy.pb.standby_pb2 import DivergedCopy, PoolUsage, StandbySnapshot
 
@@ -33,7 +35,10 @@ class Problem:
 
 NO_PROBLEM = Problem()
 PER_NODE = Problem(
-    "it has a separate copy on each node, because its tasks run on several nodes",
+    coded(
+        CAUSE_PER_NODE,
+        "it has a separate copy on each node, because its tasks run on several nodes",
+    ),
     "run its tasks on one node and set x-swarmpy.scope: pinned, or remove x-swarmpy.standby",
 )
 
@@ -102,7 +107,7 @@ def follow_volume(volume: Volume, nodes: Mapping[str, Node], now_ms: int) -> Ite
         status.epoch, status.since_ms, status.source_node_id = status.epoch + 1, now_ms, source_id
     if volume.spec.HasField("standby") and volume.binding == VOLUME_BINDING_PER_NODE:
         yield from set_problem(volume, PER_NODE)
-    elif status.error == PER_NODE.error or not (
+    elif cause_of(status) == CAUSE_PER_NODE or not (
         volume.spec.HasField("standby") or is_subvolume(volume) or status.node_id
     ):
         _clear_reports(volume)
@@ -149,7 +154,8 @@ def set_problem(volume: Volume, problem: Problem) -> Iterator[Action]:
     if problem.error and not status.error:
         yield volume_event(volume, "StandbyFailed", problem.error, warning=True)
     if (status.error, status.remedy) != (problem.error, problem.remedy):
-        status.error, status.remedy = problem.error, problem.remedy
+        set_message(status, problem.error)
+        status.remedy = problem.remedy
 
 
 def update_usage(stored: PoolUsage, found: PoolUsage) -> None:
@@ -186,5 +192,5 @@ def _add_pool(volume: Volume, node_id: str) -> None:
 
 def _clear_reports(volume: Volume) -> None:
     if volume.HasField("standby"):
-        for name in ("error", "remedy", "source_pool", "standby_pool"):
+        for name in ("error", "cause", "remedy", "source_pool", "standby_pool"):
             volume.standby.ClearField(name)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.actions import (
     NO_ACTION,
     Action,
@@ -23,7 +24,6 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.standby import (
-    CANNOT_CONVERT,
     has_kept_subvolume,
     is_failed_conversion,
     is_subvolume,
@@ -44,6 +44,7 @@ from swarmpy.core.storage.volumes.move_plan import (
 from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id
 from swarmpy.core.storage.volumes.relocation import RETRY_MS
 from swarmpy.errors import InUse, SwarmPyError, TimedOut, Unavailable, WrongState
+from swarmpy.pb.causes_pb2 import CAUSE_CONVERSION, CAUSE_UNSPECIFIED
 from swarmpy.pb.objects_pb2 import Volume
 from swarmpy.pb.standby_pb2 import StandbyStatus
 from swarmpy.pb.volume_move_pb2 import (
@@ -81,7 +82,7 @@ def _attempt(volume: Volume, state: ClusterState, new_id: Callable[[], str]) -> 
     except InUse:
         return NO_ACTION  # a backup or a restore ends by itself
     except SwarmPyError as error:
-        message = f"{CANNOT_CONVERT}{volume.spec.name}: {error.message}"
+        message = f"cannot convert {volume.spec.name}: {error.message}"
         return Decision(tuple(_report(volume, message, error.remedy)))
 
 
@@ -135,8 +136,9 @@ def restart(volume: Volume) -> None:
     """Forget a failed attempt, because the standby setting has changed. This changes `volume`."""
     if is_failed_conversion(volume.move):
         volume.ClearField("move")
-    if volume.standby.error.startswith(CANNOT_CONVERT):
+    if cause_of(volume.standby) == CAUSE_CONVERSION:
         volume.standby.error = volume.standby.remedy = ""
+        volume.standby.ClearField("cause")
 
 
 def _retry_at_ms(move: VolumeMove) -> int | None:
@@ -152,4 +154,5 @@ def _report(volume: Volume, error: str, remedy: str) -> Iterator[Action]:
         status = StandbyStatus()
         status.CopyFrom(volume.standby)
         status.error, status.remedy = error, remedy
+        status.cause = CAUSE_CONVERSION if error else CAUSE_UNSPECIFIED
         yield SetVolumeStandby(volume.id, status)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarmpy.core.cluster.capabilities import VOLUME_MOVES, has_capability
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.volumes import has_identity, is_before_switch
 from swarmpy.core.storage.volumes.identity import is_known
@@ -47,7 +48,7 @@ def begin(volume: Volume, before: Nodes, kept: Nodes) -> None:
             check.removed_hostname = node_name(before.get(key), key)
     if check.awaited_node_ids or check.removed_hostname:
         volume.copy_check.CopyFrom(check)
-        volume.missing = doubt(volume, kept)
+        set_message(volume, doubt(volume, kept))
         if owner in kept:
             volume.found_identities[owner] = volume.identity  # so that it can be chosen
 
@@ -73,7 +74,7 @@ def doubt(volume: Volume, nodes: Nodes) -> str:
 def finish(volume: Volume) -> None:
     """End the check. This changes `volume`."""
     volume.ClearField("copy_check")
-    volume.missing = ""
+    set_message(volume, "")
     volume.found_identities.pop(owner_id(volume), None)
 
 

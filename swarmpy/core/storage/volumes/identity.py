@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
+from swarmpy.core.findings.causes import cause_in, cause_of, coded
 from swarmpy.core.model.actions import (
     Action,
     CreateTask,
@@ -30,13 +31,13 @@ from swarmpy.core.model.volumes import (
     ANY_IDENTITY,
     EXTERNAL_IDENTITY,
     GENERATED_NAME,
-    ON_DUPLICATE,
     has_plain_name,
     is_per_node,
     missing_reason,
 )
 from swarmpy.core.storage.volumes.hold import TaskLookup, replacement_of
 from swarmpy.errors import WrongState
+from swarmpy.pb.causes_pb2 import CAUSE_DUPLICATE_NODE
 from swarmpy.pb.objects_pb2 import Node, Volume
 from swarmpy.pb.standby_pb2 import VOLUME_STORAGE_DIRECTORY, VOLUME_STORAGE_SUBVOLUME
 from swarmpy.pb.types_pb2 import TASK_STATE_SHUTDOWN, TASK_STATE_STARTING
@@ -64,11 +65,15 @@ def observe(
         if volume.missing:
             yield volume_event(volume, "VolumeFound", f"its data is on {where} again")
         return
-    missing = f"its data on {where} {ON_DUPLICATE if has_duplicate(node) else problem}"
-    if (missing, found) == (volume.missing, volume.found_identities.get(node.id, "")):
+    missing = f"its data on {where} {problem}"
+    if has_duplicate(node):
+        text = f"its data on {where} may be on the refused one of that node's two hosts"
+        missing = coded(CAUSE_DUPLICATE_NODE, text)
+    stored = (volume.missing, cause_of(volume), volume.found_identities.get(node.id, ""))
+    if (missing, cause_in(missing), found) == stored:
         return
     yield SetVolumeIdentity(volume.id, volume.identity, missing, found)
-    message = missing_reason(volume.spec, missing)
+    message = missing_reason(volume.spec, missing, cause_in(missing))
     yield volume_event(volume, "VolumeMissing", message, warning=True)
     # As in a hold, the replacements wait unassigned, so the volume can still change its node.
     for task in on_node(node.id):

@@ -13,11 +13,11 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Any
 
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.kubernetes.kubernetes_object import POD_UID_ANNOTATION
 from swarmpy.core.model.kubernetes.pod_identity import COMPLETION_INDEX_LABEL, pod_identity
 from swarmpy.core.model.labels import with_changes
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.pod import DEADLINE_EXCEEDED
 from swarmpy.core.model.service import is_job
 from swarmpy.core.model.slots import oldest_first
 from swarmpy.core.model.task import (
@@ -36,6 +36,7 @@ from swarmpy.kubernetes.encode.cluster import ClusterView, Object, owner_of_pod
 from swarmpy.kubernetes.encode.metadata import metadata, omit_empty, timestamp
 from swarmpy.kubernetes.encode.pods.pod_containers import container_statuses, is_initialized
 from swarmpy.kubernetes.encode.pods.pod_spec import PodTemplate
+from swarmpy.pb.causes_pb2 import CAUSE_DEADLINE
 from swarmpy.pb.objects_pb2 import PodIdentity, Service, Task
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_COMPLETE,
@@ -50,7 +51,7 @@ def pod_status(task: Task, host_address: str) -> dict[str, Any]:
         "phase": phase(task),
         "conditions": _conditions(task),
         **omit_empty(
-            reason=task.status.error == DEADLINE_EXCEEDED and "DeadlineExceeded",
+            reason=cause_of(task.status) == CAUSE_DEADLINE and "DeadlineExceeded",
             message=task.pending_reason or task.status.error,
             hostIP=host_address,
             podIP=pod_address(task),

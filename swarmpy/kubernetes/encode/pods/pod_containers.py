@@ -10,8 +10,9 @@ import re
 from operator import attrgetter
 from typing import Any
 
-from swarmpy.core.container.messages import SUB_PATH_ERROR
+from swarmpy.core.container.messages import OUT_OF_MEMORY
 from swarmpy.core.container.pod_container import CRASH_LOOP_BACK_OFF, is_backing_off
+from swarmpy.core.findings.causes import cause_in, cause_of, coded
 from swarmpy.core.model.events import termination_reason
 from swarmpy.core.model.pod import (
     all_containers,
@@ -29,7 +30,15 @@ from swarmpy.core.model.task import (
     restart_count,
 )
 from swarmpy.kubernetes.encode.metadata import omit_empty, timestamp
-from swarmpy.pb.objects_pb2 import Task
+from swarmpy.pb.causes_pb2 import (
+    CAUSE_CONFIG,
+    CAUSE_IMAGE_NAME,
+    CAUSE_IMAGE_PULL,
+    CAUSE_NEVER_PULL,
+    CAUSE_OUT_OF_MEMORY,
+    CAUSE_SUB_PATH,
+)
+from swarmpy.pb.objects_pb2 import PreviousAttempt, Task, TaskStatus
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import (
     CONTAINER_STATE_ENDED,
@@ -42,8 +51,12 @@ from swarmpy.pb.types_pb2 import (
 CREATING = "ContainerCreating"
 PULL_FAILED = "ErrImagePull"
 PULL_BACK_OFF = "ImagePullBackOff"
-OUT_OF_MEMORY = "exceeding its memory limit"
-CONFIG_ERRORS = ("config ", "secret ", "variable ", "subPath ", SUB_PATH_ERROR)
+_CONFIG_ERRORS = {CAUSE_CONFIG, CAUSE_SUB_PATH}
+_IMAGE_ERRORS = {
+    CAUSE_IMAGE_PULL: PULL_FAILED,
+    CAUSE_NEVER_PULL: "ErrImageNeverPull",
+    CAUSE_IMAGE_NAME: "InvalidImageName",
+}
 """How the errors begin that are caused by a container's configuration."""
 _DOCKER_ID = re.compile("[0-9a-f]{64}")
 _SIDECAR_POSITION = attrgetter("sidecar_position")
@@ -94,17 +107,6 @@ def is_initialized(task: Task) -> bool:
     )
 
 
-def creation_failure_reason(error: str) -> str:
-    """Return the waiting reason for a container that could not be created."""
-    if error.startswith(CONFIG_ERRORS):
-        return "CreateContainerConfigError"
-    if not error.startswith("no image"):
-        return "CreateContainerError"
-    if "pull policy is never" in error:
-        return "ErrImageNeverPull"
-    return "InvalidImageName" if "invalid reference" in error else PULL_FAILED
-
-
 def _has_init_containers(task: Task) -> bool:
     """Sidecars count too. Most pods have neither, and are encoded much faster for it."""
     spec = task.spec
@@ -127,7 +129,7 @@ def _plain_container(task: Task, spec: ContainerSpec) -> dict[str, Any]:
     last_state = None
     if has_run_before(task):
         last_state = _terminated(
-            previous.exit_code, previous.error, previous.started_at_ms, previous.ended_at_ms
+            previous.exit_code, _error(previous), previous.started_at_ms, previous.ended_at_ms
         )
     if not has_started:
         if awaits_delayed_restart(task):
@@ -136,7 +138,7 @@ def _plain_container(task: Task, spec: ContainerSpec) -> dict[str, Any]:
         else:
             state = _not_created(task, spec, CREATING, status.message)
     elif is_terminated(task):
-        state = _terminated(status.exit_code, status.error, status.started_at_ms, status.since_ms)
+        state = _terminated(status.exit_code, _error(status), status.started_at_ms, status.since_ms)
         state["terminated"] |= omit_empty(message=termination_reason(task))
     else:
         state = _running(status.started_at_ms or status.since_ms)
@@ -189,22 +191,23 @@ def _not_created(task: Task, spec: ContainerSpec, reason: str, message: str) -> 
     """
     is_rejected = task.status.state == TASK_STATE_REJECTED
     was_rejected = task.previous.state == TASK_STATE_REJECTED
-    if is_rejected or (is_terminated(task) and task.status.error.startswith(CONFIG_ERRORS)):
-        error = task.status.error
+    if is_rejected or (is_terminated(task) and cause_of(task.status) in _CONFIG_ERRORS):
+        error, cause = task.status.error, cause_of(task.status)
     elif was_rejected and not task.status.containers:
-        error = task.previous.error
+        error, cause = task.previous.error, cause_of(task.previous)
     else:
         return _waiting(reason, message)
-    failure = creation_failure_reason(error)
-    if error.startswith("no image") and not _is_about(error, task, spec):
+    other = "CreateContainerConfigError" if cause in _CONFIG_ERRORS else "CreateContainerError"
+    failure = _IMAGE_ERRORS.get(cause, other)
+    if cause in _IMAGE_ERRORS and not _is_about(error, task, spec):
         return _waiting(reason, message)
     return _waiting(PULL_BACK_OFF if failure == PULL_FAILED and was_rejected else failure, error)
 
 
 def _is_about(error: str, task: Task, spec: ContainerSpec) -> bool:
-    """Return whether a pull error names this container's image, or that of no container."""
-    images = {one.image for one in all_containers(task.spec) if f"no image {one.image} " in error}
-    return not images or spec.image in images
+    """Return whether a pull error names this container's image first, or that of no container."""
+    images = {one.image for one in all_containers(task.spec)}
+    return next((word for word in error.split() if word in images), spec.image) == spec.image
 
 
 def _has_completed(container: ContainerStatus) -> bool:
@@ -233,12 +236,16 @@ def _last_exit(container: ContainerStatus) -> dict[str, Any]:
     return state
 
 
+def _error(row: TaskStatus | PreviousAttempt) -> str:
+    return coded(cause_of(row), row.error)
+
+
 def _terminated(code: int, error: str, started_at_ms: int, finished_at_ms: int) -> dict[str, Any]:
     reason = "Error" if code or error else "Completed"
     return {
         "terminated": {
             "exitCode": code,
-            "reason": "OOMKilled" if OUT_OF_MEMORY in error else reason,
+            "reason": "OOMKilled" if cause_in(error) == CAUSE_OUT_OF_MEMORY else reason,
             **omit_empty(startedAt=timestamp(started_at_ms), finishedAt=timestamp(finished_at_ms)),
         }
     }

@@ -18,6 +18,7 @@ from swarmpy.core.container.images import (
     set_pins,
 )
 from swarmpy.core.findings.catalogue.traffic import IDLE_INGRESS_PORTS_TAKEN, INGRESS_PORTS_TAKEN
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.canary import has_active_canary
 from swarmpy.core.model.events import port_name
 from swarmpy.core.model.service import (
@@ -202,7 +203,7 @@ def prepare_deployment(
     if is_rollback and (is_new_version or is_awaited or awaits_dependencies(service)):
         service.restored_version = service.spec_version
     if reports_rollback(service):  # the deployment asks for the version that was restored
-        service.rollout.message = MANUAL_ROLLBACK
+        set_message(service.rollout, MANUAL_ROLLBACK)
     if service.dependencies.failure:
         service.dependencies.failure = service.dependencies.failed_task_id = ""
 
@@ -219,7 +220,7 @@ def retry_update(service: Service, now_ms: int) -> None:
     """Continue an update that a failure has paused."""
     if service.rollout.state == ROLLOUT_STATE_PAUSED:
         service.rollout.state = ROLLOUT_STATE_UPDATING
-        service.rollout.message = "update resumed"
+        set_message(service.rollout, "update resumed")
         service.rollout.resumed_at_ms = now_ms
         service.rollout.stalled_at_ms, service.rollout.deadline_exceeded = 0, False
         for field in ("has_crash_loop", "unplaceable", "unplaceable_since_ms"):
@@ -279,7 +280,7 @@ def _apply_rollback(
 
 def _start_rollback(service: Service, now_ms: int) -> None:
     service.rollout.state = ROLLOUT_STATE_ROLLING_BACK
-    service.rollout.message = MANUAL_ROLLBACK
+    set_message(service.rollout, MANUAL_ROLLBACK)
     service.rollout.started_at_ms = now_ms
     service.rollout.spec_version = service.spec_version
 

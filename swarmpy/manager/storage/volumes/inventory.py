@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import Action, SetDesiredState, SetVolumeIdentity
 from swarmpy.core.model.volumes import (
     data_kind,
@@ -103,7 +104,7 @@ def _advance_copy_checks(tx: Transaction, node_id: str, inventory: VolumeInvento
         with tx.volumes.edit(row.id) as volume:
             if node_id in volume.copy_check.awaited_node_ids:
                 volume.copy_check.awaited_node_ids.remove(node_id)
-            volume.missing = copy_check.doubt(volume, tx.view.nodes.by_id())
+            set_message(volume, copy_check.doubt(volume, tx.view.nodes.by_id()))
             if not volume.missing:
                 copy_check.finish(volume)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import SetVolumeIdentity
 from swarmpy.core.model.events import node_display_name, volume_event
 from swarmpy.core.model.volumes import is_per_node
@@ -50,4 +51,4 @@ def record_not_restored(view: View, volume: Volume, reason: str) -> None:
     if restore.created_volume and not (is_needed or workloads_mounting(view, volume)):
         volume.removing = True
     elif restore.created_volume or restore.is_automatic:
-        volume.missing = f"it was not restored: {reason}"
+        set_message(volume, f"it was not restored: {reason}")

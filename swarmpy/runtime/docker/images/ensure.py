@@ -29,10 +29,12 @@ from swarmpy.core.container.images import (
 from swarmpy.core.container.logins import LOGIN_COMMAND, logins_for
 from swarmpy.core.container.pull_secrets import pull_credentials
 from swarmpy.core.container.pushed_images import engine_reference, is_engine_name, subject_of
+from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.pod import PAUSE_IMAGE, follows_kubernetes_rules
 from swarmpy.core.model.service import NO_STACK
 from swarmpy.errors import EngineUnavailable, ImageMissing
 from swarmpy.interfaces import Clock, Dependencies
+from swarmpy.pb.causes_pb2 import CAUSE_NEVER_PULL
 from swarmpy.pb.objects_pb2 import RegistryCredential, Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
 from swarmpy.pb.types_pb2 import PULL_POLICY_ALWAYS, PULL_POLICY_NEVER
@@ -163,14 +165,20 @@ class Images:
         local = await self._engine.call("inspect an image", lambda one: find_image(one, reference))
         if local is None or local.is_only_pushed:
             return ImageMissing(
-                f"no image {reference} on this node, and its pull policy is never",
+                coded(
+                    CAUSE_NEVER_PULL,
+                    f"no image {reference} on this node, and its pull policy is never",
+                ),
                 remedy=f"run `docker pull {reference}` on this node, or change the policy",
             )
         is_name = canonical_repository(reference) in local.repositories
         login = LOGIN_COMMAND.format(registry_of(reference) if is_name else "REGISTRY", namespace)
         return ImageMissing(
-            f"no image {reference} for namespace {namespace}: this node's copy was pulled with "
-            "another namespace's login, and its pull policy is never",
+            coded(
+                CAUSE_NEVER_PULL,
+                f"no image {reference} for namespace {namespace}: this node's copy was pulled with "
+                "another namespace's login, and its pull policy is never",
+            ),
             remedy=f"run {login}, and deploy the image by name with a policy that allows a pull",
         )
 

@@ -22,8 +22,10 @@ from requests.exceptions import Timeout
 
 from swarmpy.core.container.images import registry_of
 from swarmpy.core.container.logins import LOGIN_COMMAND
+from swarmpy.core.findings.causes import coded
 from swarmpy.errors import ImageMissing
 from swarmpy.interfaces import Clock
+from swarmpy.pb.causes_pb2 import CAUSE_IMAGE_NAME, CAUSE_IMAGE_PULL
 from swarmpy.pb.objects_pb2 import RegistryCredential
 from swarmpy.runtime.docker.images.logins import LoginRefused, auth_headers, is_refusal
 
@@ -241,8 +243,8 @@ def pull_error(
     """Return the error for a failed pull, with a remedy that fits its reason."""
     registry = registry_of(image)
     login = LOGIN_COMMAND.format(registry, namespace)
-    # The Kubernetes API derives ErrImagePull from the prefix "no image", also for older nodes.
-    message = f"no image {image} on this node, and the pull failed: {reason}"
+    cause = CAUSE_IMAGE_NAME if "invalid reference" in reason else CAUSE_IMAGE_PULL
+    message = coded(cause, f"no image {image} on this node, and the pull failed: {reason}")
     if _RATE_LIMIT.search(reason):
         higher_limit = "use a mirror" if credential else f"run {login} for a higher limit"
         return RateLimited(message, remedy=f"wait for the rate limit to reset, or {higher_limit}")

@@ -23,9 +23,10 @@ import psutil
 import structlog
 
 from swarmpy import linux
-from swarmpy.core.container.messages import SUB_PATH_ERROR
+from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, has_sub_paths
 from swarmpy.errors import TaskRefused
+from swarmpy.pb.causes_pb2 import CAUSE_SUB_PATH
 from swarmpy.pb.objects_pb2 import Task, Volume
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_EPHEMERAL, MOUNT_TYPE_VOLUME, Mount
 from swarmpy.runtime.docker.config import TASK_LABEL, Json
@@ -231,7 +232,7 @@ class PodVolumes:
             reason = getattr(error, "strerror", None) or error
             is_access = isinstance(error, PermissionError | psutil.Error)
             raise TaskRefused(
-                f"{SUB_PATH_ERROR} {sub_path!r}: {reason}",
+                coded(CAUSE_SUB_PATH, f"cannot mount subPath {sub_path!r}: {reason}"),
                 remedy=HOST_ACCESS_REMEDY if is_access else "correct the subPath or the volume",
             ) from error
 
