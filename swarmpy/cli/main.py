@@ -22,7 +22,6 @@ from swarmpy.cli.kubectl import VERB_GROUPS, VERBS, KubectlGroup, with_flags_aft
 from swarmpy.cli.lazy import LazyGroup, load_command
 from swarmpy.cli.output.messages import escaped_lines, message_of, write
 from swarmpy.errors import SwarmPyError
-from swarmpy.rpc import call_warnings
 
 COMMANDS = {
     "machine": "Set up, upgrade and remove hosts over SSH.",
@@ -162,6 +161,8 @@ class RootGroup(LazyGroup):
 
     def invoke(self, ctx: Any) -> Any:
         """Run the command. Report a SwarmPyError as a message and exit code, not a traceback."""
+        from swarmpy.rpc import call_warnings  # noqa: PLC0415  --help does not load protobuf
+
         try:
             with call_warnings.reported_to(_show_finding), _ungrouped():
                 return super().invoke(ctx)

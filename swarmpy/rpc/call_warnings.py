@@ -76,7 +76,7 @@ async def sent_to_caller(
     if response is not None and READS_FINDINGS[0] in dict(context.invocation_metadata() or ()):
         response += AttachedFindings(findings=(x for x in found if x.code)).SerializeToString()
         found, trailers = [one for one in found if not one.code], [READS_FINDINGS]
-    trailers += ((TRAILER, text) for text in _texts([one for one in found if not one.verbose]))
+    trailers += ((TRAILER, text) for text in header_texts(found))
     context.set_trailing_metadata(tuple(trailers))
     return response
 
@@ -103,8 +103,9 @@ def _detached(response: Any) -> Any:
     return attached.SerializeToString()  # the response's own fields are kept as unknown ones
 
 
-def _texts(findings: Sequence[Finding]) -> Iterator[bytes]:
-    room = TRAILERS_MAX_BYTES
+def header_texts(findings: Sequence[Finding]) -> Iterator[bytes]:
+    """Yield the sentences of merged findings, as far as they fit into trailers or headers."""
+    findings, room = [one for one in findings if not one.verbose], TRAILERS_MAX_BYTES
     for index, one in enumerate(findings):
         is_surplus = len(findings) > WARNINGS_MAX <= index + 1 and not is_risk(one)
         if is_surplus or room < TEXT_MAX_BYTES:

@@ -105,22 +105,12 @@ async def test_a_risk_to_data_holds_a_commit_until_it_is_approved(team):
 
 
 @simulated()
-async def test_a_new_service_that_would_stay_down_holds_one_commit(team):
+async def test_a_new_service_with_a_new_volume_is_not_held(team):
     team.push("Add web", WEB % 1)
     await team.run(FOLLOW)
-    for name, version, action, state in (
-        ("cache", 1, "rollback", "succeeded"),
-        ("db", 1, "pause", "held"),
-        ("db", 2, "pause", "succeeded"),
-    ):
-        service = {"image": f"db:{version}", "volumes": [f"{name}:/data"]}
-        service["deploy"] = {"update_config": {"failure_action": action}}
-        file = {"services": {name: service}, "volumes": {"cache": {}, "db": {}}}
-        commit = team.push("Release", json.dumps(file))
-        await team.sleep(60)
-        assert (await team.states())[-1] == state
-        if state == "held":
-            assert "stays down" in await team.run(f"stack follow shop --approve {commit}")
+    team.push("Add a database", DB % "old")
+    await team.sleep(60)
+    assert await team.states() == ["succeeded", "succeeded"]
 
 
 @simulated()

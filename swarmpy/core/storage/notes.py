@@ -253,7 +253,8 @@ def _bound_path_notes(
     path, users = row.host_path.path, sorted({use.key[0] for use in own})
     where = _names(nodes, row.node_ids) or "the node of its first task"
     if not all(len(use.data.mount.node_ids) == 1 for use in own):  # else the plan for binds says it
-        yield storage.PATH_BOUND(*users, path=path, path_text=what, nodes_text=where)
+        bound = storage.PATH_BOUND(*users, path=path, path_text=what, nodes_text=where)
+        yield demoted(bound, unless=len(nodes) > 1)
     apart = {
         use.key[0]
         for other, uses in others

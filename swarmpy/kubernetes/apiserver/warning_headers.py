@@ -8,6 +8,8 @@ from collections.abc import Iterable
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from swarmpy.core.findings.finding import merged
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.rpc import call_warnings
 
 
@@ -18,10 +20,13 @@ class WarningHeaders:
         self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        texts: list[str] = []
+        found: list[Finding] = []
 
         async def send_with_warnings(message: Message) -> None:
             if message["type"] == "http.response.start":
+                coded = call_warnings.header_texts(merged(one for one in found if one.code))
+                texts = [text.decode(errors="ignore") for text in coded]
+                texts += (one.message for one in found if not one.code)  # the leader limits these
                 values = (f"299 - {json.dumps(text)}".encode() for text in dict.fromkeys(texts))
                 message["headers"] = [
                     *message["headers"],
@@ -29,7 +34,7 @@ class WarningHeaders:
                 ]
             await send(message)
 
-        with call_warnings.handled_by(texts.append):
+        with call_warnings.reported_to(found.append):
             await self._app(scope, receive, send_with_warnings)
 
 

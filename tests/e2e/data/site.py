@@ -124,7 +124,9 @@ class Site:
 
     def plan(self, stack, code=2):
         """Exit code 2 means that there are changes."""
-        return self.swarmpy("stack", "plan", *self._file_flags(stack), stack, code=code)
+        return self.swarmpy(
+            "stack", "plan", "--verbose", *self._file_flags(stack), stack, code=code
+        )
 
     def deploy(self, stack, **options):
         flags = (*self._file_flags(stack), "--timeout", f"{WAIT_S}s")

@@ -3,6 +3,7 @@
 import pytest
 
 from swarmpy.core.auth.pod_security import ENFORCE_LABEL, LABEL_PREFIX, WARN_LABEL
+from swarmpy.core.findings.finding import uncoded
 from swarmpy.core.orchestrator.task_factory import new_task, successor
 from swarmpy.daemon.diagnostics.cluster_checks import unconfined_accounts
 from swarmpy.errors import InvalidInput, PermissionDenied
@@ -121,7 +122,9 @@ async def test_many_long_warnings_do_not_fail_the_call(swarm):
     mounts = [{"type": "MOUNT_TYPE_BIND", "source": "/ä" * 900, "target": "/m"}]
     request = stack(services=[service(f"a_{n}", mounts=mounts) for n in range(30)])
     texts = await warnings_of(swarm.ed.apply_objects(request))
-    assert (len(texts), texts[-1]) == (8, "23 more warnings are not shown")
+    assert len(texts) == 30
+    headers = list(call_warnings.header_texts(list(map(uncoded, texts))))
+    assert (len(headers), headers[-1]) == (8, b"23 more warnings are not shown")
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,7 @@ VOLUME_SPLIT = risk(
 )
 OUTSIDE_WRITER = risk(
     "OutsideWriter",
-    "container {container} on {node}, which is not a task, still writes to {object}",
+    "container {container} on {node}, which is not a task, still writes to {object}; "
     "both will write at once, unless you stop it",
 )
 NODES_NOT_SURVEYED = risk(
