@@ -21,6 +21,8 @@ from swarmpy.pb.control_pb2 import (
     LogsRequest,
     LogsResponse,
     PortForwardFrame,
+    ProxyRequest,
+    ProxyResponse,
     RemovedRow,
     RunTaskFrame,
     RunTaskRequest,
@@ -315,6 +317,14 @@ class StreamCalls(Calls):
                 if event.task_id:
                     attached.set()
                 yield event
+
+    def proxy(self, request: ProxyRequest) -> AsyncGenerator[ProxyResponse, None]:
+        """Send an HTTP request to a pod or a Service. Yield the response's head, then its body."""
+
+        async def frames() -> AsyncIterator[ProxyRequest]:
+            yield request
+
+        return self._connection.converse(lambda c: c.Proxy, frames)
 
     async def port_forward(
         self, ref: str, port: int, data: AsyncIterable[bytes]

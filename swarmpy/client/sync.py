@@ -318,4 +318,5 @@ class SyncClient:
     logs = _blocking_iterator(Client.logs)
     exec = _blocking_iterator(Client.exec)
     run_task = _blocking_iterator(Client.run_task)
+    proxy = _blocking_iterator(Client.proxy)
     port_forward = _blocking_iterator(Client.port_forward)

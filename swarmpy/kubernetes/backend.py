@@ -40,6 +40,8 @@ from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
+GATEWAY_POLICY = "safe-upgrades.gateway.networking.k8s.io"
+"""The admission policy that comes with Gateway API. It only prevents downgrades of that API."""
 _BUILT_IN = {(kind.group, kind.name): kind for kind in KINDS if kind.is_stored}
 _BUILT_IN_GROUPS = frozenset({"extensions", "events.k8s.io", *(kind.group for kind in KINDS)})
 
@@ -102,7 +104,7 @@ class Backend:
             _check_event(obj, objects)
         if (group, obj["kind"]) == DEFINITION:
             _check_definition(obj, objects)
-        _warn_if_inert(group, obj)
+        _check_inert(group, obj)
         is_new_webhook = group == WEBHOOK_GROUP and self.webhooks.needs_administrator(obj, old)
         for text in configuration_warnings(apply_defaults(obj)) if is_new_webhook else ():
             warn(text)
@@ -150,8 +152,15 @@ def _webhook_errors(group: str, obj: Object) -> list[Cause]:
     return list(conversion_errors(obj)) if (group, obj["kind"]) == DEFINITION else []
 
 
-def _warn_if_inert(group: str, obj: Object) -> None:
-    if reason := INERT_KINDS.get((group, obj["kind"])):
+def _check_inert(group: str, obj: Object) -> None:
+    """Refuse an object that has no effect, or warn about it."""
+    refusal = kind.refusal if (kind := _BUILT_IN.get((group, obj["kind"]))) else ""
+    if refusal and obj["metadata"]["name"] != GATEWAY_POLICY:
+        raise InvalidInput(
+            f"a {obj['kind']} cannot be written: {refusal}",
+            remedy="remove it from the manifest, or turn it off in the chart's values",
+        )
+    if reason := refusal or INERT_KINDS.get((group, obj["kind"])):
         warn(f"{obj['kind']} {obj['metadata']['name']!r} has no effect: {reason}")
 
 

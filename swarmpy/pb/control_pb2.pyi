@@ -4626,6 +4626,102 @@ class PortForwardFrame(_message.Message):
 Global___PortForwardFrame: _TypeAlias = PortForwardFrame  # noqa: Y015
 
 @_typing.final
+class ProxyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMESPACE_FIELD_NUMBER: _builtins.int
+    IS_SERVICE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    PORT_FIELD_NUMBER: _builtins.int
+    TLS_FIELD_NUMBER: _builtins.int
+    METHOD_FIELD_NUMBER: _builtins.int
+    PATH_FIELD_NUMBER: _builtins.int
+    HEADERS_FIELD_NUMBER: _builtins.int
+    BODY_FIELD_NUMBER: _builtins.int
+    namespace: _builtins.str
+    is_service: _builtins.bool
+    name: _builtins.str
+    """of the pod or Service, as the Kubernetes API shows it"""
+    port: _builtins.str
+    """a number or a name; empty: the first port"""
+    tls: _builtins.bool
+    method: _builtins.str
+    path: _builtins.bytes
+    """without the leading slash, and with the query"""
+    body: _builtins.bytes
+    @_builtins.property
+    def headers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProxyHeader]: ...
+    def __init__(
+        self,
+        *,
+        namespace: _builtins.str = ...,
+        is_service: _builtins.bool = ...,
+        name: _builtins.str = ...,
+        port: _builtins.str = ...,
+        tls: _builtins.bool = ...,
+        method: _builtins.str = ...,
+        path: _builtins.bytes = ...,
+        headers: _abc.Iterable[Global___ProxyHeader] | None = ...,
+        body: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "headers", b"headers", "is_service", b"is_service", "method", b"method", "name", b"name", "namespace", b"namespace", "path", b"path", "port", b"port", "tls", b"tls"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProxyRequest: _TypeAlias = ProxyRequest  # noqa: Y015
+
+@_typing.final
+class ProxyResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATUS_FIELD_NUMBER: _builtins.int
+    HEADERS_FIELD_NUMBER: _builtins.int
+    DATA_FIELD_NUMBER: _builtins.int
+    status: _builtins.int
+    """in the first response only, like the headers"""
+    data: _builtins.bytes
+    @_builtins.property
+    def headers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProxyHeader]: ...
+    def __init__(
+        self,
+        *,
+        status: _builtins.int = ...,
+        headers: _abc.Iterable[Global___ProxyHeader] | None = ...,
+        data: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "headers", b"headers", "status", b"status"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProxyResponse: _TypeAlias = ProxyResponse  # noqa: Y015
+
+@_typing.final
+class ProxyHeader(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    name: _builtins.bytes
+    value: _builtins.bytes
+    def __init__(
+        self,
+        *,
+        name: _builtins.bytes = ...,
+        value: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProxyHeader: _TypeAlias = ProxyHeader  # noqa: Y015
+
+@_typing.final
 class CreateVolumeRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

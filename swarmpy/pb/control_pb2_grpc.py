@@ -741,6 +741,11 @@ class ControlStub:
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.FromString,
                 _registered_method=True)
+        self.Proxy = channel.stream_stream(
+                '/swarmpy.v1.Control/Proxy',
+                request_serializer=swarmpy_dot_pb_dot_control__pb2.ProxyRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_control__pb2.ProxyResponse.FromString,
+                _registered_method=True)
 
 
 class ControlServicer:
@@ -1632,6 +1637,13 @@ class ControlServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Proxy(self, request_iterator, context):
+        """Sends one HTTP request to a pod or a Service. The client sends one message.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ControlServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -2324,6 +2336,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.PortForward,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.FromString,
                     response_serializer=swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.SerializeToString,
+            ),
+            'Proxy': grpc.stream_stream_rpc_method_handler(
+                    servicer.Proxy,
+                    request_deserializer=swarmpy_dot_pb_dot_control__pb2.ProxyRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_control__pb2.ProxyResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -6052,6 +6069,33 @@ class Control:
             '/swarmpy.v1.Control/PortForward',
             swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.SerializeToString,
             swarmpy_dot_pb_dot_control__pb2.PortForwardFrame.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Proxy(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/swarmpy.v1.Control/Proxy',
+            swarmpy_dot_pb_dot_control__pb2.ProxyRequest.SerializeToString,
+            swarmpy_dot_pb_dot_control__pb2.ProxyResponse.FromString,
             options,
             channel_credentials,
             insecure,

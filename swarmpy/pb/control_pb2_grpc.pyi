@@ -248,6 +248,8 @@ class ControlStub:
     """
     PortForward: _grpc.StreamStreamMultiCallable[_control_pb2.PortForwardFrame, _control_pb2.PortForwardFrame]
     """Carries one TCP connection to a declared port of a task. The first response is empty."""
+    Proxy: _grpc.StreamStreamMultiCallable[_control_pb2.ProxyRequest, _control_pb2.ProxyResponse]
+    """Sends one HTTP request to a pod or a Service. The client sends one message."""
 
 @_typing.type_check_only
 class ControlAsyncStub(ControlStub):
@@ -450,6 +452,8 @@ class ControlAsyncStub(ControlStub):
     """
     PortForward: _aio.StreamStreamMultiCallable[_control_pb2.PortForwardFrame, _control_pb2.PortForwardFrame]  # type: ignore[assignment]
     """Carries one TCP connection to a declared port of a task. The first response is empty."""
+    Proxy: _aio.StreamStreamMultiCallable[_control_pb2.ProxyRequest, _control_pb2.ProxyResponse]  # type: ignore[assignment]
+    """Sends one HTTP request to a pod or a Service. The client sends one message."""
 
 class ControlServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -1477,5 +1481,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_control_pb2.PortForwardFrame], _abc.AsyncIterator[_control_pb2.PortForwardFrame]]:
         """Carries one TCP connection to a declared port of a task. The first response is empty."""
+
+    @_abc_1.abstractmethod
+    def Proxy(
+        self,
+        request_iterator: _MaybeAsyncIterator[_control_pb2.ProxyRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_control_pb2.ProxyResponse], _abc.AsyncIterator[_control_pb2.ProxyResponse]]:
+        """Sends one HTTP request to a pod or a Service. The client sends one message."""
 
 def add_ControlServicer_to_server(servicer: ControlServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -462,6 +462,56 @@ class ForwardAuth(_message.Message):
 Global___ForwardAuth: _TypeAlias = ForwardAuth  # noqa: Y015
 
 @_typing.final
+class Cors(_message.Message):
+    """Cross-origin resource sharing. The router responds to the preflight requests of these origins."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class HeadersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    ORIGINS_FIELD_NUMBER: _builtins.int
+    HEADERS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def origins(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """"*", "https://shop.example", "https://*.example" (one more label)"""
+
+    @_builtins.property
+    def headers(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """sent with Access-Control-Allow-Origin; empty ones are removed"""
+
+    def __init__(
+        self,
+        *,
+        origins: _abc.Iterable[_builtins.str] | None = ...,
+        headers: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["headers", b"headers", "origins", b"origins"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Cors: _TypeAlias = Cors  # noqa: Y015
+
+@_typing.final
 class Compression(_message.Message):
     """Compresses responses with gzip."""
 
@@ -713,6 +763,7 @@ class RouteSpec(_message.Message):
     POLICY_FIELD_NUMBER: _builtins.int
     PRESERVE_PATH_FIELD_NUMBER: _builtins.int
     COMPRESS_FIELD_NUMBER: _builtins.int
+    CORS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """unique; in a stack "stack_name" """
     priority: _builtins.int
@@ -734,6 +785,8 @@ class RouteSpec(_message.Message):
     def policy(self) -> Global___BackendPolicy: ...
     @_builtins.property
     def compress(self) -> Global___Compression: ...
+    @_builtins.property
+    def cors(self) -> Global___Cors: ...
     def __init__(
         self,
         *,
@@ -747,10 +800,11 @@ class RouteSpec(_message.Message):
         policy: Global___BackendPolicy | None = ...,
         preserve_path: _builtins.bool = ...,
         compress: Global___Compression | None = ...,
+        cors: Global___Cors | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compress", b"compress", "policy", b"policy", "tls", b"tls"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compress", b"compress", "cors", b"cors", "policy", b"policy", "tls", b"tls"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "compress", b"compress", "filters", b"filters", "labels", b"labels", "matches", b"matches", "name", b"name", "policy", b"policy", "preserve_path", b"preserve_path", "priority", b"priority", "tls", b"tls"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backends", b"backends", "compress", b"compress", "cors", b"cors", "filters", b"filters", "labels", b"labels", "matches", b"matches", "name", b"name", "policy", b"policy", "preserve_path", b"preserve_path", "priority", b"priority", "tls", b"tls"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -794,6 +848,7 @@ class HttpRoute(_message.Message):
     PRESERVE_PATH_FIELD_NUMBER: _builtins.int
     COMPRESS_FIELD_NUMBER: _builtins.int
     AUTH_POOLS_FIELD_NUMBER: _builtins.int
+    CORS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     redirect_to_tls: _builtins.bool
@@ -819,6 +874,8 @@ class HttpRoute(_message.Message):
     def auth_pools(self) -> _containers.ScalarMap[_builtins.int, _builtins.str]:
         """index in `filters` -> pool id, if the service exists"""
 
+    @_builtins.property
+    def cors(self) -> Global___Cors: ...
     def __init__(
         self,
         *,
@@ -834,10 +891,11 @@ class HttpRoute(_message.Message):
         preserve_path: _builtins.bool = ...,
         compress: Global___Compression | None = ...,
         auth_pools: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
+        cors: Global___Cors | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["compress", b"compress"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["compress", b"compress", "cors", b"cors"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_pools", b"auth_pools", "compress", b"compress", "filters", b"filters", "hsts_s", b"hsts_s", "id", b"id", "matches", b"matches", "mirrors", b"mirrors", "name", b"name", "preserve_path", b"preserve_path", "redirect_to_tls", b"redirect_to_tls", "shares", b"shares", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_pools", b"auth_pools", "compress", b"compress", "cors", b"cors", "filters", b"filters", "hsts_s", b"hsts_s", "id", b"id", "matches", b"matches", "mirrors", b"mirrors", "name", b"name", "preserve_path", b"preserve_path", "redirect_to_tls", b"redirect_to_tls", "shares", b"shares", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -142,6 +142,7 @@ EXPECTED = {
     ),
     **rows("edit", "RunCronJob RemoveCronJob", named("cron_job", "nightly")),
     **rows("edit", "RemoveTask UpdateTask", lambda ns: {"task": f"{ns}-task"}),
+    **rows("edit", "Proxy", lambda ns: {"namespace": ns, "name": "none", "method": "GET"}),
     **rows("edit", "PortForward", lambda ns: {"task": f"{ns}-task", "port": 1}),
     **rows("edit", "Exec", lambda ns: {"start": {"task_id": f"{ns}-task", "argv": ["true"]}}),
     **rows("edit", "RunTask", lambda ns: {"start": {"target": f"{ns}_web", "container": "none"}}),

@@ -19,7 +19,7 @@ from swarmpy.errors import (
 )
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.access_pb2 import AccessQuestion
-from swarmpy.pb.control_pb2 import DESCRIPTOR, ApplyObjectsRequest, ObjectName
+from swarmpy.pb.control_pb2 import DESCRIPTOR, ApplyObjectsRequest, ObjectName, ProxyRequest
 from swarmpy.pb.git_pb2 import GitSecrets, GitSourceSpec
 from swarmpy.pb.objects_pb2 import CANARY_STATE_PROMOTED, PodMetadata
 from swarmpy.pb.specs_pb2 import (
@@ -215,7 +215,7 @@ async def test_tasks(client: Client) -> None:
     assert task.id not in [item.id for item in await client.tasks(service="web")]
 
 
-@calls("Logs Exec RunTask Watch PortForward")
+@calls("Logs Exec RunTask Watch PortForward Proxy")
 async def test_streams(client: Client, swarm: ServedSwarm) -> None:
     async def nothing():
         yield b""
@@ -230,6 +230,8 @@ async def test_streams(client: Client, swarm: ServedSwarm) -> None:
     # tests/cli/kubectl/test_port_forward.py has a task that listens.
     with pytest.raises(Unavailable, match="does not declare port 80"):
         await anext(client.port_forward("web.1", 80, nothing()))
+    with pytest.raises(Unavailable, match="no endpoints"):
+        await anext(client.proxy(ProxyRequest(namespace="default", is_service=True, name="web")))
     await client.create_service(web("once", replicas=0, log="done", exit_after_s=0.1))
     outputs = [item.output async for item in client.run_task("once")]
     assert (b"".join(item.stdout for item in outputs), outputs[-1].exited) == (b"done\n", True)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 
+from swarmpy.core.auth.resources import proxy_permission
 from swarmpy.errors import (
     InvalidInput,
     OutcomeUnknown,
@@ -29,6 +30,7 @@ from swarmpy.pb.control_pb2 import (
     CreateAccountTokenRequest,
     DeleteObjectsRequest,
     ExecClientFrame,
+    ProxyRequest,
     RunTaskFrame,
     WatchRequest,
     WriteKubernetesObjectsRequest,
@@ -107,6 +109,8 @@ def describe(entry: AuditEntry, call: str, request: Any, name_of: Callable[[str]
 def _access_checks(request: Any) -> list[Any]:
     if isinstance(request, WatchRequest):
         return list(request.reads)
+    if isinstance(request, ProxyRequest):
+        return [proxy_permission(request)]
     if isinstance(request, CheckAccessRequest) and request.HasField("question"):
         return [request.question]
     return []

@@ -33,7 +33,8 @@ SYSTEM_NAMESPACE = "kube-system"
 _CLUSTER_SCOPED = {
     "nodes", "persistentvolumes", "storageclasses", "ingressclasses", "priorityclasses",
     "customresourcedefinitions", "mutatingwebhookconfigurations", "validatingwebhookconfigurations",
-    "apiservices", "csidrivers", "runtimeclasses",
+    "apiservices", "csidrivers", "runtimeclasses", "validatingadmissionpolicies",
+    "validatingadmissionpolicybindings",
 }  # fmt: skip
 _READ_ONLY = ["endpoints", "endpointslices", "limitranges", "resourcequotas"]
 """Writing these would let an account lift its own limits or redirect traffic."""
@@ -42,11 +43,12 @@ _SHARED = [
     for name, item in RESOURCES.items()
     if ACCESS not in item.groups and name not in {*_CLUSTER_SCOPED, *_READ_ONLY, "secrets"}
 ]
+_CONNECTIONS = ("pods/exec", "pods/portforward", "pods/proxy", "services/proxy")
 _EDIT = [
     AccessRule(
         verbs=[*READ, "create", "update", "patch", "delete"],
         groups=[ANY],
-        resources=[*_SHARED, "secrets", "pods/log", "pods/exec", "pods/portforward", "*/scale"],
+        resources=[*_SHARED, "secrets", "pods/log", *_CONNECTIONS, "*/scale"],
     ),
     AccessRule(
         verbs=["create"],

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from swarmpy.core.model.kubernetes.kubernetes_object import WEBHOOK_GROUP
 from swarmpy.core.model.service import kind_of
 from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.control_pb2 import ProxyRequest
 from swarmpy.pb.objects_pb2 import KubernetesObject, Service
 
 CORE, APPS, BATCH, EXTENSIONS = "", "apps", "batch", "extensions"
@@ -65,6 +66,8 @@ RESOURCES: Mapping[str, Resource] = {
     "runtimeclasses": Resource(("node.k8s.io",), ("stacks",)),
     "mutatingwebhookconfigurations": Resource((WEBHOOK_GROUP,), ("stacks",)),
     "validatingwebhookconfigurations": Resource((WEBHOOK_GROUP,), ("stacks",)),
+    "validatingadmissionpolicies": Resource((WEBHOOK_GROUP,), ("stacks",)),
+    "validatingadmissionpolicybindings": Resource((WEBHOOK_GROUP,), ("stacks",)),
     "customresourcedefinitions": Resource(("apiextensions.k8s.io",), ("stacks",)),
     "events": Resource((CORE, "events.k8s.io"), (*_TASKS, "nodes", "events")),
 }
@@ -87,4 +90,16 @@ def object_permission(verb: str, row: KubernetesObject, subresource: str = "") -
         resource=f"{row.resource}/{subresource}" if subresource else row.resource,
         namespace=row.namespace,
         name=row.name,
+    )
+
+
+def proxy_permission(request: ProxyRequest) -> AccessQuestion:
+    """Return the permission for an HTTP request to a pod or a Service."""
+    verbs = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+    verbs |= dict.fromkeys(("GET", "HEAD", "OPTIONS"), "get")
+    return AccessQuestion(
+        verb=verbs.get(request.method, "*"),
+        resource="services/proxy" if request.is_service else "pods/proxy",
+        namespace=request.namespace,
+        name=request.name,
     )

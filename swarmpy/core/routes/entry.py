@@ -73,6 +73,7 @@ def table_entries(
             hsts_s=stored.spec.tls.hsts_s,
             preserve_path=stored.spec.preserve_path,
             compress=stored.spec.compress if stored.spec.HasField("compress") else None,
+            cors=stored.spec.cors if stored.spec.HasField("cors") else None,
             auth_pools={index: pool.id for index, pool in auth_pools.items()},
         )
         yield TableEntry(rank, route, _to_tls(route), pools)

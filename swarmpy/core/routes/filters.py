@@ -16,7 +16,7 @@ from swarmpy.core.routes.ranges import AddressRanges
 from swarmpy.core.routes.rate_limit import RateLimit
 from swarmpy.core.routes.request import Request
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.http_pb2 import HeaderChange, HttpFilter, PathRewrite, Redirect
+from swarmpy.pb.http_pb2 import Cors, HeaderChange, HttpFilter, PathRewrite, Redirect
 from swarmpy.pb.http_pb2 import RateLimit as RateLimitSpec
 
 _DOT_SEGMENT: Final = re.compile(rb"(?i)/(?:\.|%2e){1,2}(?:/|%2f|$)")
@@ -25,6 +25,8 @@ _UNTRUSTED_PROXY: Final = (
     b"If this redirect repeats and that is your proxy, run: "
     b"swarmpy cluster update --trusted-proxy CIDR\n"
 )
+_ORIGIN: Final = re.compile(rb"(?im)^origin:[ \t]*([!-~]+)")
+_FIRST_LABEL: Final = re.compile(rb"://[a-z0-9-]+\.")
 _REPLACED_PATH: Final = frozenset({b"x-replaced-path"})
 
 
@@ -153,6 +155,29 @@ class HeaderFilter(Filter):
         request.response_removed |= self._response_removed
         request.response_lines += self._response_lines
         return None
+
+
+class CorsFilter(Filter):
+    """Adds CORS headers for the allowed origins, and responds to their preflight requests."""
+
+    __slots__ = ("_lines", "_origins", "_removed")
+
+    def __init__(self, spec: Cors) -> None:
+        self._origins = frozenset([one.lower().encode() for one in spec.origins])
+        self._removed = _names(spec.headers) | {b"access-control-allow-origin"}
+        self._lines = _lines(spec.headers)
+
+    def apply(self, request: Request, now: float) -> LocalReply | None:
+        found, origin = _ORIGIN.search(request.lines), b"*"
+        if origin not in self._origins:
+            request.response_lines += b"Vary: Origin\r\n"
+            origin = found[1].lower() if found else b""
+            if self._origins.isdisjoint((origin, _FIRST_LABEL.sub(b"://*.", origin))):
+                return None
+        lines = b"Access-Control-Allow-Origin: " + origin + b"\r\n" + self._lines
+        request.response_removed |= self._removed
+        request.response_lines += lines
+        return LocalReply(200, lines) if found and request.method == b"OPTIONS" else None
 
 
 class RateLimitFilter(Filter):

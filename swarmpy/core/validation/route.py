@@ -190,6 +190,9 @@ def check_route(spec: RouteSpec, errors: ErrorList) -> None:
         _check_tls(spec, spec.tls, errors.under("tls"))
     errors.check_number("priority", spec.priority, -PRIORITY_MAX, PRIORITY_MAX)
     check_compression(spec.compress, errors.under("compress"))
+    _check_headers(spec.cors.headers, errors.under("cors.headers"))
+    if not all(map(str.isprintable, spec.cors.headers.values())):
+        errors.reject("cors.headers", "has an unprintable character", "remove it")
     _check_policy(spec.policy, errors.under("policy"))
 
 

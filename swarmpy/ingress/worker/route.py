@@ -7,6 +7,7 @@ from typing import Final
 
 from swarmpy.core.routes.filter import Filter, restrictions
 from swarmpy.core.routes.filters import (
+    CorsFilter,
     DirectResponseFilter,
     HeaderFilter,
     PathFilter,
@@ -75,6 +76,8 @@ class Route:
         self.compression = CompressionRule(spec.compress) if spec.HasField("compress") else None
         if spec.text:
             filters.append(DirectResponseFilter(spec.text))
+        if spec.cors.origins:  # before authentication: a preflight request has no credentials
+            filters.insert(0, CorsFilter(spec.cors))
         if spec.hsts_s:
             age = {"Strict-Transport-Security": f"max-age={spec.hsts_s:.0f}"}
             filters.insert(0, HeaderFilter(HeaderChange(response=age)))

@@ -30,6 +30,7 @@ READ_VERBS, WRITE_VERBS = (
 READ_ONLY = frozenset({"controllerrevisions"})
 CORE = "v1"
 SCALE = {"scale": ("get", "patch", "update")}
+PROXY = {"proxy": ("create", "delete", "get", "patch", "update")}
 SUBRESOURCES: Mapping[str, Mapping[str, Sequence[str]]] = {
     "pods": {
         "attach": ("create", "get"),
@@ -37,7 +38,9 @@ SUBRESOURCES: Mapping[str, Mapping[str, Sequence[str]]] = {
         "exec": ("create", "get"),
         "log": ("get",),
         "portforward": ("create", "get"),
+        **PROXY,
     },
+    "services": PROXY,
     "deployments": SCALE,
     "replicasets": SCALE,
     "replicationcontrollers": SCALE,

@@ -45,6 +45,11 @@ def parse_resource_path(path: str, kinds: Iterable[ResourceType] = KINDS) -> Res
     if len(rest) > 2 and rest[0] == NAMESPACES and (version, *rest[2:]) != ("v1", "status"):
         _, namespace, *rest = rest
     plural, name, subresource, *more = [*rest, "", "", ""]
+    if (version, plural, subresource) == ("v1", "nodes", "proxy"):
+        raise InvalidInput(
+            "nodes have no proxy path, because they run no kubelet",
+            remedy="use kubectl top, or the metrics in docs/operations/monitoring.md",
+        )
     for kind in kinds:
         if kind.plural == plural and version in versions_of(kind) and not any(more):
             if namespace and not kind.has_namespace:
@@ -66,7 +71,7 @@ PATCH_TYPES = {
 
 def reject_cross_origin(headers: Mapping[str, str]) -> None:
     """Reject cross-origin requests, so that a web page cannot act with the local user's access."""
-    if headers.get("origin", "").partition("://")[2] not in {"", headers.get("host")}:
+    if headers.get("origin", "").split("://", 1)[-1] not in {"", headers.get("host")}:
         raise PermissionDenied("cross-origin requests are not allowed")
 
 
@@ -106,15 +111,21 @@ def patch_type(request: Request) -> str:
     return PATCH_TYPES[content_type]
 
 
-async def read_body(request: Request) -> str:
-    """Return the body as text, converting protobuf to JSON. Raises InvalidInput."""
+async def read_bytes(request: Request) -> bytes:
+    """Return the body. Raises TooLarge."""
     body = bytearray()
     async for chunk in request.stream():
         body += chunk
         if len(body) > BODY_BYTES_MAX:
             raise TooLarge(f"the request body is larger than {BODY_BYTES_MAX >> 20} MiB")
+    return bytes(body)
+
+
+async def read_body(request: Request) -> str:
+    """Return the body as text, converting protobuf to JSON. Raises InvalidInput."""
+    body = await read_bytes(request)
     if body and request.headers.get("content-type", "").startswith(PROTOBUF):
-        return json.dumps(decode_protobuf(bytes(body)))
+        return json.dumps(decode_protobuf(body))
     try:
         return body.decode()
     except UnicodeDecodeError as error:

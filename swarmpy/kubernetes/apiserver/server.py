@@ -30,6 +30,7 @@ from swarmpy.kubernetes.apiserver.options import (
     reject_dry_run,
     write_options,
 )
+from swarmpy.kubernetes.apiserver.proxy import NO_UPGRADE, PROXY_PATH, proxy
 from swarmpy.kubernetes.apiserver.reading.feeds import Feeds
 from swarmpy.kubernetes.apiserver.reading.reader import Reader
 from swarmpy.kubernetes.apiserver.request import (
@@ -67,7 +68,7 @@ from swarmpy.kubernetes.update.resource import ResourcePath, fetch_kinds, fetch_
 from swarmpy.kubernetes.update.scale import scale_of
 from swarmpy.kubernetes.update.writer import Change, Writer
 
-METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
+METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 LOCAL_HOSTS = ("localhost", "127.0.0.1")
 RETURNED_ON_DELETE = frozenset(
     {"PersistentVolume", "PersistentVolumeClaim", "Pod", "Service", "ServiceAccount"}
@@ -121,6 +122,8 @@ class ApiServer:
     async def _handle(self, request: Request) -> Response:
         try:
             reject_cross_origin(request.headers)
+            if target := PROXY_PATH.match(_path(request)):
+                return await proxy(self._client, request, target)
             is_custom = discovery.lists_custom_kinds(_path(request))
             kinds = await fetch_kinds(self._client) if is_custom else KINDS
             response = await self._handle_non_resource(request, kinds)
@@ -166,10 +169,14 @@ class ApiServer:
                 "ephemeral containers are not supported",
                 remedy="use kubectl exec, or kubectl debug --copy-to=NAME",
             )
+        if resource.subresource in {"attach", "exec", "portforward"}:
+            raise MethodNotAllowed(
+                f"{resource.subresource} is served only over WebSockets, and not over SPDY",
+                remedy="use kubectl 1.31 or later, or a client library's WebSocket transport",
+            )
         if handler is None:
             raise MethodNotAllowed(
-                f"{request.method} is not supported for {resource.subresource or 'this resource'}",
-                remedy="exec, attach and port-forward need WebSockets (kubectl 1.31 or later)",
+                f"{request.method} is not supported for {resource.subresource or 'this resource'}"
             )
         try:
             return await handler(request, resource)
@@ -300,6 +307,9 @@ class ApiServer:
         return StreamingResponse(lines, media_type="text/plain")
 
     async def _handle_websocket(self, socket: WebSocket) -> None:
+        if PROXY_PATH.match(_path(socket)):
+            await socket.send_denial_response(_error_response(MethodNotAllowed(NO_UPGRADE)))
+            return
         try:
             reject_cross_origin(socket.headers)
             reject_dry_run(socket.query_params)

@@ -6,9 +6,10 @@ The pods of a workload are checked when it is derived, so the workload itself is
 from __future__ import annotations
 
 from swarmpy.core.model.kubernetes.kubernetes_index import section_at
-from swarmpy.core.model.kubernetes.kubernetes_object import Object
+from swarmpy.core.model.kubernetes.kubernetes_object import Object, is_gateway_route
 from swarmpy.core.storage.policy_changes import kept_by_rollback
 from swarmpy.errors import PermissionDenied
+from swarmpy.kubernetes.controllers.ingress import check_ingress_change, warn_without_gateway
 from swarmpy.kubernetes.controllers.native_limits import volumes_and_services
 from swarmpy.kubernetes.controllers.quota import pod_usage, pods_in
 from swarmpy.kubernetes.controllers.stored import content
@@ -39,6 +40,10 @@ def admit(obj: Object, old: Object | None, objects: ObjectSet, plural: str = "")
         return obj
     if old is not None and _core_kind(obj) == "PersistentVolumeClaim":
         obj = _keep_protection(obj, old, objects)
+    if old is not None and (obj["apiVersion"], obj["kind"]) == ("networking.k8s.io/v1", "Ingress"):
+        check_ingress_change(obj, old, objects)
+    if is_gateway_route(obj["apiVersion"].rpartition("/")[0], obj["kind"]):
+        warn_without_gateway(obj, objects)
     resource = find_resource(obj["apiVersion"], obj["kind"])
     plural = resource.plural if resource else plural
     try:

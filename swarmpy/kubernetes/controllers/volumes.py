@@ -11,6 +11,7 @@ from itertools import islice
 
 from swarmpy.core.model.kubernetes.claims import (
     BOUND_LABEL,
+    LOCAL_CLASS,
     RECLAIM_LABEL,
     has_external_files,
     persistent_volume_name,
@@ -68,7 +69,7 @@ def derive_claim(row: KubernetesObject, objects: ObjectSet) -> Derivation:
         if state.reclaim_policy == RECLAIM_POLICY_RETAIN:
             spec.labels[RECLAIM_LABEL] = "Retain"
         name, storage_class = storage_class_of(claim, objects)
-        if name and not storage_class:
+        if name and name != LOCAL_CLASS and not storage_class:
             text = f'no StorageClass "{name}" exists; a local volume is used'
             warnings.append(f"spec.storageClassName: {text}")
     warnings += _add_class_policies(spec, state, row, existing, objects)

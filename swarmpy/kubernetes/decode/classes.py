@@ -6,6 +6,7 @@ They become no native object. `swarmpy.kubernetes.controllers` reads them from t
 from __future__ import annotations
 
 from swarmpy.core.model.kubernetes.claims import LOCAL_PROVISIONER
+from swarmpy.core.model.kubernetes.kubernetes_object import INGRESS_CONTROLLER
 from swarmpy.kubernetes.decode.context import DEFAULT_NAMESPACE, DecodeContext
 from swarmpy.kubernetes.decode.metadata import Metadata
 from swarmpy.kubernetes.decode.request import ApplyRequestBuilder
@@ -17,7 +18,7 @@ from swarmpy.pb.specs_pb2 import VolumeSpec
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 """The provisioner of a class whose claims only bind to existing PersistentVolumes."""
 NGINX_CONTROLLER = "k8s.io/ingress-nginx"
-BUILT_IN_CONTROLLERS = frozenset({"swarmpy.io/ingress", NGINX_CONTROLLER})
+BUILT_IN_CONTROLLERS = frozenset({INGRESS_CONTROLLER, NGINX_CONTROLLER})
 """The IngressClass controllers that the built-in router stands in for."""
 _ENGINE_VOLUMES = "volumes are created by each node's container engine"
 IGNORED_STORAGE_FIELDS = {

@@ -26,6 +26,8 @@ from swarmpy.pb.http_pb2 import (
     BackendPolicy,
     HttpFilter,
     HttpMatch,
+    PathRewrite,
+    Redirect,
     RouteBackend,
     RouteSpec,
     RouteTls,
@@ -37,7 +39,10 @@ PATH_TYPES = {
     "ImplementationSpecific": PATH_MATCH_PREFIX,
 }
 NGINX = "nginx"
-_PREFIX_PATTERN = re.compile(r"(/[^()]*?)/?\((?:/\|\$|/\|\$\)\(|\.\*)[()./|$*]*\)")
+TO_HTTPS = HttpFilter(redirect=Redirect(scheme="https", permanent=True))
+_PREFIX_PATTERN = re.compile(
+    r"(?=/)([^][()*+?|^${}\\]*?)(?:/\??)?\((?:/\|\$|/\|\$\)\(|\.\*)[()./|$*]*\)"
+)
 """Matches paths such as /shop(/|$)(.*), which make nginx forward the part below /shop."""
 _REGEX_CHARACTER = re.compile(r"[][()*+?|^${}\\]")
 
@@ -56,11 +61,14 @@ def read_ingress(
     certificates = _certificates(section, metadata, options)
     routes: dict[bytes, RouteSpec] = {}
     for host, match, backend, filters in _rules(section, metadata, options):
+        tls = certificates.get(host, certificates.get(""))
+        redirects = [TO_HTTPS] if options.force_ssl_redirect and tls is None else []
         route = RouteSpec(
             labels=metadata.labels,
-            filters=[*options.filters, *filters],
+            filters=[*redirects, *options.filters, *filters],
             backends=[backend],
-            tls=certificates.get(host, certificates.get("")),
+            tls=tls,
+            cors=options.cors,
             priority=options.priority,
             policy=options.policy if options.policy != BackendPolicy() else None,
         )
@@ -70,6 +78,7 @@ def read_ingress(
     for number, route in enumerate(routes.values(), 1):
         route.name = part_name(metadata.stored_name, number)
     builder.stack(metadata).routes.extend(routes.values())
+    builder.ingress_restrictions += options.restrictions
     if options.auth_secret:
         names = frozenset(route.name for route in routes.values())
         secret = to_stored_name(metadata.namespace, options.auth_secret)
@@ -109,7 +118,7 @@ def _paths(
             path=entry.text("path"),
             path_match=entry.choice("pathType", PATH_TYPES, PATH_MATCH_PREFIX),
         )
-        filters = _convert_path(entry, match, options)
+        filters = _convert_path(match, options)
         backend = entry.section("backend")
         if backend is None:
             entry.error("backend", "is missing", "a Service", "add it")
@@ -159,15 +168,17 @@ def _certificates(
     return by_host
 
 
-def _convert_path(entry: Reader, match: HttpMatch, options: IngressOptions) -> list[HttpFilter]:
+def _convert_path(match: HttpMatch, options: IngressOptions) -> list[HttpFilter]:
     """Convert an nginx path pattern in `match` in place, and return the filters that rewrite it."""
     rest = _PREFIX_PATTERN.fullmatch(match.path) if options.use_regex else None
     if rest is not None:
-        match.path, match.path_match = rest[1], PATH_MATCH_PREFIX
+        match.path, match.path_match = rest[1] or "/", PATH_MATCH_PREFIX
     elif options.use_regex and _REGEX_CHARACTER.search(match.path):
+        regex = f"{IGNORE_CASE}^(?:{match.path}){ANY_SUFFIX}"
         match.path, match.path_match = f"{IGNORE_CASE}{match.path}{ANY_SUFFIX}", PATH_MATCH_REGEX
         if options.rewrite_target is not None:
-            entry.error("path", "cannot be rewritten", "a pattern such as /shop(/|$)(.*)")
+            rewrite = PathRewrite(regex=regex, replacement=options.rewrite_target)
+            return [HttpFilter(rewrite_path=rewrite)]
     if options.rewrite_target is None:
         return []
     prefix = re.sub(r"\$\d.*", "", options.rewrite_target)

@@ -13,6 +13,7 @@ from swarmpy.core.findings.catalogue.manifest import NO_EFFECT
 from swarmpy.core.model.durations import duration_s
 from swarmpy.core.routes.auth_address import ALL_COOKIES, AuthAddress
 from swarmpy.errors import InvalidInput
+from swarmpy.kubernetes.decode.ingress_restrictions import may_restrict_access
 from swarmpy.pb.http_pb2 import (
     BALANCING_CLIENT_HASH,
     BALANCING_PEAK_EWMA,
@@ -20,6 +21,7 @@ from swarmpy.pb.http_pb2 import (
     HTTP_VERSION_1,
     HTTP_VERSION_2,
     BackendPolicy,
+    Cors,
     ForwardAuth,
     HeaderMatch,
     HttpFilter,
@@ -47,6 +49,15 @@ DEFAULT_BURST_MULTIPLIER = 5
 """The default burst size, as a multiple of the rate limit."""
 FILTER_ORDER = ("ip_allow_list", "rate_limit", "forward_auth", "redirect")
 """Access checks run first, so that a rejected client does not see a redirect."""
+CORS_DEFAULTS = {
+    "Allow-Credentials": "true",
+    "Allow-Headers": "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,"
+    "Content-Type,Range,Authorization",
+    "Allow-Methods": "GET, PUT, POST, DELETE, PATCH, OPTIONS",
+    "Expose-Headers": "",
+    "Max-Age": "1728000",
+}
+"""By the header's name after Access-Control-, which is the annotation's after cors-."""
 ACCESS_RESTRICTIONS = (
     *("auth-tls-secret", "denylist-source-range", "global-rate-limit"),
     *("modsecurity-snippet",),
@@ -64,6 +75,11 @@ class IngressOptions:
     """Paths that contain regex characters are treated as regular expressions."""
     ssl_redirect: bool | None = None
     """Whether HTTP requests are redirected to HTTPS. None if no annotation sets it."""
+    force_ssl_redirect: bool = False
+    """Also for hosts without `tls`."""
+    cors: Cors | None = None
+    restrictions: list[str] = field(default_factory=list)
+    """The unsupported annotations that may restrict access."""
     use_acme: bool = False
     """Whether certificates are obtained through ACME."""
     priority: int = 0
@@ -96,6 +112,8 @@ def read_ingress_options(item: Reader, namespace: str) -> IngressOptions:
         elif short in ACCESS_RESTRICTIONS:
             remedy = "remove it only if all clients may have access"
             annotations.error(name, "restricts access but is not supported", remedy=remedy)
+        elif may_restrict_access(name, annotations.text(name)):
+            options.restrictions.append(name)
         elif "ingress" in name:
             path = annotations.path_of(name)
             annotations.problems.warn(
@@ -122,6 +140,17 @@ def _use_regex(annotations: Reader, name: str, options: IngressOptions) -> None:
 
 def _ssl_redirect(annotations: Reader, name: str, options: IngressOptions) -> None:
     options.ssl_redirect = annotations.boolean(name) or bool(options.ssl_redirect)
+    options.force_ssl_redirect |= name.endswith("force-ssl-redirect") and annotations.boolean(name)
+
+
+def _cors(annotations: Reader, name: str, options: IngressOptions) -> None:
+    """Invalid values are no error, as in ingress-nginx. An invalid origin matches no request."""
+    if annotations.text(name).lower() == "true":
+        origins = _comma_separated(annotations, f"{NGINX}cors-allow-origin")
+        options.cors = Cors(origins=origins or ["*"])
+        for header, default in CORS_DEFAULTS.items():
+            value = " ".join(annotations.text(f"{NGINX}cors-{header.lower()}", default).split())
+            options.cors.headers[f"Access-Control-{header}"] = "" if value == "false" else value
 
 
 def _redirect(annotations: Reader, name: str, options: IngressOptions) -> None:
@@ -223,7 +252,8 @@ def _canary(annotations: Reader, name: str, options: IngressOptions) -> None:
 SECONDARY_ANNOTATIONS = (
     *("auth-realm", "auth-secret", "canary", "canary-by-header-value"),
     *("auth-response-headers", "auth-signin"),
-    *("limit-burst-multiplier", "session-cookie-name"),
+    *("limit-burst-multiplier", "session-cookie-name", "cors-allow-origin"),
+    *(f"cors-{header.lower()}" for header in CORS_DEFAULTS),
 )
 """Annotations that are read together with another one."""
 READERS: Mapping[str, Callable[[Reader, str, IngressOptions], None]] = {
@@ -234,6 +264,7 @@ READERS: Mapping[str, Callable[[Reader, str, IngressOptions], None]] = {
     "auth-url": _forward_auth,
     "backend-protocol": _protocol,
     "canary-by-header": _canary,
+    "enable-cors": _cors,
     "force-ssl-redirect": _ssl_redirect,
     "limit-rpm": _rate_limit,
     "limit-rps": _rate_limit,

@@ -43,7 +43,7 @@ def is_kept_by_swarm(swarm: ClusterView, obj: Object) -> bool:
 
 def is_placeholder(obj: Object) -> bool:
     """Return whether creating or changing an object stores a real one in its place."""
-    return obj["kind"] == "ServiceAccount" and is_built_in(obj)
+    return obj["kind"] in {"IngressClass", "ServiceAccount", "StorageClass"} and is_built_in(obj)
 
 
 def as_deleted(obj: Object) -> Object:

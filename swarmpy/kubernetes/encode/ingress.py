@@ -61,7 +61,7 @@ def annotations_of(routes: Sequence[RouteSpec]) -> dict[str, str]:
         unsupported.update(
             field.name
             for field, _ in route.ListFields()
-            if field.name in {"compress", "preserve_path"}
+            if field.name in {"compress", "cors", "preserve_path"}
         )
         for entry in (
             *_policy_annotations(route.policy),

@@ -93,7 +93,7 @@ class ResourceType:
     status: Callable[[ClusterView, Object], Object] | None = None
     """Computes the status of a stored object that has no view."""
     refusal: str = ""
-    """Why no object of this kind can be created. It is served only to report this."""
+    """Why objects of this kind are refused. `backend.py` has the one exception."""
     custom_versions: Mapping[str, CustomVersion] = field(default_factory=dict, compare=False)
     """The served versions of a custom resource. Empty for a built-in kind."""
     has_conversion_webhook: bool = False

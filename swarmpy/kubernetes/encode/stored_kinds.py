@@ -9,8 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from swarmpy.core.model.kubernetes.claims import LOCAL_CLASS, LOCAL_PROVISIONER
 from swarmpy.core.model.kubernetes.kubernetes_object import (
     INERT_KINDS,
+    INGRESS_CONTROLLER,
     MUTATING,
     TABLE,
     VALIDATING,
@@ -88,6 +90,29 @@ def _system_priority_classes(swarm: ClusterView) -> Iterable[Object]:
         }
 
 
+def _built_in_class(swarm: ClusterView, group: str, kind: str, name: str) -> Object:
+    """It describes what an object without a class gets. No derivation reads it."""
+    key = f"{kind.lower()}.kubernetes.io/is-default-class"
+    stored = (object_of(row)["metadata"] for row in swarm.stored(group, kind).values())
+    is_default = all((one.get("annotations") or {}).get(key) != "true" for one in stored)
+    metadata = built_in_metadata(swarm, kind, name, annotations={key: str(is_default).lower()})
+    return {"apiVersion": f"{group}/v1", "kind": kind, "metadata": metadata}
+
+
+def _storage_classes(swarm: ClusterView) -> Iterable[Object]:
+    yield _built_in_class(swarm, "storage.k8s.io", "StorageClass", LOCAL_CLASS) | {
+        "provisioner": LOCAL_PROVISIONER,
+        "reclaimPolicy": "Delete",
+        "volumeBindingMode": "WaitForFirstConsumer",
+        "allowVolumeExpansion": True,
+    }
+
+
+def _ingress_classes(swarm: ClusterView) -> Iterable[Object]:
+    spec = {"controller": INGRESS_CONTROLLER}
+    yield _built_in_class(swarm, "networking.k8s.io", "IngressClass", "swarmpy") | {"spec": spec}
+
+
 _NOT_AGGREGATED = "AggregationNotSupported"
 
 
@@ -103,10 +128,10 @@ def _api_service_status(_swarm: ClusterView, service: Object) -> Object:
 
 
 def _refused_kind(path: str, refusal: str) -> ResourceType:
-    return replace(stored_kind(path, has_namespace=False), is_stored=False, refusal=refusal)
+    return replace(stored_kind(path, has_namespace=False), refusal=refusal)
 
 
-_NO_CEL = "CEL is not supported, so this policy would never be enforced"
+_NO_CEL = "CEL is not supported, so this policy is never enforced"
 STORED_KINDS = (
     stored_kind("v1 LimitRange limitranges", short_names=("limits",)),
     replace(
@@ -126,11 +151,13 @@ STORED_KINDS = (
         field_column("RECLAIMPOLICY", "reclaimPolicy"),
         field_column("VOLUMEBINDINGMODE", "volumeBindingMode"),
         short_names=("sc",),
+        views=_storage_classes,
         has_namespace=False,
     ),
     stored_kind(
         "networking.k8s.io/v1 IngressClass ingressclasses",
         field_column("CONTROLLER", "spec.controller"),
+        views=_ingress_classes,
         has_namespace=False,
     ),
     stored_kind(

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from swarmpy.core.model.kubernetes.claims import (
     BOUND_LABEL,
+    LOCAL_CLASS,
     LOCAL_PROVISIONER,
     PROVISIONED_BY,
     claim_of,
@@ -35,7 +36,7 @@ def reclaim_policy(volume: Object) -> str:
 
 
 def _class_name(volume: Volume) -> str:
-    return volume.claim.storage_class or volume.spec.driver or "local"
+    return volume.claim.storage_class or volume.spec.driver or LOCAL_CLASS
 
 
 def claims(swarm: ClusterView) -> Iterator[Object]:

@@ -113,7 +113,11 @@ def read_manifests(
     context = DecodeContext(problems, namespace, generate_suffix)
     parsed = map(rewrite, parse_documents(texts, values or {}, problems))
     trees = list(deduplicate(_items(parsed), context))
-    kinds = [kind for kind in KINDS if kind.is_stored and kind.name not in MANIFEST_KINDS]
+    kinds = [
+        kind
+        for kind in KINDS
+        if kind.is_stored and not kind.refusal and kind.name not in MANIFEST_KINDS
+    ]
     stored_kinds = cache(stored_kinds)
     found: dict[int, Document] = {}
     # Pods look up PriorityClasses, and custom resources their definitions.

@@ -17,6 +17,7 @@ from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.kubernetes_object import LAST_APPLIED, resource_version
 from swarmpy.core.model.service import can_be_scaled
 from swarmpy.errors import InvalidInput, InvalidManifest
+from swarmpy.kubernetes.decode.ingress_restrictions import refuse_restrictions
 from swarmpy.kubernetes.decode.kinds import KINDS as MANIFEST_KINDS
 from swarmpy.kubernetes.decode.load import UNKNOWN_FIELD, LoadedObjects, UnknownFields, load_objects
 from swarmpy.kubernetes.encode.built_in import is_built_in
@@ -144,10 +145,12 @@ async def scale(
 def _load(obj: Object, options: WriteOptions) -> LoadedObjects:
     """Decode one object, without positions in error messages. Raises InvalidManifest."""
     try:
-        return load_objects([(_SOURCE, json.dumps(obj))], unknown_fields=options.unknown_fields)
+        loaded = load_objects([(_SOURCE, json.dumps(obj))], unknown_fields=options.unknown_fields)
     except InvalidManifest as error:
         message = _POSITION_PREFIX.sub("", error.message)
         raise InvalidManifest(message, remedy=error.remedy) from error
+    refuse_restrictions(loaded.builder.ingress_restrictions)
+    return loaded
 
 
 def _extract_rollout_actions(before: Object, after: Object) -> list[RolloutAction]:

@@ -99,12 +99,6 @@ class Writer:
     def __init__(
         self, client: Client, resource: ResourcePath, options: WriteOptions, now_s: float
     ) -> None:
-        """Raises InvalidInput if the kind is one that is refused."""
-        if resource.kind.refusal:
-            raise InvalidInput(
-                f"a {resource.kind.name} cannot be written: {resource.kind.refusal}",
-                remedy="remove it from the manifest, or turn it off in the chart's values",
-            )
         if resource.kind.has_namespace and not resource.namespace:
             raise InvalidInput(f"a {resource.kind.name} needs a namespace in the URL")
         self._client = client

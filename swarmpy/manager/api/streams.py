@@ -22,7 +22,13 @@ from swarmpy.manager.brokers.logs import LogTarget, has_started
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.leader import LeaderState
 from swarmpy.manager.server import Send
-from swarmpy.pb.control_pb2 import ExecClientFrame, LogsRequest, PortForwardFrame, RunTaskFrame
+from swarmpy.pb.control_pb2 import (
+    ExecClientFrame,
+    LogsRequest,
+    PortForwardFrame,
+    ProxyRequest,
+    RunTaskFrame,
+)
 from swarmpy.pb.dispatcher_pb2 import ExecInput, ExecOutput, ExecRequest, LogOptions
 from swarmpy.pb.objects_pb2 import Service, Task
 from swarmpy.store.view import View
@@ -134,6 +140,12 @@ class PortForward:
                     group.create_task(_to_client(reader, send))
             except* Unavailable as errors:  # the client disconnected
                 raise errors.exceptions[0] from None
+
+    async def proxy(self, requests: AsyncIterator[ProxyRequest], send: Send) -> None:
+        from swarmpy.manager.api.workloads.http_proxy import proxy  # noqa: PLC0415  rarely needed
+
+        request = await anext(requests, ProxyRequest())
+        await proxy(await self._ctx.read(), self.port_forward, request, send)
 
     async def _relay_through_agent(
         self, task: Task, port: int, frames: AsyncIterator[PortForwardFrame], send: Send

@@ -26,7 +26,7 @@ from swarmpy.core.auth.rbac import (
     needed_to_impersonate,
     needed_to_write,
 )
-from swarmpy.core.auth.resources import resource_of
+from swarmpy.core.auth.resources import proxy_permission, resource_of
 from swarmpy.core.auth.users import member_permission
 from swarmpy.core.container.logins import best_login
 from swarmpy.core.model.file_versions import family_of
@@ -662,6 +662,7 @@ REQUIRED_PERMISSIONS: Mapping[str, PermissionRule] = {
     "PortForward": _on_pod(
         "create", lambda view, request: find_task(view, request.task), "/portforward"
     ),
+    "Proxy": lambda _view, request: [proxy_permission(request)],
     "RunTask": _for_run_task,
     "Exec": _on_pod(
         "create", lambda view, request: find_task(view, request.start.task_id), "/exec"

@@ -8,8 +8,11 @@ from typing import Any, Final
 from swarmpy.core.auth.rbac import EVERYTHING, READ, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permission, resource_of
 from swarmpy.core.cluster.dashboard import dashboard_route
+from swarmpy.core.findings.catalogue.kubernetes_routes import NO_GATEWAY_CONTROLLER
 from swarmpy.core.model.clock_steps import CATCH_UP_MS, LATE_REASONS
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.kubernetes.kubernetes_index import section_at
+from swarmpy.core.model.kubernetes.kubernetes_object import is_gateway_route, object_of
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.service import desired_slots, is_job
 from swarmpy.core.model.task import is_live, occupies_slot
@@ -58,6 +61,9 @@ from swarmpy.pb.monitoring_pb2 import (
 from swarmpy.pb.objects_pb2 import ClosedPort, Node, Service
 
 ASK_ADMINISTRATOR: Final = "tell a cluster administrator"
+
+GATEWAY_GRACE_MS = 45_000
+"""How long a Gateway controller may take to write the status of a route."""
 
 
 def health_of(
@@ -335,6 +341,16 @@ class _Summary:
                 remedy = f"swarmpy ingress inspect {route.spec.name}"
                 problem = Problem(SEVERITY_WARNING, "RouteProblem", "; ".join(messages), remedy)
                 self._add_for_row([problem], "route", route)
+        for row in self._view.kubernetes_objects:
+            if (
+                is_gateway_route(row.group, row.kind)
+                and self._snapshot.now_ms - row.created_at_ms >= GATEWAY_GRACE_MS
+                and not section_at(object_of(row), ("status",)).get("parents")
+                and self._allows(object_permission(verb, row) for verb in READ)
+            ):
+                found = NO_GATEWAY_CONTROLLER(name := f"{row.namespace}_{row.name}", kind=row.kind)
+                problem = Problem(SEVERITY_WARNING, "RouteProblem", found.message, found.remedy)
+                self._add([problem], row.kind, row.id, name, row.namespace)
 
     def add_dashboard(self) -> None:
         """Report a certificate problem of the dashboard's host to users who may list nodes."""

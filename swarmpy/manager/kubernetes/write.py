@@ -24,6 +24,7 @@ from swarmpy.core.model.kubernetes.kubernetes_object import (
     Object,
     display_name,
     encode_object,
+    is_gateway_route,
     is_secret,
     key_of,
     object_of,
@@ -372,9 +373,10 @@ def authorize(
     require_verb(rights, verb, row, "" if write.delete else write.subresource)
 
 
-def write_order(write: KubernetesWrite) -> tuple[bool, bool]:
+def write_order(write: KubernetesWrite) -> tuple[bool, bool, bool]:
     """Sort key: deletions free names and quota, and some kinds govern the admission of others."""
-    return not write.delete, write.kind not in GOVERNING_KINDS
+    is_route = write.kind == "Ingress" or is_gateway_route(write.group, write.kind)
+    return not write.delete, write.kind not in GOVERNING_KINDS, is_route
 
 
 def reject_duplicates(request: WriteKubernetesObjectsRequest) -> None:

@@ -25,7 +25,9 @@ from swarmpy.store.view import View
 
 def problems_of_route(view: View, route: Route, now_s: float) -> list[str]:
     """Return one message for each current problem of a route."""
+    owners = view.kubernetes_objects.by("derived", f"route/{route.spec.name}")
     return [
+        *(owner.waiting for owner in owners if owner.waiting),
         *configuration_problems(view, route, now_s),
         *endpoint_problems(route, partial(_target, view), partial(_selected, view)),
     ]

@@ -34,6 +34,8 @@ METHODS = {
 }
 STREAMING = {"pods/attach", "pods/exec", "pods/portforward"}
 """WebSocket routes. They reject dry runs, which test_options.py checks."""
+PROXIES = {"pods/proxy", "services/proxy"}
+"""They write no object, and their query belongs to the pod."""
 LABELS = {"metadata": {"labels": {"changed": "yes"}}}
 REFUSED = {
     ("namespaces", "deletecollection"), ("clusterroles", "deletecollection"),
@@ -55,7 +57,7 @@ def mutating_routes():
                 kind.plural == name.partition("/")[0] and kind.api_version == version
                 for kind in KINDS
             )
-            if is_current and name not in {*STREAMING, *REFUSED_KINDS}:
+            if is_current and name not in {*STREAMING, *PROXIES, *REFUSED_KINDS}:
                 for verb in resource["verbs"]:
                     if verb not in {"get", "list", "watch"}:
                         yield root, name, verb

@@ -26,7 +26,7 @@ def explain(path: Annotated[str, typer.Argument(metavar="KIND[.FIELD...]")]) -> 
     """
     resource_type, *fields = path.split(".")
     kind = find_kind(resource_type)
-    if kind.name not in KINDS and not kind.is_stored:
+    if kind.name not in KINDS and (kind.refusal or not kind.is_stored):
         raise InvalidInput(f"{kind.plural} are created by the swarm and have no manifest fields")
     subfields = (
         known_fields(kind.name, fields) if kind.name in KINDS else _schema_fields(kind, fields)

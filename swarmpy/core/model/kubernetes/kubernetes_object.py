@@ -20,6 +20,8 @@ POD_UID_ANNOTATION: Final = "swarmpy.io/pod-uid"
 """The annotation of a bare Pod's service that keeps the Pod's uid while it terminates."""
 DEFINITION: Final = ("apiextensions.k8s.io", "CustomResourceDefinition")
 WEBHOOK_GROUP: Final = "admissionregistration.k8s.io"
+GATEWAY_GROUP: Final = "gateway.networking.k8s.io"
+INGRESS_CONTROLLER: Final = "swarmpy.io/ingress"
 MUTATING: Final = "MutatingWebhookConfiguration"
 VALIDATING: Final = "ValidatingWebhookConfiguration"
 INERT_KINDS: Final = {
@@ -66,6 +68,10 @@ def display_name(item: Named) -> str:
 
 def is_secret(item: Named) -> bool:
     return item.kind == "Secret" and not item.group
+
+
+def is_gateway_route(group: str, kind: str) -> bool:
+    return group == GATEWAY_GROUP and kind.endswith("Route")
 
 
 def resource_version(index: int) -> str:
