@@ -285,7 +285,7 @@ def test_data_without_a_backup_is_one_note_for_those_who_may_read_it(simulate):
         services, note = {"db": service("a", "b", "c:ro")}, "no backup of shop_a, shop_b: "
         volumes = {"a": {}, "b": {}, "c": {}}
         assert note in await site.deploy(services, "plan", 2, **volumes)
-        assert f"\n{note}" in await site.deploy(services, **volumes)
+        assert f"note: {note}" in await site.deploy(services, **volumes)
         assert note not in await site.deploy(services, **volumes), "the data is no longer new"
         assert f"note: {note}" in await site.run("status")
         assert "no copy of shop_a, shop_b, shop_c " in await site.run("node", "drain", "w1")
@@ -350,7 +350,7 @@ def test_a_constraint_that_excludes_the_standby_is_a_warning_and_keeps_the_newer
         pinned = {"db": service("db", deploy={"placement": {"constraints": [rule]}})}
         assert "no usable standby" in await site.deploy(pinned, "plan", 2, db=policies)
         update = ("service", "update", "--constraint", rule, "shop_db")
-        assert "warning: volume shop_db gets no usable standby" in await site.run(*update)
+        assert "risk: volume shop_db gets no usable standby" in await site.run(*update)
         [data] = (await site.what_if(node))["data"]
         assert (data["recovery"], data["commands"]) == ("none", [])
         assert "volume failover --force shop_db" in data["remedy"]
@@ -479,7 +479,7 @@ def test_a_drain_warns_of_exactly_the_services_that_do_not_move(simulate, node):
         await site.deploy(services, db={}, shared={}, pinned={"scope": "pinned"})
         await site.label("w2")
         output = await site.run("node", "drain", "--force", node)
-        assert "no other node can run shop_pinned, shop_sharer, shop_tied\n" in output
+        assert "no other node can run shop_pinned, shop_sharer, shop_tied [" in output
         await asyncio.sleep(30)
         assert {one.service for one in site.swarm.tasks if one.node == "w2"} == {"web", "db"}
 

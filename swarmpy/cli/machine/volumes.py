@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory
-from swarmpy.cli.output import render
 from swarmpy.cli.output.what_if import paths_only_on, report_loss
+from swarmpy.core.findings.catalogue.nodes import MACHINE_KEEPS_PATHS, MACHINE_KEEPS_VOLUMES
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import (
     follows_tasks,
@@ -15,6 +15,7 @@ from swarmpy.core.model.volumes import (
 )
 from swarmpy.errors import InUse
 from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.rpc.call_warnings import warn
 
 
 def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: bool) -> None:
@@ -46,7 +47,7 @@ def check_volumes(client: SyncClient, node: Node, *, force: bool, will_move: boo
             f"{name}, then add --force",
         )
     if names:
-        render.warn(f"the data of these volumes stays on {name}: {names}")
+        warn(MACHINE_KEEPS_VOLUMES(name, volumes=names))
     _check_bind_sources(client, node, force=force)
 
 
@@ -60,7 +61,7 @@ def _check_bind_sources(client: SyncClient, node: Node, *, force: bool) -> None:
             "add --force",
         )
     if paths:
-        render.warn(f"these sources of bind mounts stay on {name}: {paths}")
+        warn(MACHINE_KEEPS_PATHS(name, paths=paths))
 
 
 def _volumes_on(client: SyncClient, node: Node) -> list[Volume]:
@@ -86,7 +87,7 @@ def check_moved(client: SyncClient, node: Node, *, force: bool) -> None:
             "the swarm",
         )
     if left:
-        render.warn(f"the data of these volumes stays on {name}: {left}")
+        warn(MACHINE_KEEPS_VOLUMES(name, volumes=left))
 
 
 def stuck_services(client: SyncClient, node: Node, *, force: bool) -> set[str]:

@@ -266,6 +266,7 @@ def _unused(change: DataChange, row: Volume, after: _MountsByName) -> Iterator[F
         yield storage.EARLIER_DATA_UNUSED(
             *names,
             previous=key,
+            volume=row.spec.name,
             mounts_text=paths,
             place_text=what + change.where(row),
             remedy_text=remedy,

@@ -48,3 +48,9 @@ ONLY_COPY_ON_NODE = note(
     "no copy of {objects} exists outside {node}",
     "see swarmpy node what-if {argument_text}",
 )
+MACHINE_KEEPS_VOLUMES = risk(
+    "MachineKeepsVolumes", "the data of these volumes stays on {object}: {volumes}"
+)
+MACHINE_KEEPS_PATHS = risk(
+    "MachineKeepsPaths", "these sources of bind mounts stay on {object}: {paths}"
+)
