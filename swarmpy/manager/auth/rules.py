@@ -2,7 +2,7 @@
 
 A rule is called for each message of its type in a spec, and yields the permissions that the
 message needs outside its namespace. It lists the fields that it covers. Every other field that an
-account can write is listed in exempt.py; a test fails for a field that is in neither place.
+account can write is listed in tests/manager/auth/exempt.py, or a test fails.
 """
 
 from __future__ import annotations

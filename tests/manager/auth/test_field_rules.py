@@ -5,13 +5,13 @@ from collections import Counter
 from google.protobuf import descriptor_pb2, descriptor_pool
 
 from swarmpy.manager.auth.admission import TABLES
-from swarmpy.manager.auth.exempt import ADMINISTRATORS_ONLY, EXEMPT
 from swarmpy.manager.auth.rbac import REQUIRED_PERMISSIONS
 from swarmpy.manager.auth.rules import COVERED, RULES
 from swarmpy.manager.server import Method
 from swarmpy.pb import control_pb2
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.store.transaction import Transaction
+from tests.manager.auth.exempt import ADMINISTRATORS_ONLY, EXEMPT
 from tests.tidy.test_tree import ROOT
 
 EXEMPTED = [
@@ -47,7 +47,7 @@ def writable_fields(pool=control_pb2.DESCRIPTOR.pool):
 
 def test_every_writable_field_has_a_rule_or_an_exemption():
     missing = sorted(writable_fields() - LISTED)
-    assert missing == [], "add each to manager/auth/rules.py or exempt.py"
+    assert missing == [], "add each to manager/auth/rules.py or tests/manager/auth/exempt.py"
 
 
 def test_every_listed_field_exists_and_is_listed_once():

@@ -10,13 +10,13 @@ from google.protobuf.descriptor import FieldDescriptor
 
 from swarmpy.core.auth.pod_security import BASELINE, RESTRICTED, host_features, violations
 from swarmpy.errors import PermissionDenied
-from swarmpy.manager.auth.exempt import EXEMPT, PLAIN, POD_SECURITY
 from swarmpy.manifest.load import load_stack_text
 from swarmpy.pb.control_pb2 import DESCRIPTOR, ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec, NetworkSpec, ServiceSpec, VolumeSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, MOUNT_TYPE_TMPFS, MOUNT_TYPE_VOLUME
 from swarmpy.runtime.docker.config import plan_container
+from tests.manager.auth.exempt import EXEMPT, PLAIN, POD_SECURITY
 from tests.manager.auth.test_pod_security import CONFINED, label
 from tests.manager.auth.test_references import workload
 from tests.manager.tenants import tenants
