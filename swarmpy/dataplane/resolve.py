@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import socket
 from collections.abc import Mapping
 from dataclasses import replace
-from functools import lru_cache
 from typing import Final, TypeAlias
 
 import structlog
 
 from swarmpy.core.model.diff import DerivedMapping, patched
 from swarmpy.core.network.routing import Endpoint, Listener, RoutingTable
+from swarmpy.rpc.address import is_ip_address
 
 log = structlog.get_logger()
 
@@ -31,7 +30,7 @@ class EndpointResolver:
 
     def _names(self, _listener: Listener, endpoints: Endpoints) -> set[str] | None:
         hosts = {endpoint.host for endpoint in endpoints}
-        return {host for host in hosts if host in self._aliases or not _is_address(host)} or None
+        return {host for host in hosts if host in self._aliases or not is_ip_address(host)} or None
 
     async def resolve(self, table: RoutingTable) -> RoutingTable:
         """Return the table with only IP addresses. Endpoints that do not resolve are omitted."""
@@ -52,15 +51,6 @@ def _with_addresses(endpoints: Endpoints, found: Mapping[str, str | None]) -> En
         for endpoint in endpoints
         if (address := found.get(endpoint.host, endpoint.host))
     )
-
-
-@lru_cache(maxsize=16_384)
-def _is_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 async def _address_of(host: str) -> str | None:

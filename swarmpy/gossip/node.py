@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
 
 from google.protobuf.message import DecodeError
@@ -222,8 +222,3 @@ class GossipNode:
         if not acked.done():
             acked.set_result(None)
         return True
-
-
-def members_from_addresses(members: Iterable[str]) -> list[GossipMember]:
-    """Return members that have only an address, as join targets."""
-    return [GossipMember(address=address) for address in members]

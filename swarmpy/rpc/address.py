@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import socket
 from contextlib import suppress
+from functools import lru_cache
 
 from swarmpy.errors import InvalidInput
 
@@ -54,3 +55,12 @@ def source_address(*hosts: str, to_advertise: bool = True) -> str:
             if not (to_advertise and is_local):
                 return str(local)
     return ""
+
+
+@lru_cache(maxsize=16_384)
+def is_ip_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True

@@ -11,6 +11,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from swarmpy.core.model.enums import enum_value_name
+from swarmpy.core.model.fields import is_map
 
 __all__ = ["enum_value_name", "plain"]
 
@@ -23,7 +24,7 @@ def plain(message: Message) -> dict[str, Any]:
     result: dict[str, Any] = {}
     for field in message.DESCRIPTOR.fields:
         value = getattr(message, field.name)
-        if _is_map(field):
+        if is_map(field):
             kind = field.message_type.fields_by_name["value"]  # type: ignore[union-attr]
             result[field.name] = {str(key): _value(kind, value[key]) for key in sorted(value)}
         elif field.is_repeated:
@@ -31,10 +32,6 @@ def plain(message: Message) -> dict[str, Any]:
         elif not field.has_presence or message.HasField(field.name):
             result[field.name] = _value(field, value)
     return result
-
-
-def _is_map(field: Any) -> bool:
-    return field.message_type is not None and field.message_type.GetOptions().map_entry
 
 
 def _value(field: Any, value: Any) -> Any:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
+from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 
@@ -26,3 +27,7 @@ def set_fields(message: Message, prefix: str = "") -> Iterator[str]:
 def outermost(paths: Collection[str]) -> list[str]:
     """Return the paths in sorted order, without those whose parent is among them."""
     return sorted({path for path in paths if path.rpartition(".")[0] not in paths})
+
+
+def is_map(field: FieldDescriptor) -> bool:
+    return field.message_type is not None and field.message_type.GetOptions().map_entry

@@ -8,6 +8,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from swarmpy.core.model.enums import enum_value_name
+from swarmpy.core.model.fields import is_map
 from swarmpy.pb.control_pb2 import FieldChange
 
 TEXT_MAX = 200
@@ -26,7 +27,7 @@ def differences(
         if old == new and _is_set(before, field) == _is_set(after, field):
             continue
         field_path = f"{path}.{field.name}" if path else field.name
-        if _is_map(field):
+        if is_map(field):
             yield from _diff_maps(old, new, names, field_path)
         elif field.is_repeated and field.message_type is not None:
             yield from _diff_lists(old, new, names, field_path)
@@ -99,7 +100,7 @@ def _format_value(value: Any, names: Mapping[str, str]) -> str:
 
 
 def _format_field(field: Any, value: Any, names: Mapping[str, str]) -> str:
-    if field.is_repeated and not _is_map(field):
+    if field.is_repeated and not is_map(field):
         return f"[{', '.join(_format_value(item, names) for item in value)}]"
     if field.enum_type is not None:
         return enum_value_name(field.enum_type, value)
@@ -112,10 +113,6 @@ def _is_set(message: Message, field: Any) -> bool:
     if field.has_presence:
         return message.HasField(field.name)
     return bool(getattr(message, field.name))
-
-
-def _is_map(field: Any) -> bool:
-    return field.message_type is not None and field.message_type.GetOptions().map_entry
 
 
 def moved_tag(change: FieldChange) -> str:

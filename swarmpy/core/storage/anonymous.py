@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from copy import deepcopy
 
 from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.actions import Action, BindVolume, DeleteRow, RemoveVolume
@@ -114,7 +115,7 @@ def observe(
     if row is not None and (row.removing or owner_id(row) != node_id):
         return
     task = find_task(report.task_id)
-    changed = _copy(row) if row else _new_row(report, identity, node_id, owner)
+    changed = deepcopy(row) if row else _new_row(report, identity, node_id, owner)
     if not data_kind(changed).is_anonymous:
         if not (report.target and task is not None and is_live(task)):
             return
@@ -176,7 +177,7 @@ def reconcile(
     )
     for row in rows:
         one, task = row.anonymous, by_id.get(row.anonymous.task_id)
-        node, changed = nodes.get(owner_id(row)), _copy(row)
+        node, changed = nodes.get(owner_id(row)), deepcopy(row)
         is_named, is_in_use = row.spec.name in mounted_by_name, row.engine_name in named
         is_unused = task is None and not (is_in_use or is_named or is_moving(row))
         is_wanted = not one.superseded and any(may_mount(spec, one.target) for spec in specs)
@@ -276,9 +277,3 @@ def _left_behind_events(
             f"{where}"
         )
         yield volume_event(new, "DataLeftBehind", message, warning=True)
-
-
-def _copy(volume: Volume) -> Volume:
-    copy = Volume()
-    copy.CopyFrom(volume)
-    return copy

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import socket
 import ssl
 from collections.abc import Collection
@@ -17,6 +16,7 @@ from swarmpy.dashboard.auth.guard import Guard
 from swarmpy.dashboard.auth.sessions import CookieAuthenticator, LocalManager, Sessions
 from swarmpy.httpapi.server import CERTIFICATE, ClientCertificateProtocol, serve_http
 from swarmpy.pb.dashboard_pb2 import DashboardSettings
+from swarmpy.rpc.address import is_ip_address
 from swarmpy.rpc.peer import peer_of_certificate
 
 
@@ -32,7 +32,7 @@ async def serve(
     if settings.host:
         app = _BehindIngress(Guard(app, settings.host.lower().__eq__), manager)
     else:
-        app = Guard(app, lambda host: host in names or _is_address(host))
+        app = Guard(app, lambda host: host in names or is_ip_address(host))
     # Browsers would ask the user to pick a client certificate.
     tls.verify_mode = ssl.CERT_REQUIRED if settings.host else ssl.CERT_NONE
     await serve_http(
@@ -43,15 +43,6 @@ async def serve(
         ws="wsproto",
         ws_max_size=WEBSOCKET_MAX_BYTES,
     )
-
-
-def _is_address(host: str) -> bool:
-    """DNS rebinding needs a name, so any address is safe, such as one in front of a NAT."""
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 class _BehindIngress:
@@ -68,6 +59,6 @@ class _BehindIngress:
             await PlainTextResponse("this port accepts only nodes", 403)(scope, receive, send)
             return
         forwarded = ",".join(Headers(scope=scope).getlist("x-forwarded-for"))
-        if _is_address(client := forwarded.rpartition(",")[2].strip()):
+        if is_ip_address(client := forwarded.rpartition(",")[2].strip()):
             scope = {**scope, "client": (client, 0)}
         await self._app(scope, receive, send)

@@ -38,6 +38,7 @@ from swarmpy.daemon.settings import Settings
 from swarmpy.dataplane.host import rules
 from swarmpy.dataplane.host.kernel import engine_bridges
 from swarmpy.raft.storage.disk import LocalDisk
+from swarmpy.rpc.address import is_ip_address
 
 TIMEOUT_S: Final = 20.0
 PROGRAM_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
@@ -83,18 +84,10 @@ def _host_facts(settings: Settings) -> HostFacts:
     others = [
         node
         for node in sorted(nodes - {settings.advertise_address})
-        if (":" in node) == (":" in address) and _is_address(node)
+        if (":" in node) == (":" in address) and is_ip_address(node)
     ]
     bridges = [*({"docker0"} & interfaces.keys()), *sorted(engine_bridges())]
     return HostFacts(interface, address, others, bridges, settings.runtime != "process")
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ip_address(text)
-    except ValueError:
-        return False
-    return True
 
 
 def _proxied_ports(settings: Settings) -> set[tuple[int, str]]:

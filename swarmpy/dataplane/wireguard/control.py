@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Final
 
 from swarmpy.dataplane.wireguard.tunnel import Tunnel
+from swarmpy.rpc.address import join_address
 
 SOCKETS: Final = Path("/run/wireguard")
 """Where `wg` looks for userspace implementations."""
@@ -84,7 +85,7 @@ def _state(tunnel: Tunnel) -> Iterator[str]:
         seconds, nanoseconds = divmod(peer.handshake_at_ns, 10**9)
         yield f"public_key={public.hex()}"
         yield f"preshared_key={peer.preshared.hex()}"
-        yield f"endpoint={_format_endpoint(*peer.endpoint)}"
+        yield f"endpoint={join_address(*peer.endpoint)}"
         yield f"allowed_ip={address}/{address.max_prefixlen}"
         yield f"last_handshake_time_sec={seconds}"
         yield f"last_handshake_time_nsec={nanoseconds}"
@@ -115,7 +116,3 @@ def _change(tunnel: Tunnel, lines: Iterable[str]) -> None:
                 tunnel.remove_peer(public)
             case _:
                 raise ValueError(field)
-
-
-def _format_endpoint(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Mapping
+from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -17,7 +18,6 @@ from swarmpy.core.model.template_text import is_template
 from swarmpy.core.network.overlay import MTU_OPTION
 from swarmpy.dockerapi.importer.inventory import KINDS, Inventory, UniqueNames, references
 from swarmpy.manifest.compose.networks import HOST
-from swarmpy.manifest.export.formatting import copy_of
 from swarmpy.manifest.export.stack import dump_compose, export_stack_document
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec
 
@@ -87,7 +87,7 @@ def _compose_document(
     service_keys = UniqueNames()
     network_keys = UniqueNames([HOST, *(key.lower() for key in keys.values())])
     for source in inventory.stacks[old]:
-        spec, key = copy_of(source), service_keys.claim(source.name.removeprefix(f"{old}_"))
+        spec, key = deepcopy(source), service_keys.claim(source.name.removeprefix(f"{old}_"))
         _rename(spec, f"{name}_{key}", key, warnings)
         for kind, message, attribute in references(spec):
             setattr(message, attribute, f"{name}_{keys[kind, getattr(message, attribute)]}")

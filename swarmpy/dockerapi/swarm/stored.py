@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Hashable, Mapping
+from copy import deepcopy
 from typing import Any
 
 from google.protobuf.message import Message
@@ -219,7 +220,7 @@ def _merge_list(name: str, old: Any, new: Any, target: Any) -> None:
         items += [option for option in target if option not in old and option not in new]
     elif key_of := ITEM_KEYS.get(name):
         shown = {key_of(item): item for item in old}
-        unmatched = [_copy(item) for item in target]
+        unmatched = [deepcopy(item) for item in target]
         for position, item in enumerate(items):
             current = next((one for one in unmatched if key_of(one) == key_of(item)), None)
             if current is not None and key_of(item) in shown:
@@ -229,9 +230,3 @@ def _merge_list(name: str, old: Any, new: Any, target: Any) -> None:
         items += [item for item in unmatched if key_of(item) not in shown]
     del target[:]
     target.extend(items)
-
-
-def _copy(message: Message) -> Message:
-    copy = type(message)()
-    copy.CopyFrom(message)
-    return copy

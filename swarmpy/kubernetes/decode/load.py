@@ -30,7 +30,7 @@ from swarmpy.manifest.json_text import json_as_yaml
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import is_null_node
 from swarmpy.manifest.text_file import name_of, read_text
-from swarmpy.manifest.tree import MappingNode, Scalar, SourcePosition, Value
+from swarmpy.manifest.tree import Scalar, SourcePosition, Value, child
 from swarmpy.pb.control_pb2 import StackChange
 
 MISSING = "not found"
@@ -246,23 +246,18 @@ def deduplicate(documents: Iterable[Value], context: DecodeContext) -> Iterator[
 
 def _identity(document: Value, context: DecodeContext) -> tuple[str, ...]:
     """Return group, kind, namespace and name, or the position of an object without a name."""
-    metadata = _get_field(document, "metadata")
-    name = _text(_get_field(metadata, "name"))
+    metadata = child(document, "metadata")
+    name = _text(child(metadata, "name"))
     if not name:
         return (str(document.place),)
-    group = _text(_get_field(document, "apiVersion")).rpartition("/")[0]
-    namespace = _text(_get_field(metadata, "namespace")) or context.namespace
-    return group, _text(_get_field(document, "kind")), namespace, name
+    group = _text(child(document, "apiVersion")).rpartition("/")[0]
+    namespace = _text(child(metadata, "namespace")) or context.namespace
+    return group, _text(child(document, "kind")), namespace, name
 
 
 def _decode_order(document: Value) -> bool:
     """Sort key that puts PriorityClasses first, because pods look them up while being decoded."""
-    return _text(_get_field(document, "kind")) != "PriorityClass"
-
-
-def _get_field(value: Value | None, key: str) -> Value | None:
-    entry = value.entries.get(key) if isinstance(value, MappingNode) else None
-    return entry.value if entry else None
+    return _text(child(document, "kind")) != "PriorityClass"
 
 
 def _text(value: Value | None) -> str:

@@ -13,7 +13,6 @@ from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.machinery.normalize import format_time, normalize
 from swarmpy.kubernetes.machinery.schema import Object, Schema, find_resource, named_type
 
-PROTOBUF_CONTENT_TYPE = "application/vnd.kubernetes.protobuf"
 _MAGIC = b"k8s\0"
 _JSON_SCHEMA = "apiextensions.v1.JSONSchemaProps"
 _Fields: TypeAlias = Mapping[int, list[Any]]

@@ -12,6 +12,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
+from swarmpy.core.model.fields import is_map
 from swarmpy.core.network.kubernetes_service import HOST_NETWORK
 from swarmpy.pb.specs_pb2 import TaskSpec
 
@@ -42,7 +43,7 @@ def merge_changes(before: Message, after: Message, to: Message) -> None:
         is_set = not field.has_presence or after.HasField(name)
         if old == new and (not field.has_presence or before.HasField(name) == is_set):
             continue
-        if _is_map(field):
+        if is_map(field):
             _merge_map(old, new, getattr(to, name), field)
         elif field.is_repeated:
             _merge_list(old, new, getattr(to, name), field)
@@ -69,10 +70,6 @@ def _with_layout_of(stored: TaskSpec, decoded: Any) -> TaskSpec:
                 getattr(moved, name).CopyFrom(getattr(container, name))
                 container.ClearField(name)
     return moved
-
-
-def _is_map(field: Any) -> bool:
-    return field.message_type is not None and field.message_type.GetOptions().map_entry
 
 
 def _merge_map(old: Any, new: Any, to: Any, field: Any) -> None:

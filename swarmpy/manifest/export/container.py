@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from copy import copy
+from copy import copy, deepcopy
 from typing import Any
 
 from swarmpy.core.model.pod import CONTAINER_PREFIX
@@ -13,7 +13,6 @@ from swarmpy.manifest.compose.service.container import PULL_POLICIES
 from swarmpy.manifest.compose.service.container_names import SERVICE_PREFIX
 from swarmpy.manifest.compose.service.mounts import TYPES
 from swarmpy.manifest.export.formatting import (
-    copy_of,
     duration,
     fields_among,
     keyword_for,
@@ -40,7 +39,7 @@ ShortName = Callable[[str], str]
 
 def export_container(spec: ContainerSpec, short: ShortName) -> tuple[dict[str, Any], list[str]]:
     """Return a container's Compose keys, `x-swarmpy` included, and the fields that have no key."""
-    rest = copy_of(spec)
+    rest = deepcopy(spec)
     name = take(rest, "name")
     policy, mounts = take(rest, "pull_policy"), take(rest, "mounts")
     keys = non_empty(

@@ -8,22 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
+from copy import deepcopy
 from decimal import Decimal
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
 from swarmpy.core.model.fields import set_fields
 from swarmpy.pb.types_pb2 import Budget
-
-M = TypeVar("M", bound=Message)
-
-
-def copy_of(message: M) -> M:
-    """Return a copy to take fields out of."""
-    copied = type(message)()
-    copied.CopyFrom(message)
-    return copied
 
 
 def take(message: Message, field: str) -> Any:
@@ -40,7 +32,7 @@ def take(message: Message, field: str) -> Any:
 
 
 def _detached(value: Any) -> Any:
-    return copy_of(value) if isinstance(value, Message) else value
+    return deepcopy(value) if isinstance(value, Message) else value
 
 
 def remaining_fields(message: Message, path: str) -> list[str]:

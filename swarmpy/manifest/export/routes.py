@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from copy import deepcopy
 from typing import Any
 
 from swarmpy.manifest.compose.ingress import BALANCING, PATHS, PROTOCOLS
 from swarmpy.manifest.export.container import ShortName
 from swarmpy.manifest.export.formatting import (
-    copy_of,
     duration,
     keyword_for,
     non_empty,
@@ -57,7 +57,7 @@ def _is_defined_by_labels(labels: Mapping[str, str], name: str) -> bool:
 
 
 def _item(route: RouteSpec, short: ShortName) -> tuple[dict[str, Any], list[str]]:
-    rest = copy_of(route)
+    rest = deepcopy(route)
     for field in ("name", "backends"):
         rest.ClearField(field)
     (match,) = take(rest, "matches")

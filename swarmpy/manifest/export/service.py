@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from copy import deepcopy
 from typing import Any
 
 from swarmpy.core.model.pod import needs_sandbox
@@ -18,7 +19,6 @@ from swarmpy.manifest.compose.service.ports import MODES
 from swarmpy.manifest.export.container import ShortName, export_container
 from swarmpy.manifest.export.formatting import (
     budget,
-    copy_of,
     duration,
     fields_among,
     keyword_for,
@@ -39,7 +39,7 @@ WITHOUT_KEY_IN_POD = frozenset(
 
 def export_service(spec: ServiceSpec, short: ShortName) -> tuple[dict[str, Any], list[str]]:
     """Return a service's Compose keys, and the fields that have no key."""
-    rest = copy_of(spec)
+    rest = deepcopy(spec)
     name, task, endpoint = short(take(rest, "name")), take(rest, "task"), take(rest, "endpoint")
     task = task or TaskSpec()
     main, *others = take(task, "containers")

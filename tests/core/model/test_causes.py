@@ -36,7 +36,7 @@ from swarmpy.pb.types_pb2 import TASK_STATE_FAILED, TASK_STATE_REJECTED, TASK_ST
 from swarmpy.testing import builders
 from tests.agent.harness import agent_test, task
 from tests.agent.tasks.test_pods import begin
-from tests.simulation import test_drain_and_hold
+from tests.simulation import test_retirement, test_verdicts
 
 OLD_TEXTS = {
     "volume data is held for a move; the task starts when that has finished": "HANDOVER",
@@ -163,4 +163,7 @@ class TestRewordingChangesNoDecision:
 
     @pytest.mark.long
     def test_a_simulated_swarm(self):
-        test_drain_and_hold.test_a_restart_is_held_and_a_crash_loop_is_not()
+        test_verdicts.test_kills_and_reboots_are_not_blamed()
+        test_retirement.test_no_request_fails_if_the_old_service_stops_before_the_new_one_is_set_up(
+            True
+        )

@@ -13,6 +13,7 @@ from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.core.auth.ca_rotation import pending_nodes, trusted_roots
+from swarmpy.core.model.node import is_ready
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.errors import TimedOut, Unavailable
 from swarmpy.pb.objects_pb2 import (
@@ -23,7 +24,6 @@ from swarmpy.pb.objects_pb2 import (
     Cluster,
     Node,
 )
-from swarmpy.pb.types_pb2 import NODE_STATE_READY
 
 app = command_app()
 
@@ -125,13 +125,9 @@ def _progress(rotation: CaRotation, pending: list[Node]) -> str:
             "run swarmpy swarm ca --rotate"
         )
     names = [
-        (node.description.hostname or node.id) + ("" if _is_up(node) else " (down)")
-        for node in sorted(pending, key=lambda node: (_is_up(node), node.description.hostname))
+        (node.description.hostname or node.id) + ("" if is_ready(node) else " (down)")
+        for node in sorted(pending, key=lambda node: (is_ready(node), node.description.hostname))
     ]
     more = f" and {len(names) - NAMES_MAX} more" if len(names) > NAMES_MAX else ""
     waiting = f": waiting for {', '.join(names[:NAMES_MAX])}{more}" if names else ""
     return f"CA rotation {_PHASES[rotation.phase]}{waiting}"
-
-
-def _is_up(node: Node) -> bool:
-    return node.status.state == NODE_STATE_READY

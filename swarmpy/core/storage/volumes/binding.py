@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
 from itertools import product
 from typing import Final, NamedTuple
@@ -199,7 +200,7 @@ def _with_existing_data(volume: Volume, users: VolumeUsers, state: BindingState)
 
     Constraints choose among several copies. A driver's volume makes an undeclared name SHARED.
     """
-    changed = _copy(volume)
+    changed = deepcopy(volume)
     facts = {
         node_id: one
         for node_id, one in state.survey.of(engine_name(volume), state.nodes).items()
@@ -236,7 +237,7 @@ def with_compose_data(volume: Volume, users: VolumeUsers, state: BindingState) -
     }
     if _is_busy(volume) or not (node_ids := existing_copies(external, users, state.nodes)):
         return volume
-    changed = _copy(volume)
+    changed = deepcopy(volume)
     changed.engine_name, changed.node_ids[:] = volume.spec.name, node_ids
     _keep_one_node(changed, users, state.now_ms)
     changed.identity = ANY_IDENTITY
@@ -273,7 +274,7 @@ def redeclared(volume: Volume, spec: VolumeSpec, users: VolumeUsers, now_ms: int
             a copy on each node, but is a subvolume.
         InUse: its scope changes during a move, backup or restore.
     """
-    changed = _copy(volume)
+    changed = deepcopy(volume)
     changed.spec.CopyFrom(spec)
     changed.implicit = False
     if (spec.scope, spec.per_node) == (volume.spec.scope, volume.spec.per_node):
@@ -334,7 +335,7 @@ def last_nodes(tasks: Sequence[Task]) -> list[str]:
 
 
 def _unbound(volume: Volume) -> Volume:
-    changed = _copy(volume)
+    changed = deepcopy(volume)
     changed.node_ids.extend(volume.candidate_node_ids)
     for name in (
         "binding",
@@ -347,12 +348,6 @@ def _unbound(volume: Volume) -> Volume:
     ):
         changed.ClearField(name)
     return changed
-
-
-def _copy(volume: Volume) -> Volume:
-    copy = Volume()
-    copy.CopyFrom(volume)
-    return copy
 
 
 def concurrency(service: Service) -> int | None:
