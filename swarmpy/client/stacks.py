@@ -117,9 +117,9 @@ class StackCalls(Calls):
 
         def report(findings: Sequence[Finding]) -> None:
             for one in findings:
-                if on_finding and (new := identities([one]) - seen):
-                    seen.update(new)
+                if on_finding and identities([one]) - seen:
                     on_finding(one)
+            seen.update(identities(findings))
 
         if request.dry_run or limit or on_finding:
             preview = deepcopy(request)

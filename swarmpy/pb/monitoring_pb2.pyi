@@ -90,7 +90,7 @@ class HealthProblem(_message.Message):
     CAUSED_BY_FIELD_NUMBER: _builtins.int
     severity: Global___Severity.ValueType
     reason: _builtins.str
-    """one CamelCase word, listed in docs/operations/monitoring.md"""
+    """one CamelCase word, listed in docs/reference/codes.md"""
     kind: _builtins.str
     """"cluster", "node", "service", "cron job", "load balancer", "route", "certificate", or the kind
     of a Kubernetes workload that has no service yet, such as "Deployment"

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable
 
 from swarmpy.cli.output.messages import escape_controls, write
 from swarmpy.cli.output.render import styled
-from swarmpy.core.findings.finding import identities, merged, sentence
+from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.findings.policy import SEVERITY_NAMES, unsilenced
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.findings_pb2 import Finding
@@ -26,7 +26,7 @@ class FindingPrinter:
 
     def __init__(self, *, verbose: bool = False) -> None:
         self.verbose = verbose
-        self._seen: set[tuple[object, ...]] = set()
+        self._seen: set[str] = set()
         self.silence: Collection[str] = ()
         self.shown: list[Finding] = []
 
@@ -35,8 +35,8 @@ class FindingPrinter:
 
     def show(self, findings: Iterable[Finding]) -> None:
         for one in merged(unsilenced(findings, self.silence)):
-            if (self.verbose or not one.verbose) and (new := identities([one]) - self._seen):
-                self._seen |= new
+            if (self.verbose or not one.verbose) and sentence(one) not in self._seen:
+                self._seen.add(sentence(one))
                 self.shown.append(one)
                 show_finding(one)
 

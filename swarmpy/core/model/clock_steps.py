@@ -12,8 +12,7 @@ from swarmpy.pb.objects_pb2 import Task
 
 SMALL_STEP_MS: Final = 300_000
 CATCH_UP_MS: Final = 600_000
-LATE_REASONS: Final = frozenset({"BackupOverdue", "StandbyStale", "CronJobBlocked"})
-"""These problems are not reported for `CATCH_UP_MS` after a step."""
+"""For this long after a step, nothing is reported as late."""
 CLOCK_STEPPED: Final = "ClockStepped"
 """The reason of the events."""
 SCHEDULE_CONTINUES: Final = "its last time is in the future, so its schedule continues from now"

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
+from swarmpy.core.findings.catalogue.status import reason_of
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING, HealthProblem
 
 CHECK_S: Final = 10.0
@@ -26,32 +27,15 @@ FLAP_WINDOW_S: Final = 1800.0
 END_TOGETHER_S: Final = 30.0
 """When a problem ends, so do those that would end within this time."""
 
-FINISHED_FAILURES: Final = frozenset({"BackupFailed", "CronJobFailed", "JobFailed"})
-"""These are due at once: the failure has happened, whether or not the next attempt succeeds."""
 HOST_KINDS: Final = frozenset({"node", "cluster"})
 """The kinds whose problems cause others."""
-
-_SAME_PROBLEM: Final = {
-    "TasksNotReady": "TasksFailing",
-    "TasksPending": "TasksFailing",
-    "PortNotListening": "TasksFailing",
-    "BadGateway": "TasksFailing",
-    "RolloutPaused": "TasksFailing",
-    "RevisionFailed": "TasksFailing",
-    "ManagerUnreachable": "QuorumAtRisk",
-    "StandbyStale": "StandbyMissing",
-    "CertificateExpiring": "CertificateExpired",
-    "RollingBack": "RolledBack",
-    "VolumeFailedOver": "DivergedCopy",
-}
-"""Reasons of problems and events that are stages of one problem."""
 
 Key: TypeAlias = tuple[str, str, str]
 
 
 def key_of(problem: HealthProblem) -> Key:
     """Return what identifies a problem while its cause and severity change."""
-    return problem.kind, problem.id, _SAME_PROBLEM.get(problem.reason, problem.reason)
+    return problem.kind, problem.id, reason_of(problem.reason).stage_of or problem.reason
 
 
 @dataclass(slots=True)
@@ -90,7 +74,7 @@ class Tracker:
         """Return whether the last check saw it. A finished failure counts until it ends."""
         if (track := self.find(problem, severity)) is None:
             return False
-        return track.seen_at_s == self._now_s or problem.reason in FINISHED_FAILURES
+        return track.seen_at_s == self._now_s or reason_of(problem.reason).is_finished
 
     @property
     def knows_ends(self) -> bool:
@@ -148,4 +132,4 @@ class Tracker:
 
 
 def _waits_for_group(track: Track) -> bool:
-    return not track.is_due and track.problem.reason in FINISHED_FAILURES
+    return not track.is_due and reason_of(track.problem.reason).is_finished

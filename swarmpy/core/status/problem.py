@@ -1,4 +1,4 @@
-"""A problem: something that needs an operator. docs/operations/monitoring.md lists the reasons."""
+"""A problem: something that needs an operator. findings/catalogue/status.py lists the reasons."""
 
 from __future__ import annotations
 

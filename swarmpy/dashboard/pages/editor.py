@@ -13,6 +13,7 @@ from typing import Any
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.findings.policy import at_least
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.dashboard.pages.services import change_models
 from swarmpy.dashboard.pages.stacks import deployable_namespaces, unused_stacks
@@ -22,8 +23,10 @@ from swarmpy.manifest.export.stack import dump_compose, export_stack_document
 from swarmpy.manifest.load import TEXT_NAME, LoadedStack, load_stack_text
 from swarmpy.manifest.traefik.routers import deployed_labels
 from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import warn
 
 TEXT_MAX_BYTES = 1 << 20
 INLINE_CONFIG_MAX_BYTES = 16 << 10
@@ -155,6 +158,8 @@ async def plan(client: Client, params: Params) -> Json:
     except InvalidManifest as error:
         return {"errors": _located(error.message.splitlines())}
     planned = await client.deploy_loaded(loaded, dry_run=True)
+    for finding in at_least(planned.findings, FINDING_SEVERITY_WARNING):
+        warn(finding)  # a plan has some of them only in its response
     return {
         "errors": [],
         "warnings": _located(loaded.important_warnings),

@@ -3,23 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Final
 
+from swarmpy.core.findings.catalogue.status import reason_of
 from swarmpy.core.model.node import needs_repair
 from swarmpy.core.model.task import is_live, is_up, occupies_slot
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.pb.monitoring_pb2 import HealthProblem
 
-_ALWAYS_CAUSES: Final = frozenset({"NodeDown", "NodeIncompatible", "EngineUnavailable"})
-_OF_VOLUME: Final = frozenset({
-    "VolumeUnreachable", "StandbyMissing", "StandbyStale", "FailoverUnavailable", "BackupFailed",
-    "BackupOverdue",
-})  # fmt: skip
-
 
 def mark_consequences(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> None:
     """Set `caused_by` to the id of a node with a problem, or to that of the failing service."""
-    failed = {one.id for one in problems if one.kind == "node" and one.reason in _ALWAYS_CAUSES}
+    failed = {one.id for one in problems if one.kind == "node" and reason_of(one.reason).fails_node}
     troubled = {one.id for one in problems if one.kind == "node"}
     for problem in problems if troubled else ():
         causes = set(failed)
@@ -37,7 +31,7 @@ def _nodes_behind(snapshot: Snapshot, problem: HealthProblem) -> Iterator[str]:
     view = snapshot.view
     if problem.reason in {"QuorumAtRisk", "ManagerUnreachable"}:
         yield from snapshot.managers - snapshot.reachable
-    elif problem.reason in _OF_VOLUME and (volume := view.volumes.find(problem.id)):
+    elif reason_of(problem.reason).needs_volume_node and (volume := view.volumes.find(problem.id)):
         yield from volume.node_ids
         if problem.reason in {"StandbyStale", "FailoverUnavailable"}:
             yield volume.standby.node_id

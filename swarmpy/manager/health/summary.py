@@ -9,7 +9,8 @@ from swarmpy.core.auth.rbac import EVERYTHING, READ, Authorizer
 from swarmpy.core.auth.resources import RESOURCES, is_built_in, object_permission, resource_of
 from swarmpy.core.cluster.dashboard import dashboard_route
 from swarmpy.core.findings.catalogue.kubernetes_routes import NO_GATEWAY_CONTROLLER
-from swarmpy.core.model.clock_steps import CATCH_UP_MS, LATE_REASONS
+from swarmpy.core.findings.catalogue.status import reason_of
+from swarmpy.core.model.clock_steps import CATCH_UP_MS
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.kubernetes.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes.kubernetes_object import is_gateway_route, object_of
@@ -399,7 +400,7 @@ class _Summary:
         self.problems += (
             HealthProblem(kind=kind, id=row_id, name=name, namespace=namespace, **item._asdict())
             for item in problems
-            if not (self._has_clock_step and item.reason in LATE_REASONS)
+            if not (self._has_clock_step and reason_of(item.reason).is_lateness)
         )
 
 

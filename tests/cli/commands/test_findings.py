@@ -1,10 +1,16 @@
 """How the stack commands print, silence and refuse findings."""
 
 import json
+import re
+from functools import partial
 
 import pytest
 
 from swarmpy import SyncClient
+from swarmpy.cli.output import findings as output
+from swarmpy.cli.output.changes import reasons
+from swarmpy.manager.api.stack import stacks
+from swarmpy.manifest.load import load_stack_text
 
 DB = """
 services:
@@ -82,3 +88,81 @@ def test_a_change_has_reasons_but_no_values(stack):
     assert stack(text, "plan", "-o", "json").exit_code == 2
     assert "shop_db: environment changed" in stack(text, "deploy", "-d").stderr
     assert stack(text, "plan", "-o", "json").exit_code == 0
+
+
+@pytest.fixture
+def deployed(stack):
+    assert stack(OLD, "deploy").exit_code == 0
+
+
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_a_risk_is_refused_or_printed_once_before_the_commit(
+    run, stack, deployed, monkeypatch, is_rollback
+):
+    command = partial(stack, RENAMED, "deploy", "-d")
+    if is_rollback:
+        stack(RENAMED, "deploy")
+        command = partial(run, "stack", "rollback", "-d", "shop", "--to", "1")
+    before, seen = revisions(), []
+    refused = command("--fail-on", "risk")
+    assert (refused.exit_code, revisions()) == (6, before)
+    assert re.search(r"^risk: .*shop_db.* \[StartsEmpty\]$", refused.stderr, re.MULTILINE)
+    monkeypatch.setattr(output, "show_finding", lambda one: seen.append((one.code, revisions())))
+    assert (command().exit_code, revisions()) == (0, before + 1)
+    assert [count for code, count in seen if code == "StartsEmpty"] == [before]
+
+
+@pytest.mark.parametrize("flags", [(), ("--service", "web")])
+def test_silence_covers_the_leaders_findings(run, stack, flags):
+    text = "services: {web: {image: 'web:1'}}\n"
+    stack(text, "deploy", "-d")
+    run("service", "scale", "-d", "shop_web=2")
+    strict = ("deploy", "-d", "--fail-on", "warning", *flags)
+    assert stack(text, *strict).exit_code == 6
+    result = stack(text + "x-swarmpy: {silence: [ScaleUndone]}", *strict)
+    assert result.exit_code == 0
+    assert "ScaleUndone" not in result.stderr
+
+
+def test_fail_on_is_refused_if_the_leader_would_ignore_it(stack, deployed, monkeypatch):
+    monkeypatch.setattr(stacks, "for_older_clients", lambda _, x: x.ClearField("has_findings"))
+    result = stack(RENAMED, "deploy", "-d", "--fail-on", "risk")
+    assert (result.exit_code, revisions()) == (1, 1)
+    assert "upgrade the managers" in result.stderr
+
+
+def test_the_sdk_logs_risks_unless_a_program_handles_them(deployed, caplog):
+    loaded, found = load_stack_text(RENAMED, name="shop", deployed={}), []
+    with SyncClient.connect() as client:
+        client.deploy_loaded(loaded, dry_run=True, on_finding=found.append)
+        assert found[0].code == "StartsEmpty"
+        assert found[0].message not in caplog.text
+        client.deploy_loaded(loaded)
+        assert found[0].message in caplog.text
+
+
+def test_a_moved_tag_is_named_and_noted_for_a_service_with_data(run):
+    text = OLD.replace("services:", "services:\n  web: {image: 'db:1'}")
+    loaded, found = load_stack_text(text, name="shop", deployed={}), []
+    with SyncClient.connect() as client:
+        for digit in "12":
+            digests = {"db:1": "sha256:" + digit * 64}
+            response = client.deploy_loaded(loaded, image_digests=digests, on_finding=found.append)
+    assert [reasons(x) for x in response.changes if x.fields] == [["the tag db:1 has moved"]] * 2
+    assert [one.objects for one in found if one.code == "TagMoved"] == [["shop_db"]]
+
+
+def test_an_ordinary_file_is_quiet(stack):
+    text = """
+    version: "3"
+    services:
+      web: {image: "web:1", ports: ["8080:80"], depends_on: [db], restart: always}
+      mail: {image: "web:1", command: [send]}
+      db: {image: "db:1", volumes: ["data:/data"], healthcheck: {test: ready, interval: 1s}}
+    volumes: {data: {}}
+    """
+    found = planned(stack, text)["findings"]
+    assert {one["severity"] for one in found} == {"note"}
+    assert len(found) <= 3
+    stack(text, "deploy", "-d")
+    assert planned(stack, text)["findings"] == []

@@ -29,4 +29,8 @@ DEFAULT_LIMITS_APPLIED = note(
     "the namespace's LimitRange sets default limits or reservations for {objects}",
     "see kubectl describe limitrange, or set deploy.resources",
 )
-RUNTIME_IGNORES_FIELDS = warning("RuntimeIgnoresFields", "{kind} {object}: {fields_text}")
+RUNTIME_IGNORES_FIELDS = warning(
+    "RuntimeIgnoresFields",
+    "{kind} {object}: {fields_text}",
+    meaning="A node's runtime ignores some of a workload's settings.",
+)

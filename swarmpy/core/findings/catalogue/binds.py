@@ -31,7 +31,11 @@ PROJECT_FILE_READ_ONLY = warning(
     "{objects} will travel with the stack and be mounted read-only",
     "add :ro to confirm this, or keep a file that tasks change in a named volume",
 )
-BIND_SOURCE_LOCATED = note("BindSourceLocated", "{object} {state_text} on {nodes}{services_text}")
+BIND_SOURCE_LOCATED = note(
+    "BindSourceLocated",
+    "{object} {state_text} on {nodes}{services_text}",
+    meaning="Names the nodes that have or get a bind mount's source.",
+)
 DIRECTORY_SPLIT = warning(
     "DirectorySplit", "{object} is a separate directory on each of {nodes}, because {reason_text}"
 )

@@ -22,9 +22,13 @@ FAILOVER_NEEDS_OTHER_DATA = risk(
     "FailoverNeedsOtherData",
     "volume {object} gets a standby copy, but {reason_text}",
     "{remedy_text}",
+    meaning="A volume has a standby, but its service's other data prevents a failover.",
 )
 FAILOVER_NEEDS_QUORUM = warning(
-    "FailoverNeedsQuorum", "volume {objects}{condition_text}: {reason_text}", "{remedy_text}"
+    "FailoverNeedsQuorum",
+    "volume {objects}{condition_text}: {reason_text}",
+    "{remedy_text}",
+    meaning="A standby could not take over, because the quorum needs the volume's node.",
 )
 BACKUP_SERVICE_AMBIGUOUS = risk(
     "BackupServiceAmbiguous",
@@ -43,7 +47,10 @@ DATA_UNPROTECTED = note(
     "use a named volume with x-swarmpy.backup, or mark it as disposable in x-swarmpy.data",
 )
 BACKUP_NEEDS_REPOSITORY = risk(
-    "BackupNeedsRepository", "volume {object} is not backed up: {reason_text}", "{remedy_text}"
+    "BackupNeedsRepository",
+    "volume {object} is not backed up: {reason_text}",
+    "{remedy_text}",
+    meaning="A volume is not backed up, because it has no usable repository.",
 )
 BACKUP_PLANNED = note(
     "BackupPlanned",
@@ -60,11 +67,16 @@ ROLLBACK_KEEPS_PROTECTION = note(
     "changes{lacking_text}",
     "to change them, deploy a file",
 )
-LESS_PROTECTION = risk("LessProtection", "volume {object} gets less protection: {losses_text}")
+LESS_PROTECTION = risk(
+    "LessProtection",
+    "volume {object} gets less protection: {losses_text}",
+    meaning="A volume's backups or standby are reduced or removed.",
+)
 NO_ROOM_FOR_POOL = risk(
     "NoRoomForPool",
     "volume {object} needs a pool of {size_mib} MiB, and {reason_text}",
     "set a smaller standby.pool_size, or free disk space",
+    meaning="A node lacks the disk space for a volume's pool.",
 )
 REPOSITORY_IS_LOCAL = warning(
     "RepositoryIsLocal",
@@ -100,5 +112,7 @@ BACKUP_STOPPED = risk(
     "container; the writes since its last backup have none",
 )
 FAILOVER_LOSES_WRITES = risk(
-    "FailoverLosesWrites", "the copy on {node} is {age_text} old; {loss_text}"
+    "FailoverLosesWrites",
+    "the copy on {node} is {age_text} old; {loss_text}",
+    meaning="A failover loses the writes after the standby's last copy.",
 )

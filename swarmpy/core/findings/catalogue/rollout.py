@@ -61,7 +61,7 @@ SCALE_UNDONE = warning(
     "service {object} was scaled to {current}, and this deployment sets its replicas to {replicas}",
     "to keep {current}, set deploy.replicas in the file",
 )
-EMPTY_SECRET = warning("EmptySecret", "{secret_text} is empty")
+EMPTY_SECRET = warning("EmptySecret", "{secret_text} is empty", meaning="A secret has no content.")
 NOT_STOPPED = warning("NotStopped", "{object} keeps running, because {reason_text}")
 STOP_INTERRUPTS_MIGRATION = risk(
     "StopInterruptsMigration", "this interrupts the migration {object}; a start runs it again"
@@ -80,7 +80,11 @@ UPDATE_INTERRUPTS_MIGRATION = risk(
 SERVICE_STAYS_STOPPED = warning(
     "ServiceStaysStopped", "{object} stays stopped until: swarmpy service start {object}"
 )
-RUNS_OVERLAP = risk("RunsOverlap", "{reason_text}; both run at once")
+RUNS_OVERLAP = risk(
+    "RunsOverlap",
+    "{reason_text}; both run at once",
+    meaning="A cron job is run by hand while an earlier run is active.",
+)
 FILE_KEYS_MISSING = risk(
     "FileKeysMissing",
     "new pods of {objects} cannot start until {kind} '{file}' has these keys again, or their "

@@ -6,12 +6,14 @@ STARTS_EMPTY = risk(
     "StartsEmpty",
     "{path} of {object} {effect_text}; its earlier data stays in {place_text}",
     "to keep using that, {remedy_text}",
+    meaning="A mount starts empty or on other data. Its earlier data stays where it was.",
 )
 DATA_HIDDEN = risk(
     "DataHidden",
     "{path} of {object} starts on other data, or empty: {source_text}; the files that were at "
     "that path stay in {place_text}",
     "to keep using them, remove the new mount and copy them first",
+    meaning="A new mount hides the files that a service had at that path.",
 )
 ANONYMOUS_DATA_LEFT = risk(
     "AnonymousDataLeft",
@@ -34,6 +36,7 @@ EARLIER_DATA_UNUSED = risk(
     "{mounts_text} may start empty, while the stack's earlier data stays in {place_text}, which "
     "nothing mounts",
     "to keep using that, {remedy_text}",
+    meaning="New mounts may start empty, while nothing mounts the stack's earlier data.",
 )
 UPDATE_STARTS_EMPTY = risk(
     "UpdateStartsEmpty",
@@ -90,13 +93,16 @@ NODES_NOT_SURVEYED = risk(
     "cannot tell whether {nodes} already has data of {source_text}; any there is not used",
 )
 PATH_SHARED = note(
-    "PathShared", "{path_text} is the same on every node, so {objects} can run anywhere"
+    "PathShared",
+    "{path_text} is the same on every node, so {objects} can run anywhere",
+    meaning="A host path is the same on every node, so its services can run anywhere.",
 )
 PATH_SPLIT = risk(
     "PathSplit",
     "{path_text} has a separate copy on each node that runs {objects}, because {reason_text}; a "
     "task that changes its node finds other data",
     "to accept that, mark it as disposable in x-swarmpy.data",
+    meaning="Each node has its own copy of a host path, so a task that moves finds other data.",
 )
 PATH_DATA_ELSEWHERE = risk(
     "PathDataElsewhere",
@@ -107,6 +113,7 @@ PATH_DATA_ELSEWHERE = risk(
 PATH_BOUND = note(
     "PathBound",
     "{path_text} is kept on {nodes_text}; {objects} will run there, and wait for that node",
+    meaning="A host path's data is on one node, and its services run there.",
 )
 PATH_NOT_SHARED = risk(
     "PathNotShared",

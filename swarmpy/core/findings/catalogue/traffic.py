@@ -25,7 +25,11 @@ START_EXCEEDS_HOLD = warning(
     "s, longer than they are held",
     "raise x-swarmpy.hold",
 )
-HOST_SHARED = warning("HostShared", "{owner} also serves {hosts_text}; {effect_text}")
+HOST_SHARED = warning(
+    "HostShared",
+    "{owner} also serves {hosts_text}; {effect_text}",
+    meaning="Another stack has a route for the same host.",
+)
 ROUTE_GETS_NO_REQUESTS = warning(
     "RouteGetsNoRequests",
     "{owner} also serves {hosts_text}; this stack gets no requests for {urls} until that route is "
@@ -52,7 +56,11 @@ CALLERS_LOSE_NAME = risk(
     "requests from {objects} to {alias} fail until they are updated, also if the deployment fails",
     "to avoid that, give {successor} the network alias {alias}",
 )
-WILDCARD_NEEDS_DNS_PROVIDER = warning("WildcardNeedsDnsProvider", "route {object} {reason_text}")
+WILDCARD_NEEDS_DNS_PROVIDER = warning(
+    "WildcardNeedsDnsProvider",
+    "route {object} {reason_text}",
+    meaning="A wildcard certificate needs a DNS provider.",
+)
 INGRESS_PORTS_TAKEN = risk(
     "IngressPortsTaken",
     "service {object} takes {ports_text} over from the built-in ingress, which serves no routes "
@@ -63,8 +71,16 @@ IDLE_INGRESS_PORTS_TAKEN = note(
     "service {object} takes {ports_text} over from the built-in ingress, which has no routes",
     verbose=True,
 )
-LOOPBACK_PORT_PUBLISHED = note("LoopbackPortPublished", "ports of {object}: {ports_text}")
-LOOPBACK_PORT_TAKEN = warning("LoopbackPortTaken", "ports of {object}: {ports_text}")
+LOOPBACK_PORT_PUBLISHED = note(
+    "LoopbackPortPublished",
+    "ports of {object}: {ports_text}",
+    meaning="Names the nodes that publish a loopback port.",
+)
+LOOPBACK_PORT_TAKEN = warning(
+    "LoopbackPortTaken",
+    "ports of {object}: {ports_text}",
+    meaning="A loopback port is not available on a node.",
+)
 STOPS_FIRST = warning(
     "StopsFirst",
     "{object} stops first despite start-first, because its new task needs the host port or the "
