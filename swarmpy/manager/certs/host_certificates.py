@@ -11,10 +11,12 @@ from collections.abc import Awaitable, Callable, Iterator
 import structlog
 
 from swarmpy.core.routes.hosts.host_certificates import (
+    hosts_for_cluster_ca,
     hosts_to_certify,
     is_worth_keeping,
     renewal_ms,
 )
+from swarmpy.errors import InvalidInput
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import run_periodically
 from swarmpy.manager.queries.selectors import served_routes
@@ -47,6 +49,8 @@ class HostCertificateIssuer:
 
     def __init__(self, ctx: ManagerContext) -> None:
         self._ctx = ctx
+        self._reserved: set[str] = set()
+        """The hosts that the CA has refused to sign."""
 
     async def run(self) -> None:
         """Issue and renew certificates until cancelled."""
@@ -57,7 +61,13 @@ class HostCertificateIssuer:
         view = self._ctx.store.view
         if not any(self._due(view)) and not any(self._obsolete(view)):
             return
-        signed = [self._issue(host) for host in self._due(view)]
+        signed = []
+        for host in self._due(view):
+            try:
+                signed.append(self._issue(host))
+            except InvalidInput as error:
+                self._reserved.add(host)
+                log.warning("host_certificate_refused", host=host, error=error.message)
 
         def decide(tx: Transaction) -> None:
             for row in list(self._obsolete(tx.view)):
@@ -72,16 +82,21 @@ class HostCertificateIssuer:
 
     def _due(self, view: View) -> Iterator[str]:
         """Yield the hosts that need a new certificate now."""
-        for host, is_acme in hosts_to_certify(served_routes(view)).items():
+        for host in hosts_for_cluster_ca(served_routes(view), view.certificates):
             rows = _signed_by_cluster(view, host)
-            if not is_acme and not (rows and self._is_current(view, rows[0])):
+            if host not in self._reserved and not (rows and self._is_current(view, rows[0])):
                 yield host
 
     def _obsolete(self, view: View) -> Iterator[Certificate]:
         """Yield the certificates that no route needs, except ACME ones that are still valid."""
-        hosts = hosts_to_certify(served_routes(view)) if len(view.certificates) else {}
+        routes = list(served_routes(view)) if len(view.certificates) else []
+        is_acme, own = (
+            hosts_to_certify(routes),
+            set(hosts_for_cluster_ca(routes, view.certificates)),
+        )
         for row in view.certificates:
-            if hosts.get(row.host) != row.acme and not is_worth_keeping(row, self._ctx.now_ms):
+            is_needed = is_acme.get(row.host) if row.acme else row.host in own
+            if not is_needed and not is_worth_keeping(row, self._ctx.now_ms):
                 yield row
 
     def _is_current(self, view: View, row: Certificate) -> bool:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarmpy.core.model.file_versions import newest_of
-from swarmpy.core.routes.hosts.host_certificates import certificates_in_use
+from swarmpy.core.routes.hosts.host_certificates import certificates_in_use, hosts_for_cluster_ca
 from swarmpy.manager.queries.selectors import served_routes
 from swarmpy.pb.http_pb2 import ServerCertificate
-from swarmpy.pb.objects_pb2 import Route
+from swarmpy.pb.objects_pb2 import Certificate, Route
 from swarmpy.store.view import View
 
 CHAIN_KEY, PRIVATE_KEY_KEY = "tls.crt", "tls.key"
@@ -17,14 +17,28 @@ CHAIN_KEY, PRIVATE_KEY_KEY = "tls.crt", "tls.key"
 
 def server_certificates(view: View) -> Iterator[ServerCertificate]:
     """Yield the certificates that routers serve. Only nodes with a router get the private keys."""
+    requested = list(_requested(view))
+    yield from requested
+    # A temporary certificate must not hide a trusted one that another route has for its host.
+    covered = {host.lower() for one in requested if not one.tls_alpn_token for host in one.hosts}
+    for host in hosts_for_cluster_ca(served_routes(view), view.certificates):
+        if covered.isdisjoint({host, f"*.{host.partition('.')[2]}"}):
+            yield from (_served(row) for row in view.certificates.by("host", host) if not row.acme)
+
+
+def _served(row: Certificate) -> ServerCertificate:
+    return ServerCertificate(
+        id=row.id, hosts=[row.host], chain_pem=row.chain_pem, key_pem=row.key_pem
+    )
+
+
+def _requested(view: View) -> Iterator[ServerCertificate]:
     for route in served_routes(view):
         if route.spec.tls.secret and (certificate := _in_secret(view, route)) is not None:
             yield certificate
     for row in certificates_in_use(served_routes(view), view.certificates):
         if row.chain_pem:
-            yield ServerCertificate(
-                id=row.id, hosts=[row.host], chain_pem=row.chain_pem, key_pem=row.key_pem
-            )
+            yield _served(row)
         if row.HasField("challenge"):
             yield row.challenge
 

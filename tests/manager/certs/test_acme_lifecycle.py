@@ -11,7 +11,7 @@ from swarmpy.manager.certs.host_certificates import HostCertificateIssuer
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.pb.control_pb2 import GetClusterRequest, UpdateClusterRequest
 from swarmpy.pb.http_pb2 import RouteTls
-from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.objects_pb2 import Certificate, Node
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings, ClusterSpec, NodeSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from tests.manager.api.test_routes import deploy, shop
@@ -207,3 +207,36 @@ async def test_a_manager_that_would_return_the_key_prevents_storing_it(swarm):
     with pytest.raises(WrongState, match="older version"):
         await swarm.configure(EXTERNAL, directory=STAGING)
     assert not swarm.ctx.store.view.cluster.spec.acme.directory
+
+
+async def test_the_cluster_ca_serves_a_host_until_its_first_order_is_done(swarm):
+    swarm.refuse()
+    await swarm.route(ACME)
+    [temporary] = [row.chain_pem for row in swarm.rows if not row.acme]
+    assert swarm.served == [temporary]
+    swarm.error = None
+    await swarm.run(61)
+    [issued] = swarm.rows
+    assert issued.acme
+    assert swarm.served == [issued.chain_pem]
+
+
+async def route_hosts(swarm, *hosts):
+    spec = shop(ACME)
+    spec.routes[0].matches[0].hosts[:] = hosts
+    swarm.refuse()
+    await deploy(swarm.ctx, spec)
+    await swarm.run()
+
+
+async def test_a_temporary_certificate_does_not_hide_a_wildcard(swarm):
+    wildcard = Certificate(id="w", host="*.a.example", acme=True, chain_pem=b"trusted")
+    async with swarm.ctx.store.update() as tx:
+        tx.certificates.create(wildcard)
+    await route_hosts(swarm, "*.a.example", "www.a.example")
+    assert swarm.served == [b"trusted"]
+
+
+async def test_a_reserved_host_gets_no_certificate_and_does_not_block_others(swarm):
+    await route_hosts(swarm, "manager.swarmpy", "shop.example")
+    assert [row.host for row in swarm.rows if row.chain_pem] == ["shop.example"]

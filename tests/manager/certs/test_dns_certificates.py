@@ -204,7 +204,7 @@ async def test_a_new_leader_deletes_the_records_of_the_old_one_even_without_thei
     swarm.issuer = swarm.new_issuer()
     await swarm.run()
     await HostCertificateIssuer(swarm.ctx).run_once()
-    assert (swarm.zone, swarm.rows) == (set(), {})
+    assert (swarm.zone, [row for row in swarm.rows.values() if row.acme]) == (set(), [])
 
 
 async def test_the_ca_is_not_asked_before_every_name_server_has_the_record(swarm):

@@ -41,6 +41,17 @@ def hosts_to_certify(routes: Iterable[Route]) -> dict[str, bool]:
     return hosts
 
 
+def hosts_for_cluster_ca(routes: Iterable[Route], certificates: Iterable[Certificate]) -> list[str]:
+    """Return the hosts whose certificate the cluster CA signs.
+
+    An ACME host has one until its first order is done: behind a proxy that redirects to HTTPS,
+    the HTTP-01 challenge arrives over TLS.
+    """
+    issued = {row.host for row in certificates if row.acme and row.chain_pem}
+    hosts = hosts_to_certify(routes)
+    return [host for host, is_acme in hosts.items() if not (is_acme and host in issued)]
+
+
 def certificates_in_use(
     routes: Iterable[Route], certificates: Iterable[Certificate]
 ) -> list[Certificate]:
