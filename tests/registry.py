@@ -41,7 +41,7 @@ class Registry:
         """Method and path of each authorized pull request, in order."""
         self.refused = 0
         self.is_rate_limited = False
-        """Manifest requests get 429."""
+        """A GET of a manifest gets 429. As at Docker Hub, HEAD still works."""
         self.limits_after_push = False
         """The next push of a manifest sets `is_rate_limited`."""
         self.stalls = ""
@@ -164,7 +164,7 @@ class _Handler(BaseHTTPRequestHandler):
         if not rest:
             self._send(200, b"{}", "application/json")
             return
-        if kind == "manifests" and self.registry.is_rate_limited:
+        if kind == "manifests" and self.command == "GET" and self.registry.is_rate_limited:
             body = b'{"errors":[{"code":"TOOMANYREQUESTS","message":"pull rate limit reached"}]}'
             self._send(429, body, "application/json")
             return

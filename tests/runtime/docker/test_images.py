@@ -421,6 +421,23 @@ async def test_a_rate_limited_pull_backs_off_and_then_succeeds(
     await skipping.prepare(wanted, NOTHING)
     assert clock.sleeps[4:] == pytest.approx([160], abs=30), "the next task continues the back-off"
     assert messages[0].startswith(f"rate limited by {host}; retrying after ")
+    assert "swarmpy registry login" in messages[0]
+
+
+async def test_an_unchanged_tag_costs_no_pull_and_still_needs_its_login(
+    resolver, registry, host, saved
+):
+    image, registry.login = f"{host}/app:1", "me:hush"
+    login = RegistryCredential(registry=host, username="me", password=b"hush")
+    registry.put("app", "1", saved, layer=b"first")
+    first = await resolver.look_up(image, login)
+    registry.requests.clear()
+    assert await resolver.look_up(image, login) == first
+    assert registry.requests == ["HEAD /v2/app/manifests/1"]
+    with pytest.raises(ImageMissing):
+        await resolver.look_up(image, None)
+    second = registry.put("app", "1", saved, layer=b"second")
+    assert await resolver.look_up(image, login) == RegistryImage(second, first.platforms)
 
 
 # --- logins

@@ -267,7 +267,7 @@ class Images:
         for attempts_left in reversed(range(RATE_LIMIT_ATTEMPTS if may_wait else 1)):
             try:
                 if may_wait and (backoff := self._backoffs.get(account)):
-                    await self._wait_for_backoff(task.id, account[0], backoff)
+                    await self._wait_for_backoff(task.id, *account, backoff)
                 await self._wait_for_pull(task, reference, credential)
             except RateLimited:
                 self._extend_backoff(account)
@@ -279,9 +279,13 @@ class Images:
             finally:
                 self._waiting.pop(task.id, None)
 
-    async def _wait_for_backoff(self, task_id: str, registry: str, backoff: _Backoff) -> None:
+    async def _wait_for_backoff(
+        self, task_id: str, registry: str, username: str, backoff: _Backoff
+    ) -> None:
         if (left_s := backoff.until_s - self._clock.monotonic()) > 0:
             self._waiting[task_id] = f"rate limited by {registry}; retrying after {ceil(left_s)} s"
+            if not username:
+                self._waiting[task_id] += "; for a higher limit, use swarmpy registry login"
             await self._clock.sleep(left_s)
 
     def _extend_backoff(self, account: tuple[str, str]) -> None:

@@ -51,9 +51,14 @@ def auth_config(credential: RegistryCredential) -> dict[str, str]:
     }
 
 
+def login_of(image: str, credential: RegistryCredential | None) -> dict[str, str]:
+    """Return `credential`, or else the host's `docker login`, in the engine's format."""
+    return _host_login(registry_of(image)) if credential is None else auth_config(credential)
+
+
 def auth_headers(image: str, credential: RegistryCredential | None) -> dict[str, bytes]:
-    """Return the headers that log in with `credential`, or else with the host's `docker login`."""
-    login = _host_login(registry_of(image)) if credential is None else auth_config(credential)
+    """Return the headers with which the engine logs in."""
+    login = login_of(image, credential)
     return {"X-Registry-Auth": auth.encode_header(login)} if login else {}
 
 

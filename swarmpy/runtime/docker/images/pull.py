@@ -42,7 +42,12 @@ PULL_TIMEOUT_S = 7200.0
 POLL_S = 0.2
 
 _DOWNLOADING = ("Pulling fs layer", "Downloading", "Retrying")
-_RATE_LIMIT = re.compile(r"too ?many ?requests", re.IGNORECASE)
+RATE_LIMIT = re.compile(
+    r"too ?many ?requests|\brate limit"
+    r"|error from registry: .*((rate|limit|quota) exceeded|retry-after: )",
+    re.IGNORECASE,
+)
+"""The containerd image store passes on only the registry's message, without its code."""
 _WRONG_PLATFORM = re.compile(r"no matching manifest for|no match for platform")
 
 
@@ -233,7 +238,7 @@ def event_error(event: Mapping[str, Any]) -> str:
     if not detail:
         return str(event.get("error") or "")
     message = str(detail.get("message") or event.get("error") or f"error {detail.get('code')}")
-    is_unmarked = detail.get("code") == 429 and not _RATE_LIMIT.search(message)
+    is_unmarked = detail.get("code") == 429 and not RATE_LIMIT.search(message)
     return f"too many requests: {message}" if is_unmarked else message
 
 
@@ -245,7 +250,7 @@ def pull_error(
     login = LOGIN_COMMAND.format(registry, namespace)
     cause = CAUSE_IMAGE_NAME if "invalid reference" in reason else CAUSE_IMAGE_PULL
     message = coded(cause, f"no image {image} on this node, and the pull failed: {reason}")
-    if _RATE_LIMIT.search(reason):
+    if RATE_LIMIT.search(reason):
         higher_limit = "use a mirror" if credential else f"run {login} for a higher limit"
         return RateLimited(message, remedy=f"wait for the rate limit to reset, or {higher_limit}")
     if reason.startswith("timeout:"):

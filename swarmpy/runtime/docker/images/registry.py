@@ -1,5 +1,5 @@
 """Queries registries through the engine, so that its proxy, certificate and insecure-registry
-settings apply.
+settings apply. Only the check that a tag is unchanged does without it.
 """
 
 from __future__ import annotations
@@ -10,17 +10,19 @@ from contextlib import suppress
 from docker import APIClient
 from requests.exceptions import Timeout
 
-from swarmpy.core.container.images import registry_of, repository_of
-from swarmpy.errors import ImageMissing, InvalidInput, Unavailable
+from swarmpy.core.container.images import DOCKER_HUB, registry_of, repository_of
+from swarmpy.errors import EngineUnavailable, ImageMissing, InvalidInput, Unavailable
 from swarmpy.interfaces.registry import RegistryImage
 from swarmpy.pb.objects_pb2 import RegistryCredential
 from swarmpy.runtime.docker.client import Engine
+from swarmpy.runtime.docker.images.head import HEAD_TIMEOUT_S, head_digest
 from swarmpy.runtime.docker.images.local import LocalImage, find_image
-from swarmpy.runtime.docker.images.logins import auth_config, auth_headers, is_refusal
-from swarmpy.runtime.docker.images.pull import engine_url, error_text
+from swarmpy.runtime.docker.images.logins import auth_config, auth_headers, is_refusal, login_of
+from swarmpy.runtime.docker.images.pull import RATE_LIMIT, engine_url, error_text
 
 LOOKUP_TIMEOUT_S = 5
 """Limit for one registry request; an engine waits much longer for an unresponsive registry."""
+RECENT_TAGS = 1000
 
 
 def look_up(client: APIClient, image: str, credential: RegistryCredential | None) -> RegistryImage:
@@ -46,6 +48,8 @@ def look_up(client: APIClient, image: str, credential: RegistryCredential | None
     if credential is not None and (response.status_code in {401, 403} or is_refusal(reason)):
         with suppress(ImageMissing):
             return look_up(client, image, None)
+    if credential is None and RATE_LIMIT.search(reason):
+        reason += "; for a higher limit, use swarmpy registry login"
     raise ImageMissing(reason)
 
 
@@ -73,6 +77,9 @@ class DockerImageResolver:
 
     def __init__(self, docker_host: str | None) -> None:
         self._engine = Engine(docker_host)
+        self._heads = Engine(docker_host)
+        """Has its own threads, because a firewall may drop direct requests."""
+        self._recent: dict[str, RegistryImage] = {}
 
     async def is_local_only(self, image: str, credential: RegistryCredential | None) -> bool:
         def check(client: APIClient) -> bool:
@@ -84,15 +91,33 @@ class DockerImageResolver:
         return await asyncio.wrap_future(checked)
 
     async def look_up(self, image: str, credential: RegistryCredential | None) -> RegistryImage:
-        return await self._engine.call(
+        if known := self._recent.get(image):
+            with suppress(TimeoutError, EngineUnavailable):
+                head = self._heads.call("check a tag", lambda one: _head(one, image, credential))
+                if await asyncio.wait_for(head, HEAD_TIMEOUT_S) == known.digest:
+                    return known
+        found = self._recent[image] = await self._engine.call(
             f"look up {image}", lambda client: look_up(client, image, credential)
         )
+        if len(self._recent) > RECENT_TAGS:
+            del self._recent[next(iter(self._recent))]
+        return found
 
     async def verify_login(self, credential: RegistryCredential) -> None:
         await self._engine.call("verify a login", lambda client: _verify(client, credential))
 
     def close(self) -> None:
         self._engine.close()
+        self._heads.close()
+
+
+def _head(client: APIClient, image: str, credential: RegistryCredential | None) -> str:
+    """Return "" instead of bypassing the engine's proxy or mirror."""
+    info = client.info()
+    mirrors = (info.get("RegistryConfig") or {}).get("Mirrors")
+    if info.get("HttpsProxy") or (mirrors and registry_of(image) == DOCKER_HUB):
+        return ""
+    return head_digest(image, login_of(image, credential))
 
 
 def _verify(client: APIClient, credential: RegistryCredential) -> None:
