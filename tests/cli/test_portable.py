@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 BLOCK = """
 import asyncio, getpass, os, pathlib, shutil, subprocess, sys, tarfile  # they check for themselves
-blocked = "fcntl grp pty pwd resource syslog termios tty pyroute2 ngh2 psutil swarmpy.linux"
+blocked = "fcntl grp pty pwd resource syslog termios tty pyroute2 ngh2 psutil re2 swarmpy.linux"
 sys.modules.update(dict.fromkeys(blocked.split()))
 del os.fork, os.getuid, os.geteuid
 import select, signal
@@ -81,6 +81,15 @@ def test_every_client_command_and_the_sdk_can_be_imported():
 def test_commands_run_without_those_modules(run, command):
     result = python(RUN, *command.format(root=REPO_ROOT).split())
     assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.parametrize(("pattern", "exit_code"), [("/a.*", 0), ("/(?=a)", 2)])
+def test_the_manager_checks_patterns_for_a_client_without_re2(run, tmp_path, pattern, exit_code):
+    route = f"{{host: a.example, port: 80, path_match: regex, path: '{pattern}'}}"
+    file = tmp_path / "compose.yaml"
+    file.write_text(f"services: {{web: {{image: web, x-swarmpy: {{ingress: {route}}}}}}}")
+    result = python(RUN, "stack", "deploy", "-d", "-c", str(file), "shop")
+    assert (result.returncode, "RE2" in result.stderr) == (exit_code, bool(exit_code))
 
 
 def test_a_command_for_this_host_explains_that_it_needs_linux():

@@ -8,19 +8,18 @@ Source: https://github.com/google/re2/wiki/Syntax
 
 from __future__ import annotations
 
+from importlib.util import find_spec
 from typing import Final
-
-import re2
 
 from swarmpy.errors import InvalidInput
 
 LENGTH_MAX: Final = 1024
 MEMORY_MAX_BYTES: Final = 1 << 20
 
-_OPTIONS: Final = re2.Options()
-_OPTIONS.max_mem = MEMORY_MAX_BYTES
-_OPTIONS.log_errors = False
-_OPTIONS.encoding = re2.Options.Encoding.LATIN1  # otherwise invalid UTF-8 would bypass `.*`
+HAS_RE2: Final = find_spec("re2") is not None
+"""Every node has it. A client without it matches nothing, and leaves the syntax to the managers."""
+if HAS_RE2:
+    import re2
 
 
 class Pattern:
@@ -35,8 +34,14 @@ class Pattern:
                 f"the pattern has {len(text)} characters, expected at most {LENGTH_MAX}",
                 remedy="shorten it",
             )
+        if not HAS_RE2:
+            return
+        options = re2.Options()
+        options.max_mem = MEMORY_MAX_BYTES
+        options.log_errors = False
+        options.encoding = re2.Options.Encoding.LATIN1  # otherwise invalid UTF-8 would bypass `.*`
         try:
-            self._compiled = re2.compile(text.encode(), _OPTIONS)
+            self._compiled = re2.compile(text.encode(), options)
         except re2.error as error:
             reason = error.args[0].decode(errors="replace")
             raise InvalidInput(

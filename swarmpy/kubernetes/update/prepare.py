@@ -19,6 +19,7 @@ from swarmpy.core.model.kubernetes.kubernetes_object import (
     encode_object,
     object_of,
 )
+from swarmpy.core.routes.pattern import HAS_RE2
 from swarmpy.errors import InvalidInput
 from swarmpy.kubernetes.decode.load import UnknownFields
 from swarmpy.kubernetes.encode.cluster import Object
@@ -206,7 +207,8 @@ class Preparation:
     def _write(self, new: Object) -> KubernetesWrite:
         kind, old = self.resource.kind, self._stored
         is_definition = kind.name == DEFINITION and not kind.custom_versions
-        if kind.custom_versions and (violated := validate(new, self._schema)):
+        can_validate = kind.custom_versions and HAS_RE2  # the leader validates in any case
+        if can_validate and (violated := validate(new, self._schema)):
             self.violations.append(InvalidObject.from_causes(new, violated))
         causes = definition_errors(new) if is_definition else kind_errors(new)
         causes += events_api_errors(new, old) if self.resource.api_version == EVENTS_VERSION else ()
