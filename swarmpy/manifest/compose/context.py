@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import posixpath
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,9 +14,10 @@ from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.compose.project_files import WrittenBind
 from swarmpy.manifest.compose.sources import NO_FILES, NO_FILES_REMEDY, Scope
 from swarmpy.manifest.limits import ExpansionBudget
+from swarmpy.manifest.node_paths import node_path
 from swarmpy.manifest.problems import Problems
 from swarmpy.manifest.reader import Reader
-from swarmpy.manifest.text_file import from_system, system_path
+from swarmpy.manifest.text_file import system_path
 from swarmpy.manifest.traefik.routers import DeployedLabels
 from swarmpy.manifest.tree import MappingNode, SourcePosition
 
@@ -96,18 +98,20 @@ class Context:
         if text.startswith("~") and CHECKOUT.get():
             path = Path("/", system_path(text))  # outside the checkout, so it is refused
         elif text.startswith("~"):
-            path = Path.home() / system_path(text[1:].lstrip("/"))
+            path = Path.home() / system_path(text[1:].lstrip(f"/{os.sep}"))
         else:
             path = self.scopes[place.file].directory.absolute() / system_path(text)
         return Path(os.path.normpath(path))
 
     def mount_source(self, text: str, place: SourcePosition, key: str) -> str:
         """Return the absolute path that a bind source stands for."""
-        path, checkout = self.path(text, place), CHECKOUT.get()
-        if checkout and not text.startswith("/"):
+        if text.startswith("/"):
+            return posixpath.normpath(text)
+        path = self.path(text, place)
+        if checkout := CHECKOUT.get():
             if refusal := checkout.refusal(path):
                 remedy = "use a path in the repository, an absolute path on the nodes, or a volume"
                 self.problems.add(place, key, f"source {text!r} {refusal}", remedy=remedy)
             else:
                 path = checkout.nominal_root / checkout.relative(path)
-        return from_system(str(path))
+        return node_path(path)

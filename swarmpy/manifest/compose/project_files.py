@@ -7,6 +7,7 @@ description, and becomes an error only if no node has the path.
 from __future__ import annotations
 
 import os
+import posixpath
 import stat
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -15,6 +16,7 @@ from pathlib import Path
 from swarmpy.core.storage.binds.tree import DEPTH_MAX, ENTRIES_MAX, TREE_MAX_BYTES, has_content
 from swarmpy.core.validation.stack import STACK_MAX_BYTES
 from swarmpy.manifest.checkout import CHECKOUT, Checkout
+from swarmpy.manifest.node_paths import IS_WINDOWS, client_path, node_path
 from swarmpy.manifest.problems import printable
 from swarmpy.manifest.text_file import STDIN, from_system, is_unicode, system_path
 from swarmpy.pb.binds_pb2 import BindSource, FileTree
@@ -43,22 +45,24 @@ def describe_sources(binds: Iterable[WrittenBind], compose_file: Path | None) ->
     room_bytes, checkout = TOTAL_MAX_BYTES, CHECKOUT.get()
     # If a path is also written as an absolute one, that is its meaning.
     for bind in sorted(binds, key=lambda bind: not bind.text.startswith("/")):
+        # Windows would look for a node's path on the current drive.
+        file = None if IS_WINDOWS and bind.text.startswith("/") else compose_file
         if bind.path not in sources:
             source = sources[bind.path] = BindSource(path=bind.path)
-            if compose_file is not None and checkout is None:
-                _describe(source, bind.text, compose_file)
-            elif compose_file is not None and checkout and not bind.text.startswith("/"):
-                _describe_in_checkout(source, compose_file.parent, checkout)
+            if file is not None and checkout is None:
+                _describe(source, bind.text, file)
+            elif file is not None and checkout and not bind.text.startswith("/"):
+                _describe_in_checkout(source, file.parent, checkout)
             if source.content.ByteSize() > room_bytes:
                 source.ClearField("content")
                 source.error = f"exceeds the {TOTAL_MAX_BYTES >> 20} MiB for all project files"
             room_bytes -= source.content.ByteSize()
-        sources[bind.path].create |= bind.create and not _is_file(bind.path, compose_file)
+        sources[bind.path].create |= bind.create and not _is_file(bind.path, file)
     return list(sources.values())
 
 
 def _is_file(path: str, compose_file: Path | None) -> bool:
-    local = system_path(path)
+    local = client_path(path)
     if checkout := CHECKOUT.get():
         if not local.is_relative_to(checkout.nominal_root):
             return False
@@ -70,7 +74,7 @@ def _is_file(path: str, compose_file: Path | None) -> bool:
 
 def _describe(source: BindSource, text: str, compose_file: Path) -> None:
     file = Path(os.path.normpath(compose_file.absolute()))
-    root, path = file.parent, system_path(source.path)
+    root, path = file.parent, client_path(source.path)
     is_inside = path.is_relative_to(root)
     is_absolute = text.startswith("/")
     # As with ${PWD}/site.conf, an absolute path can name a file of the project.
@@ -87,8 +91,10 @@ def _describe(source: BindSource, text: str, compose_file: Path) -> None:
             return
         source.content.CopyFrom(content)
     is_home = text.startswith("~") and not is_inside
-    source.name = os.path.normpath(text) if is_home else _relative_name(path, root)
-    if compose_file != STDIN and is_unicode(name := from_system(str(file))):
+    source.name = (
+        os.path.normpath(text).replace(os.sep, "/") if is_home else _relative_name(path, root)
+    )
+    if compose_file != STDIN and is_unicode(name := node_path(file)):
         source.compose_file = name
 
 
@@ -105,8 +111,9 @@ def _describe_in_checkout(source: BindSource, project: Path, checkout: Checkout)
 
 
 def _relative_name(path: Path, root: Path) -> str:
-    relative = from_system(os.path.relpath(path, root))
-    return f"./{relative}" if relative != "." and path.is_relative_to(root) else relative
+    if path != root and path.is_relative_to(root):
+        return f"./{from_system(path.relative_to(root).as_posix())}"
+    return posixpath.relpath(node_path(path), node_path(root))
 
 
 def _read_outside(path: Path) -> FileTree:
@@ -141,9 +148,9 @@ def _read(path: Path, root: Path) -> FileTree:
             continue  # also a dangling link, such as an editor's lock file
         except OSError as error:
             raise _CannotTravelError(f"{subject}cannot be read: {error.strerror}") from None
-        added = tree.entries.add(
-            path=name, directory=children is not None, mode=status.st_mode & 0o777, data=data
-        )
+        # Windows has no execute bit. Its files get the mode that `docker build` gives them.
+        mode = 0o755 if IS_WINDOWS and children is None else status.st_mode & 0o777
+        added = tree.entries.add(path=name, directory=children is not None, mode=mode, data=data)
         added.uid, added.gid = status.st_uid, status.st_gid
         waiting += children or ()
         size_bytes += len(data)

@@ -16,9 +16,9 @@ from swarmpy.core.model.template_text import is_template
 from swarmpy.manifest.checkout import CHECKOUT
 from swarmpy.manifest.compose.context import Context, read_external
 from swarmpy.manifest.compose.volume_policies import read_policies
+from swarmpy.manifest.node_paths import node_path
 from swarmpy.manifest.reader import EXTENSION, Reader
 from swarmpy.manifest.scalars import as_boolean
-from swarmpy.manifest.text_file import from_system
 from swarmpy.manifest.tree import Scalar
 from swarmpy.pb.specs_pb2 import (
     VOLUME_RETENTION_DELETE,
@@ -85,7 +85,7 @@ def _with_absolute_device(spec: VolumeSpec, volume: Reader, context: Context) ->
         what = f"device {device!r} is in the checkout, which no node has"
         volume.error("driver_opts", what, remedy="use an absolute path, or a relative bind mount")
     elif is_relative and not context.refuses_files(place, volume.path_of("driver_opts")):
-        spec.options["device"] = from_system(str(context.path(device, place)))
+        spec.options["device"] = node_path(context.path(device, place))
     return spec
 
 

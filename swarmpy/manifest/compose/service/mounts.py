@@ -21,6 +21,7 @@ from swarmpy.core.validation.mounts import (
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import read_mode
 from swarmpy.manifest.compose.project_files import WrittenBind
+from swarmpy.manifest.node_paths import IS_WINDOWS
 from swarmpy.manifest.problems import CANDIDATES_MAX, MESSAGE_MAX_CHARS, suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
 from swarmpy.manifest.tree import MappingNode, SourcePosition, Value
@@ -188,10 +189,12 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
     text = as_text(item, path, service.problems)
     if text is None:
         return None
-    parts = text.split(":")
+    drive = text[:2] if IS_WINDOWS and re.match(r"[A-Za-z]:[\\/][^:]*:/", text) else ""
+    rest = text.removeprefix(drive)
+    parts = rest.split(":")
     options = parts.pop().split(",") if len(parts) == 3 else []
     is_path = any(option.startswith("/") for option in options)  # as in C:/data:/data
-    if len(parts) > 2 or is_path or not all(parts) or re.search(r"(?:^|:)[A-Za-z]:\\", text):
+    if len(parts) > 2 or is_path or not all(parts) or re.search(r"(?:^|:)[A-Za-z]:\\", rest):
         is_windows = re.search(r"(?:^|:)[A-Za-z]:[\\/]", text)
         remedy = "use a Linux path or a named volume: nodes run Linux" if is_windows else ""
         service.problems.add(item.place, path, f"found {text!r}", SHORT_SYNTAX, remedy)
@@ -204,9 +207,9 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
             item.place, path, f"unknown option {option!r} has no effect", NO_EFFECT
         )
     last_first = options[::-1]
-    source = parts[0] if len(parts) == 2 else ""
+    source = drive + parts[0] if len(parts) == 2 else ""
     return Mount(
-        type=MOUNT_TYPE_BIND if source.startswith((".", "/", "~")) else MOUNT_TYPE_VOLUME,
+        type=MOUNT_TYPE_BIND if drive or source.startswith((".", "/", "~")) else MOUNT_TYPE_VOLUME,
         source=source,
         target=parts[-1],
         read_only=next((option == "ro" for option in last_first if option in {"ro", "rw"}), False),
