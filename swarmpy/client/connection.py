@@ -24,6 +24,7 @@ from swarmpy.core.cluster.capabilities import (
     has_capability,
     missing_capability,
 )
+from swarmpy.core.cluster.client_endpoints import client_endpoints
 from swarmpy.core.model.field_search import has_any
 from swarmpy.errors import (
     DaemonUnreachable,
@@ -154,7 +155,7 @@ class Connection:
 
     def manager_addresses(self, nodes: Sequence[Node]) -> list[str]:
         """Return the addresses at which this kind of connection reaches the managers."""
-        return [node.manager.api_address for node in nodes if node.manager.api_address]
+        return [one.api_address for one in client_endpoints(nodes) if one.api_address]
 
     async def read(self, pick: Unary[Q, A], request: Q, *, extra_s: float = 0) -> A:
         """Make a read-only call. Raises the manager's error, or Unavailable once retries

@@ -71,6 +71,7 @@ class NodeCalls(Calls):
         role: NodeRole.ValueType = NODE_ROLE_UNSPECIFIED,
         labels_add: Mapping[str, str] | None = None,
         labels_remove: Sequence[str] = (),
+        public_address: str | None = None,
     ) -> Node:
         """Update only the given fields, and return the updated node."""
         request = UpdateNodeRequest(
@@ -79,6 +80,7 @@ class NodeCalls(Calls):
             role=role,
             labels_add=labels_add or {},
             labels_remove=labels_remove,
+            public_address=public_address,
         )
         return await self._connection.write(lambda c: c.UpdateNode, request)
 

@@ -97,6 +97,10 @@ class Ssh:
         lines = listed.stdout.decode(errors="replace").splitlines()  # the login reports errors
         return cls(address, dict(line.partition(" ")[::2] for line in lines))
 
+    @property
+    def has_proxy(self) -> bool:
+        return not {"proxyjump", "proxycommand"}.isdisjoint(self.config)
+
     def command(self, remote: Sequence[str], *options: str) -> list[str]:
         """Return the command line that runs `remote` on the host.
 
@@ -104,8 +108,7 @@ class Ssh:
         """
         defaults: list[str] = []
         if self.config.get("connecttimeout", "none") == "none":
-            has_proxy = not {"proxyjump", "proxycommand"}.isdisjoint(self.config)
-            timeout_s = PROXY_TIMEOUT_S if has_proxy else CONNECT_TIMEOUT_S
+            timeout_s = PROXY_TIMEOUT_S if self.has_proxy else CONNECT_TIMEOUT_S
             defaults += ["-o", f"ConnectTimeout={timeout_s}"]
         if self.config.get("serveraliveinterval", "0") == "0":
             defaults += ["-o", f"ServerAliveInterval={ALIVE_INTERVAL_S}"]

@@ -10,8 +10,7 @@ from collections.abc import Iterable
 
 from swarmpy.errors import WrongState
 from swarmpy.kubernetes.encode.cluster import Object
-from swarmpy.pb.objects_pb2 import Node
-from swarmpy.pb.types_pb2 import NODE_STATE_READY
+from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.security.names import MANAGER_NAME
 from swarmpy.security.node_identity import NodeIdentity
 
@@ -21,16 +20,15 @@ CLUSTER = "swarm"
 SECTIONS = ("clusters", "users", "contexts")
 
 
-def api_address(nodes: Iterable[Node]) -> str:
-    """Return the "host:port" of a manager's API, of a ready manager if there is one.
+def api_address(managers: Iterable[ManagerStatus]) -> str:
+    """Return the "host:port" of the first manager that serves the API.
 
     Raises:
         WrongState: no manager serves the API.
     """
-    managers = [node for node in nodes if node.HasField("manager")]
-    for node in sorted(managers, key=lambda node: node.status.state != NODE_STATE_READY):
-        if node.manager.kubernetes_address:
-            return node.manager.kubernetes_address
+    for manager in managers:
+        if manager.kubernetes_address:
+            return manager.kubernetes_address
     raise WrongState(
         "no manager serves the Kubernetes API", remedy="start one with --kubernetes-port 6443"
     )

@@ -552,12 +552,15 @@ class UpdateNodeRequest(_message.Message):
     MAINTENANCE_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
+    PUBLIC_ADDRESS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     availability: _types_pb2.Availability.ValueType
     role: _types_pb2.NodeRole.ValueType
     version: _builtins.int
     """the version that was read; 0 updates unconditionally"""
     name: _builtins.str
+    public_address: _builtins.str
+    """empty: remove it"""
     @_builtins.property
     def labels_add(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -587,14 +590,20 @@ class UpdateNodeRequest(_message.Message):
         maintenance: _types_pb2.MaintenanceWindow | None = ...,
         version: _builtins.int = ...,
         name: _builtins.str | None = ...,
+        public_address: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_name", b"_name", "maintenance", b"maintenance", "name", b"name"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_name", b"_name", "_public_address", b"_public_address", "maintenance", b"maintenance", "name", b"name", "public_address", b"public_address"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_name", b"_name", "availability", b"availability", "labels_add", b"labels_add", "labels_remove", b"labels_remove", "maintenance", b"maintenance", "name", b"name", "node", b"node", "role", b"role", "taints_add", b"taints_add", "taints_remove", b"taints_remove", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_name", b"_name", "_public_address", b"_public_address", "availability", b"availability", "labels_add", b"labels_add", "labels_remove", b"labels_remove", "maintenance", b"maintenance", "name", b"name", "node", b"node", "public_address", b"public_address", "role", b"role", "taints_add", b"taints_add", "taints_remove", b"taints_remove", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__name: _TypeAlias = _typing.Literal["name"]  # noqa: Y015
     _WhichOneofArgType__name: _TypeAlias = _typing.Literal["_name", b"_name"]  # noqa: Y015
+    _WhichOneofReturnType__public_address: _TypeAlias = _typing.Literal["public_address"]  # noqa: Y015
+    _WhichOneofArgType__public_address: _TypeAlias = _typing.Literal["_public_address", b"_public_address"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__name) -> _WhichOneofReturnType__name | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__public_address) -> _WhichOneofReturnType__public_address | None: ...
 
 Global___UpdateNodeRequest: _TypeAlias = UpdateNodeRequest  # noqa: Y015
 

@@ -2031,10 +2031,13 @@ class NodeSpec(_message.Message):
     AVAILABILITY_FIELD_NUMBER: _builtins.int
     TAINTS_FIELD_NUMBER: _builtins.int
     MAINTENANCE_FIELD_NUMBER: _builtins.int
+    PUBLIC_ADDRESS_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     role: _types_pb2.NodeRole.ValueType
     """desired role; the node's certificate is reissued to match"""
     availability: _types_pb2.Availability.ValueType
+    public_address: _builtins.str
+    """IP address or DNS name at which clients reach a manager behind NAT"""
     name: _builtins.str
     """Spec.Name in the Docker API; SwarmPy does not interpret it"""
     @_builtins.property
@@ -2051,11 +2054,12 @@ class NodeSpec(_message.Message):
         availability: _types_pb2.Availability.ValueType = ...,
         taints: _abc.Iterable[_types_pb2.Taint] | None = ...,
         maintenance: _types_pb2.MaintenanceWindow | None = ...,
+        public_address: _builtins.str = ...,
         name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["maintenance", b"maintenance"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["availability", b"availability", "labels", b"labels", "maintenance", b"maintenance", "name", b"name", "role", b"role", "taints", b"taints"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["availability", b"availability", "labels", b"labels", "maintenance", b"maintenance", "name", b"name", "public_address", b"public_address", "role", b"role", "taints", b"taints"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -125,7 +125,7 @@ class AddUserRequest(_message.Message):
     """the level to enforce; empty: baseline, if the namespace has none"""
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """host:port at which the user reaches managers; empty: as advertised"""
+        """host:port at which the user reaches managers; empty: all known"""
 
     def __init__(
         self,
@@ -299,7 +299,7 @@ class AcceptInvitationResponse(_message.Message):
     def user(self) -> Global___User: ...
     @_builtins.property
     def managers(self) -> _containers.RepeatedCompositeFieldContainer[_objects_pb2.ManagerStatus]:
-        """the leader first"""
+        """the leader first; one with a public address appears twice"""
 
     def __init__(
         self,

@@ -229,12 +229,19 @@ class UpdateFlags:
         ),
     ] = empty_list()
     taint_rm: Annotated[StringList, repeatable("KEY", "Remove a taint.")] = empty_list()
+    public_addr: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HOST",
+            help="IP address or DNS name at which clients reach this manager; '' removes it.",
+        ),
+    ] = None
 
 
 @app.command("update", context_settings=ACCEPT_ADD_SUFFIX)
 @with_flags
 def update(node: NodeArgument, flags: UpdateFlags) -> None:
-    """Update a node's availability, role, labels or taints.
+    """Update a node's availability, role, labels, taints or public address.
 
     As in Docker, flags that add a value also accept the suffix -add: --label-add is --label.
     """
@@ -248,7 +255,8 @@ def update(node: NodeArgument, flags: UpdateFlags) -> None:
         node = resolve_self(client, node)
         if availability == AVAILABILITY_DRAIN:
             confirm_drain(client, [node])
-        if availability or flags.role or flags.label or flags.label_rm:
+        has_address = flags.public_addr is not None
+        if availability or flags.role or flags.label or flags.label_rm or has_address:
             client.update_node(
                 node,
                 availability=availability,
@@ -257,6 +265,7 @@ def update(node: NodeArgument, flags: UpdateFlags) -> None:
                 else NODE_ROLE_UNSPECIFIED,
                 labels_add=labels(flags.label),
                 labels_remove=flags.label_rm,
+                public_address=flags.public_addr,
             )
         if taints or flags.taint_rm:
             client.taint_node(node, add=taints, remove=flags.taint_rm)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from swarmpy import SyncClient, __version__
 from swarmpy.cli.commands.access.context import warn_if_overridden
+from swarmpy.cli.commands.access.public_addresses import record_public_address
 from swarmpy.cli.machine import inventory
 from swarmpy.cli.machine.host import Host, HostFacts, log_in, report, secret_line
 from swarmpy.cli.machine.package import Package
@@ -73,6 +74,7 @@ def init(address: SshAddress, name: str, setup: Setup) -> None:
         stored.current = name
     with SyncClient.connect(context=name) as client:
         _wait_until_ready(client, address, node.node_id, NODE_ROLE_MANAGER)
+        record_public_address(client, client.node(node.node_id), address)
         if facts.node is not None and client.cluster().spec.autolock:  # its output may be lost
             render.warn("autolock is on: make sure that you have the key of swarmpy unlock-key")
     render.echo(f"✔ {address.host} is a manager, and the context {name} is now the current one")
@@ -104,6 +106,7 @@ def add(address: SshAddress, role: NodeRole.ValueType | None, setup: Setup) -> N
         is_manager = node.role == NODE_ROLE_MANAGER
         inventory.record(node.node_id, address, is_manager=is_manager)
         _wait_until_ready(client, address, node.node_id, node.role)
+        record_public_address(client, client.node(node.node_id), address)
         managers = sum(other.HasField("manager") for other in client.nodes().nodes)
     render.echo(f"✔ {address.host} is a {_role_name(node.role)} of the swarm")
     if is_manager and managers == 2:

@@ -267,6 +267,9 @@ PRESERVED_PATHS: Final = _register(
 PROJECT_FILES: Final = _register_for_tasks(
     "project-files", "mount a directory that travels with its stack", mounts_project_directory
 )
+PUBLIC_ADDRESSES: Final = _register(
+    "public-addresses", "set a node's public address", fields=("UpdateNodeRequest.public_address",)
+)
 PUSHED_IMAGES: Final = _register(
     "pushed-images",
     "push an image",

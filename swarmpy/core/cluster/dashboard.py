@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from swarmpy.core.cluster.client_endpoints import client_endpoints
 from swarmpy.core.validation.errors import ErrorList
 from swarmpy.core.validation.route import PRIORITY_MAX, check_host
 from swarmpy.pb.dashboard_pb2 import DashboardSettings
@@ -67,7 +68,7 @@ def dashboard_urls(settings: DashboardSettings, nodes: Iterable[Node]) -> list[s
     if settings.host:
         ports = (port for node in nodes for port in node.description.ingress_ports[-1:])
         return [_url(settings.host.lower(), next(ports, HTTPS_PORT))]
-    managers = [node.manager.api_address.rpartition(":")[0].strip("[]") for node in nodes]
+    managers = [one.api_address.rpartition(":")[0].strip("[]") for one in client_endpoints(nodes)]
     return [_url(host, port_of(settings)) for host in (*settings.allowed_hosts, *managers) if host]
 
 

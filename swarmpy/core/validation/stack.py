@@ -5,6 +5,7 @@ Each `validate_*` function raises one InvalidInput that lists all errors, one pe
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Sequence
 
 from swarmpy.core.allocator.ports import addresses_overlap
@@ -17,7 +18,7 @@ from swarmpy.core.validation.files import check_data, data_size
 from swarmpy.core.validation.mounts import bound_volume_names, check_data_of_volumes
 from swarmpy.core.validation.network import check_balancer, check_network, check_policy
 from swarmpy.core.validation.placement import check_taint
-from swarmpy.core.validation.route import check_route
+from swarmpy.core.validation.route import HOST, check_route
 from swarmpy.core.validation.service import check_cron_job, check_service
 from swarmpy.core.validation.update import check_maintenance
 from swarmpy.core.validation.volumes import check_volume
@@ -132,7 +133,20 @@ def validate_node_update(request: UpdateNodeRequest) -> None:
         if taint.key in request.taints_remove:
             errors.reject("taints_remove", f"has {taint.key!r}, which is also added", "choose one")
     check_maintenance(request.maintenance, errors.under("maintenance"))
+    if (host := request.public_address) and not _is_public_host(host):
+        expected = "the IP address or DNS name of one host"
+        errors.add("public_address", f"is {host!r}", expected, "omit the port and scheme")
     errors.raise_any()
+
+
+def _is_public_host(host: str) -> bool:
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        domain = host.rpartition(".")[2].lower()  # .swarmpy names the nodes in certificates
+        is_name = HOST.fullmatch(host) and len(host) <= 253 and "*" not in host
+        return bool(is_name) and not domain.isdecimal() and domain != "swarmpy"
+    return not (address.is_unspecified or address.is_multicast or "%" in host)
 
 
 def validate_cluster_settings(settings: ClusterSpec) -> None:

@@ -96,7 +96,8 @@ class ApiPorts:
     async def _follow_dashboard(self, wanted: DashboardSettings, gateway: SignInGateway) -> None:
         """Serve with these settings until they change."""
         hostname = self._settings.hostname or socket.gethostname()
-        names = [name.lower() for name in ("localhost", hostname, *wanted.allowed_hosts)]
+        public = _public_hosts(self._store.view, self._identity())
+        names = [name.lower() for name in ("localhost", hostname, *public, *wanted.allowed_hosts)]
 
         async def start(listener: socket.socket, tls: ssl.SSLContext, thread: LoopThread) -> None:
             from swarmpy.daemon.dashboard.hosted import serve  # noqa: PLC0415
@@ -114,7 +115,11 @@ class ApiPorts:
         async with TaskGroup() as group:
             serving = group.create_task(self._serve("dashboard", port, start, hosts))
             await self._store.until(
-                lambda view: cluster_settings(view).dashboard != wanted, ("clusters",)
+                lambda view: (
+                    cluster_settings(view).dashboard != wanted
+                    or _public_hosts(view, self._identity()) != public
+                ),
+                ("clusters", "nodes"),
             )
             serving.cancel()
 
@@ -182,6 +187,11 @@ def _with_dashboard(api: ASGIApp, client: Client) -> ASGIApp:
     return dispatch
 
 
+def _public_hosts(view: View, identity: NodeIdentity) -> list[str]:
+    node = view.nodes.find(identity.node_id)
+    return [node.spec.public_address] if node and node.spec.public_address else []
+
+
 class _Credentials(NamedTuple):
     certificate_pem: bytes
     key_pem: bytes
@@ -192,7 +202,7 @@ class _ServerCertificates:
     """Chooses the certificate for each connection.
 
     A client that requests a node's name, as a kubeconfig does, gets the node's certificate. Others,
-    such as pods, get one for the `kubernetes` service and this manager's address, kept in memory.
+    such as pods, get one for the `kubernetes` service and this manager's addresses, kept in memory.
     """
 
     def __init__(
@@ -213,11 +223,12 @@ class _ServerCertificates:
     def update(self, view: View) -> None:
         network = pod_network(view.networks)
         vips = [service_address(network.subnet)] if network is not None and network.subnet else []
+        hosts = tuple(dict.fromkeys([*self._hosts, *vips, *_public_hosts(view, self._identity())]))
         for cluster in view.clusters:
-            self._source = cluster.ca_certificate_pem, cluster.ca_key_pem, (*self._hosts, *vips)
+            self._source = cluster.ca_certificate_pem, cluster.ca_key_pem, hosts
 
     async def follow(self, store: Store) -> None:
-        with store.watching(("clusters", "networks")) as watch:
+        with store.watching(("clusters", "networks", "nodes")) as watch:
             self.update(store.view)
             async for _ in watch:
                 self.update(store.view)

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
+from swarmpy.core.cluster.capabilities import PUBLIC_ADDRESSES, require_capability
 from swarmpy.core.model.actions import Evict
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.volumes import local_data_warnings
@@ -153,6 +154,9 @@ class Nodes:
                 if request.role:
                     node.spec.role = request.role
                 node.spec.name = request.name if request.HasField("name") else node.spec.name
+                if request.HasField("public_address"):
+                    require_capability([found], PUBLIC_ADDRESSES)  # for its certificates
+                    node.spec.public_address = request.public_address.lower()
                 node.spec.labels.update(request.labels_add)
                 for name in request.labels_remove:
                     node.spec.labels.pop(name, None)

@@ -10,9 +10,14 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
+from swarmpy.cli.commands.access.public_addresses import public_host
 from swarmpy.cli.main import app
 from swarmpy.client import contexts
 from swarmpy.client.identity import read_identity
+from swarmpy.client.ssh import Ssh
+from swarmpy.client.targets import SshAddress
+from swarmpy.errors import InvalidInput
+from swarmpy.security.invitations import Invitation
 from tests.manager.team import team
 from tests.manager.tenants import namespace
 
@@ -110,3 +115,31 @@ async def test_an_expired_invitation_is_explained_without_connecting(tmp_path):
     flags = ("--identity", str(tmp_path / "ci.pem"))
     result = await run("user", "accept", EXPIRED.read_text(), *flags, exit_code=1)
     assert "this invitation expired" in result.stderr
+
+
+async def test_an_invitation_has_each_public_address_before_the_advertised_one(swarm):
+    async def invited_at():
+        added = await swarm.admin.add_user("bob", "a", role="view")
+        return Invitation.parse(added.invitation).addresses
+
+    first, second = await invited_at()
+    await swarm.admin.update_node("m1", public_address="M1.example")
+    await swarm.admin.update_node("m2", public_address="2001:db8::2")
+    await swarm.admin.update_node("m2", labels_add={"zone": "b"})
+    ports = [address.rpartition(":")[2] for address in (first, second)]
+    public = f"m1.example:{ports[0]}", f"[2001:db8::2]:{ports[1]}"
+    assert await invited_at() == (public[0], first, public[1], second)
+    await swarm.admin.update_node("m1", public_address="")
+    assert await invited_at() == (first, public[1], second)
+    for invalid in ("a:1", "*.example", "a b", "é.example", "::", "1.2.3.400", "manager.swarmpy"):
+        with pytest.raises(InvalidInput, match="public_address"):
+            await swarm.admin.update_node("m1", public_address=invalid)
+
+
+@pytest.mark.parametrize(
+    "config",
+    [{"hostname": "192.0.2.1"}, {"hostname": "127.0.0.1"}],
+    ids=["advertised", "forwarded port"],
+)
+def test_an_ssh_address_that_helps_no_other_client_is_not_public(config):
+    assert public_host(Ssh(SshAddress("alias"), config), "192.0.2.1:2378") == ""

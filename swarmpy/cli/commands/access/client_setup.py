@@ -133,5 +133,6 @@ def _write_docker_context(
     if reached_host and reached_host != split_address(server)[0]:
         render.warn(
             f"the Docker context needs a route to {server}, because the certificate of the Docker "
-            f"API is not valid for {reached_host}"
+            f"API is not valid for {reached_host}; an administrator can add it with "
+            "swarmpy node update --public-addr"
         )

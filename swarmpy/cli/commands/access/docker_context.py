@@ -24,14 +24,14 @@ from swarmpy.cli.commands.access.account_credential import (
     CredentialRequest,
     DurationOption,
 )
+from swarmpy.cli.commands.access.public_addresses import preferred_endpoints
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.messages import warn
 from swarmpy.client.address import selected_target
 from swarmpy.client.targets import LocalSocket, is_root
 from swarmpy.errors import AlreadyExists, DaemonUnreachable, InvalidInput, WrongState
-from swarmpy.pb.objects_pb2 import Node
-from swarmpy.pb.types_pb2 import NODE_STATE_READY
+from swarmpy.pb.objects_pb2 import ManagerStatus
 from swarmpy.security.node_identity import NodeIdentity
 
 app = command_app()
@@ -74,7 +74,7 @@ def create_context(
         host, identity, user = _local_host(target.path), None, ""
     else:
         with SyncClient.connect() as client:
-            host = _remote_host([client.node(manager)] if manager else client.nodes().nodes)
+            host = _remote_host(preferred_endpoints(client, manager))
             identity = credential.issue(client)
         user = f" as {credential.account}"
     store.write(host, identity, config)
@@ -95,10 +95,10 @@ def _local_host(node_socket: Path) -> str:
     return f"unix://{path}"
 
 
-def _remote_host(nodes: Iterable[Node]) -> str:
-    for node in sorted(nodes, key=lambda node: node.status.state != NODE_STATE_READY):
-        if node.manager.docker_address:
-            return f"tcp://{node.manager.docker_address}"
+def _remote_host(managers: Iterable[ManagerStatus]) -> str:
+    for manager in managers:
+        if manager.docker_address:
+            return f"tcp://{manager.docker_address}"
     raise WrongState(
         "found no manager that serves the Docker API",
         remedy="choose a manager of version 0.2 or later whose --docker-port is not 0",

@@ -17,6 +17,7 @@ from swarmpy.cli.commands.access.account_credential import (
     CredentialRequest,
     DurationOption,
 )
+from swarmpy.cli.commands.access.public_addresses import preferred_endpoints
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.yaml_text import as_yaml
@@ -63,7 +64,7 @@ def write_kubeconfig(
     path = None if file == STDOUT else destination(file)
     existing = {} if path is None else read(path)
     with SyncClient.connect() as client:
-        server = server or api_address(client.nodes().nodes)
+        server = server or api_address(preferred_endpoints(client))
         identity = credential.issue(client)
     namespace = credential.namespace if account else DEFAULT_NAMESPACE
     config = kubeconfig(server, context, namespace, identity, name=context)

@@ -14,6 +14,7 @@ from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
 from swarmpy.cli.output.table import align_rows
 from swarmpy.core.auth import sso
+from swarmpy.core.cluster.client_endpoints import client_endpoints
 from swarmpy.core.cluster.dashboard import dashboard_urls
 from swarmpy.errors import InvalidInput, Unhealthy
 from swarmpy.pb.sso_pb2 import SsoSettings, SsoStatus
@@ -120,7 +121,7 @@ def _report(client: SyncClient, status: SsoStatus) -> dict[str, Any]:
     settings, cluster, nodes = status.settings, client.cluster(), client.nodes().nodes
     dashboard = cluster.spec.dashboard
     urls = dashboard_urls(dashboard, nodes) if dashboard.enabled else []
-    addresses = ",".join(filter(None, (node.manager.raft_address for node in nodes)))
+    addresses = ",".join(filter(None, (one.raft_address for one in client_endpoints(nodes))))
     digest = digest_of(cluster.ca_certificate_pem)
     return {
         "enabled": True,

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.commands.access.public_addresses import record_public_addresses
 from swarmpy.cli.flags.base import ListFlags, with_flags
 from swarmpy.cli.flags.parse import duration_s, read_input_file
 from swarmpy.cli.lazy import group_app
@@ -120,6 +121,7 @@ def add(  # noqa: PLR0913  # one parameter per option
     """
     addresses = _addresses(server)
     with SyncClient.connect() as client:
+        record_public_addresses(client)
         added = client.add_user(
             name,
             namespace,

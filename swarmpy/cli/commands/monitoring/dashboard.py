@@ -11,6 +11,7 @@ import typer
 
 from swarmpy import SyncClient
 from swarmpy.cli.commands.access.account_credential import CredentialRequest, DurationOption
+from swarmpy.cli.commands.access.public_addresses import record_public_addresses
 from swarmpy.cli.flags.base import Format, InspectFlags, with_flags
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.output import render, time
@@ -69,6 +70,7 @@ def enable(
     with SyncClient.connect() as client:
         client.access_rules("")  # fails on a leader that would store the setting but not serve it
         client.update_cluster(ClusterSpec(dashboard=settings))
+        record_public_addresses(client)
         write_lines(dashboard_urls(settings, client.nodes().nodes))
     render.note("To log in, run: swarmpy dashboard login")
 
@@ -118,7 +120,8 @@ def status(flags: InspectFlags) -> None:
 
 def _probe(cluster: Cluster, node: Node) -> dict[str, str]:
     """Complete a TLS handshake with a manager's dashboard port, or report why that fails."""
-    address = split_address(node.manager.api_address)[0], port_of(cluster.spec.dashboard)
+    host = node.spec.public_address or split_address(node.manager.api_address)[0]
+    address = host, port_of(cluster.spec.dashboard)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     tls.load_verify_locations(cadata=trusted_roots(cluster).decode())
     result = {"hostname": node.description.hostname, "error": ""}

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from swarmpy import SyncClient
+from swarmpy.cli.commands.access.public_addresses import preferred_endpoints
 from swarmpy.cli.flags.base import with_flags
 from swarmpy.cli.kubectl.flags import DEFAULT_NAMESPACE
 from swarmpy.cli.kubectl.generators import CreateFlags, GeneratorFlags, create_object, generate
@@ -90,10 +91,9 @@ def _print_token(names: Sequence[str], flags: CreateFlags) -> None:
         if not flags.kubeconfig:
             render.echo(identity.pem.decode().rstrip())
             return
-        nodes = client.nodes().nodes
+        endpoints, nodes = preferred_endpoints(client), client.nodes().nodes
+    served = (one.kubernetes_address for one in endpoints if one.kubernetes_address)
     managers = [node for node in nodes if node.role == NODE_ROLE_MANAGER]
-    server = managers[0].manager.kubernetes_address or join_address(
-        managers[0].status.address, PORT
-    )
+    server = next(served, "") or join_address(managers[0].status.address, PORT)
     namespace = flags.namespace or DEFAULT_NAMESPACE
     render.echo_document(as_yaml(kubeconfig(server, names[0], namespace, identity)).rstrip())

@@ -19,6 +19,7 @@ from swarmpy.core.auth.users import (
     member_permission,
     only_views,
 )
+from swarmpy.core.cluster.client_endpoints import client_endpoints
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import AlreadyExists, InvalidInput, NotFound, PermissionDenied, TokenRefused
 from swarmpy.manager.api.access.credentials import (
@@ -82,7 +83,8 @@ class Users:
         await ctx.read()
         authority, roots_pem = await signer(ctx)
         key_pem, csr_pem = new_key_and_csr()
-        addresses = tuple(request.addresses or ctx.api_addresses()[:ADDRESSES_MAX])
+        endpoints = client_endpoints(ctx.managers()[:ADDRESSES_MAX])
+        addresses = tuple(request.addresses or (one.api_address for one in endpoints))
         ttl_s = request.invitation_ttl_s or INVITATION_TTL_S
 
         def decide(tx: Transaction) -> AddUserResponse:
@@ -185,7 +187,7 @@ class Users:
             user=self._describe(account_id),
             certificate_pem=certificate_pem,
             ca_certificate_pem=roots_pem,
-            managers=[node.manager for node in ctx.managers()],
+            managers=client_endpoints(ctx.managers()),
         )
 
     def _sign(self, authority: Authority, csr_pem: bytes, subject_id: str, ttl_s: float) -> bytes:

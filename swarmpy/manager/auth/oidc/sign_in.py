@@ -21,6 +21,7 @@ from urllib.parse import parse_qsl
 from swarmpy.core.auth import sso
 from swarmpy.core.auth.audit import printable
 from swarmpy.core.auth.credentials import ID_DIGITS, credential_id, with_issued
+from swarmpy.core.cluster.client_endpoints import client_endpoints
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.manager.api.access.credentials import record_of, signer
 from swarmpy.manager.auth.rbac import rights_of_user
@@ -157,7 +158,7 @@ async def _issue(
         )
 
     response = await ctx.write(decide)
-    response.managers.extend(node.manager for node in ctx.managers())
+    response.managers.extend(client_endpoints(ctx.managers()))
     return response
 
 
