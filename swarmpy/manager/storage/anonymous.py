@@ -10,7 +10,6 @@ from itertools import chain
 from typing import ClassVar
 
 from swarmpy.core.findings.catalogue.storage import ANONYMOUS_VOLUME_KEPT
-from swarmpy.core.findings.finding import merged
 from swarmpy.core.model.actions import Action, Decision, batch_steps
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import has_unfinished_update
@@ -54,12 +53,12 @@ def kept_notes(view: View, stack: str) -> list[Finding]:
     """Name the anonymous volumes that stay when their stack is removed."""
     rows = (row for row in view.volumes.by("kind", "anonymous") if row.anonymous.stack == stack)
     kept = [row for row in rows if not (row.removing or row.anonymous.disposable)]
-    return merged(
+    return [
         ANONYMOUS_VOLUME_KEPT(
             row.spec.name, node=node_name(view.nodes.find(owner_id(row)), owner_id(row))
         )
         for row in kept
-    )
+    ]
 
 
 class AnonymousVolumeController(Controller):

@@ -63,8 +63,7 @@ def test_an_ordinary_file_deploys_and_is_seeded_once(alice):
     file.chmod(0o640)
     os.chown(file, 1234, 1235)
     mounts = "'./config:/config', './data:/data', '/etc/localtime:/etc/localtime:ro'"
-    warnings = [line for line in deploy(alice, web=mounts).splitlines() if "warning" in line]
-    assert [line for line in warnings if "failure_action" not in line] == []
+    assert "warning" not in deploy(alice, web=mounts)
     script = "stat -c '%u:%g %a' /config/app.ini; echo b=2 >>/config/app.ini"
     assert shell(alice, script) == "1234:1235 640\n"
     assert "warning" not in deploy(alice, web=mounts)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from swarmpy.core.findings.finding import sentence
+from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.model.service import phase
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.manager.api.lookup import caller_may
@@ -114,7 +114,7 @@ class Stacks:
                 namespace_kept=is_kept,
                 bind_notes=map(sentence, binds),
                 volume_notes=map(sentence, volumes),
-                findings=(*volumes, *binds),
+                findings=merged((*volumes, *binds)),
             )
 
         return await self._ctx.write(decide)
