@@ -18,6 +18,7 @@ from swarmpy.core.model.volumes import (
     lookup_keys,
     mount_sources,
     mounted_volumes,
+    volume_uses,
     workloads_using,
 )
 from swarmpy.core.scheduler.node_info import host_ports
@@ -32,7 +33,7 @@ from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.storage.volumes.binding import VolumeUsers
 from swarmpy.core.storage.volumes.reattach import owner_id
-from swarmpy.core.storage.volumes.relocation import delays_update
+from swarmpy.core.storage.volumes.relocation import delays_update, joins
 from swarmpy.errors import WrongState
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.locator import binding_state, path_state, ties_host_paths, workload
@@ -46,7 +47,7 @@ from swarmpy.manager.storage.users import (
 )
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
-from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, StackSpec
+from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, StackSpec, VolumeSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
 
@@ -150,8 +151,12 @@ class Preview:
         return Volume(id=row.id, spec=row.spec, binding=row.binding)
 
     def _will_move(self, row: Volume) -> bool:
-        node = self._view.nodes.find(owner_id(row))
-        return any(delays_update(service, row, node) for service in self.users_of(row))
+        node, users = self._view.nodes.find(owner_id(row)), self.users_of(row)
+        if any(delays_update(service, row, node) for service in users):
+            return True
+        tasks = (Task(service_name=one.spec.name, spec=one.spec.task) for one in users)
+        uses = (use for task in tasks for use in volume_uses(task, self.find))
+        return any(joins(row, use.volume) for use in uses if use.volume and use.node_id)
 
     def users_of(self, volume: Volume) -> list[Service]:
         if not is_derived(volume):
@@ -216,7 +221,7 @@ class Preview:
         for one in self._volumes:
             spec, users = one.after.spec, (row.spec.name for row in one.users.services)
             stored = self._stored(spec.name) or Volume()
-            if stored.spec != spec or not changed.isdisjoint(users):
+            if _settings(stored.spec) != _settings(spec) or not changed.isdisjoint(users):
                 keys.add(spec.name)
                 at_risk.update([spec.name] if one.after.node_ids else ())
         return changed | keys, at_risk
@@ -267,6 +272,10 @@ class Preview:
             if is_own and row.node_ids and not (row.removing or is_used or is_other_kind):
                 found.append(row)
         return found
+
+
+def _settings(spec: VolumeSpec) -> dict[str, object]:
+    return {field.name: value for field, value in spec.ListFields() if field.name != "labels"}
 
 
 def _storage_inputs(service: Service) -> tuple[object, ...]:

@@ -125,6 +125,15 @@ def delays_update(service: Service, volume: Volume, node: Node | None) -> bool:
     return is_before_switch(volume.move) or not is_eligible_node(service.spec.task, node)
 
 
+def joins(volume: Volume, other: Volume) -> bool:
+    """Return whether a volume moves to the node of other data that the same task needs.
+
+    If both can move, the leader first tries the one whose name sorts first.
+    """
+    is_first = not follows_tasks(other) or volume.spec.name < other.spec.name
+    return follows_tasks(volume) and is_first and owner_id(volume) not in {"", owner_id(other)}
+
+
 def _cause(service: Service, node: Node, state: ClusterState) -> str:
     """Return why a service has to leave a node, as a phrase about the node, or ""."""
     tasks = list(filter(occupies_slot, state.tasks_of(service.id)))

@@ -68,8 +68,8 @@ class VolumeRelocationController(Controller):
         targets = list(view.nodes)
         moves = {row.move.id for row in view.volumes.by("has_copies", "yes") if is_moving(row)}
         errors, requeues = {service.id: "" for service in reported}, []
-        for volume_id in list(self._suspects):
-            volume = view.volumes.find(volume_id)
+        suspects = [(key, view.volumes.find(key)) for key in self._suspects]
+        for volume_id, volume in sorted(suspects, key=lambda x: x[1].spec.name if x[1] else ""):
             users = services_mounting(view, volume) if volume else []
             step = volume and relocate(volume, users, targets, state, self._ids.new_id)
             if step is None:
