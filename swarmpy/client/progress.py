@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from swarmpy.client.cache import ObjectCache
+from swarmpy.core.findings.causes import warnings_of
 from swarmpy.core.model.canary import describe_phase
 from swarmpy.core.model.events import node_name, task_name, termination_reason
 from swarmpy.core.model.service import (
@@ -226,7 +227,7 @@ def progress_of(
         else wait.failed_task_id or failing_task_id(replicas.all_tasks, asked_spec_version),
         is_job=is_job(service),
         hint=replicas.restart_hint,
-        warnings=tuple(sorted({text for one in updated for text in one.task.status.warnings})),
+        warnings=tuple(sorted({text for one in updated for text in warnings_of(one.task.status)})),
     )
 
 

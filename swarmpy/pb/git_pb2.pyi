@@ -223,6 +223,7 @@ class GitCommit(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
+    FINDINGS_FIELD_NUMBER: _builtins.int
     HOLDS_FIELD_NUMBER: _builtins.int
     RISKS_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
@@ -244,6 +245,10 @@ class GitCommit(_message.Message):
     revision: _builtins.int
     """the stack revision that it added or repeated; 0 for Kubernetes manifests"""
     waits_for_image: _builtins.bool
+    @_builtins.property
+    def findings(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
+        """the 20 most severe ones; only the newest commit has them"""
+
     @_builtins.property
     def holds(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
         """what holds it; while it waits, what was accepted"""
@@ -270,6 +275,7 @@ class GitCommit(_message.Message):
         state: Global___CommitState.ValueType = ...,
         message: _builtins.str = ...,
         remedy: _builtins.str = ...,
+        findings: _abc.Iterable[_findings_pb2.Finding] | None = ...,
         holds: _abc.Iterable[_findings_pb2.Finding] | None = ...,
         risks: _abc.Iterable[_builtins.str] | None = ...,
         plan: _abc.Iterable[_builtins.str] | None = ...,
@@ -280,7 +286,7 @@ class GitCommit(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deployed_at_ms", b"deployed_at_ms", "holds", b"holds", "id", b"id", "message", b"message", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "waits_for_image", b"waits_for_image"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "holds", b"holds", "id", b"id", "message", b"message", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "waits_for_image", b"waits_for_image"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,6 +25,7 @@ RELEASED = {"0.1.0": RELEASE_0_1, "0.2.0": RELEASE_0_2, "0.3.0": RELEASE_0_3, "0
 SAFE_TO_IGNORE: dict[str, str] = {
     "RouteSpec.cors": "the route sends no CORS headers, as in that release",
     "NodeSpec.public_address": "its invitations and certificates name the advertised address",
+    "GitCommit.findings": "they are only displayed",
     "GitCommit.holds": "it compares the sentences in `risks`",
     "GitSource.accepted": "it compares the sentences in `accepted_risks`",
     "StackSpec.silence": "its warnings have no codes, and are all shown",

@@ -328,6 +328,7 @@ def show_source(source: GitSource, *, truncate: bool) -> None:
     """Print what a stack follows, its latest commits, and what needs attention."""
     render.echo(_heading(source))
     render.show(source.commits, _COLUMNS, Format.TABLE, plain, truncate=truncate)
+    FindingPrinter().show(one for commit in source.commits[-1:] for one in commit.findings)
     for commit in (one for one in source.commits if one.state == COMMIT_STATE_HELD):
         for line in (*commit.plan, f"to deploy this plan: {approval(source)}"):
             render.echo(line)

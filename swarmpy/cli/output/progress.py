@@ -7,13 +7,17 @@ from collections.abc import Iterable, Iterator
 from swarmpy import SyncClient
 from swarmpy.cli.flags.base import WaitFlags
 from swarmpy.cli.output import render
+from swarmpy.cli.output.findings import show_finding
 from swarmpy.cli.output.messages import escape_controls
 from swarmpy.cli.output.serialize import enum_value_name
 from swarmpy.client.progress import BEFORE, Progress, ServiceProgress, TaskProgress
 from swarmpy.client.wait import Asked
+from swarmpy.core.findings.catalogue.traffic import NOT_LISTENING
+from swarmpy.core.findings.causes import cause_in, warnings_of
 from swarmpy.core.model.events import node_display_name, task_name
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.errors import SwarmPyError, TimedOut, Unhealthy
+from swarmpy.pb.causes_pb2 import CAUSE_NOT_LISTENING
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_INCONCLUSIVE,
     CANARY_STATE_RUNNING,
@@ -48,7 +52,7 @@ def _print_last_lines(client: SyncClient, task_id: str) -> None:
     try:
         task = client.task(task_id)
         name = task_name(task)
-        _warn_of_task(name, task.status.warnings)
+        _warn_of_task(name, warnings_of(task.status))
         responses = list(client.logs(task_id, tail=LOG_LINES_SHOWN))
     except SwarmPyError as error:
         render.warn(f"cannot read the log of task {task_id}: {error.message}")
@@ -68,7 +72,9 @@ def _warn_of_task(name: str, warnings: Iterable[str]) -> None:
     from swarmpy.core.container.unsupported import PROCESS  # noqa: PLC0415  slow to import
 
     for text in warnings:
-        if not text.startswith(PROCESS.warning_prefix):
+        if cause_in(text) == CAUSE_NOT_LISTENING:
+            show_finding(NOT_LISTENING(name, reason_text=text))
+        elif not text.startswith(PROCESS.warning_prefix):
             render.warn(f"{name}: {text}")
 
 

@@ -80,6 +80,11 @@ def warning_cause(status: TaskStatus, text: str) -> Cause.ValueType:
     return status.warning_causes.get(text) or cause_of_old_text(text)
 
 
+def warnings_of(status: TaskStatus) -> list[str]:
+    """Return a task's warnings, each with its cause."""
+    return [coded(warning_cause(status, text), text) for text in status.warnings]
+
+
 def cause_of_old_text(text: str) -> Cause.ValueType:
     """Return the cause of a message that an earlier release has stored or sent without one."""
     found = re.match(_OLD_TEXTS, text)

@@ -145,4 +145,4 @@ def stays_down(replicas: Replicas) -> Finding | None:
 def pause_message(replicas: Replicas) -> str:
     """Return the rollout's message. If a paused update leaves the service down, also say why."""
     message, finding = replicas.service.rollout.message, stays_down(replicas)
-    return f"{message}; {finding.message}" if finding else message
+    return f"{message}; {finding.message} [{finding.code}]" if finding else message

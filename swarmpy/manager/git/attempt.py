@@ -13,6 +13,7 @@ from typing import Any, Final
 from swarmpy.core.findings.approvals import Approval, holds, stored_sentence, unapproved
 from swarmpy.core.findings.catalogue.git import DELETED_AT_ONCE, POD_MOUNT_DROPPED
 from swarmpy.core.findings.finding import merged
+from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.stack.git_source import approval, last_deployed
@@ -149,6 +150,8 @@ class Attempt:
                 f"{_SIGNS[x.action]} {x.kind} {x.name}" for x in plan.changes if x.action in _SIGNS
             ]
             commit.plan[:] = changes[:PLAN_LINES] + ["..."] * (len(changes) > PLAN_LINES)
+            shown = (x for x in unsilenced(self.findings, self.silence) if not x.verbose)
+            commit.findings.extend(merged(shown)[:PLAN_LINES])
             self._require_accepted()
             if needs_images and self._ctx.images and (missing := await loaded.missing_images()):
                 commit.state, commit.waits_for_image = COMMIT_STATE_WAITING, True
@@ -228,6 +231,7 @@ class Attempt:
         pending = {COMMIT_STATE_WAITING, COMMIT_STATE_HELD}
         pending |= {COMMIT_STATE_IN_PROGRESS} if commit.deployed_at_ms else set()
         for other in commits:
+            other.ClearField("findings")
             if other.state in pending:
                 other.state = COMMIT_STATE_SUPERSEDED
         deployed = last_deployed(source)

@@ -86,3 +86,8 @@ STOPS_FIRST = warning(
     "{object} stops first despite start-first, because its new task needs the host port or the "
     "resources of the old one; requests to it wait or fail meanwhile",
 )
+NOT_LISTENING = warning(
+    "NotListening",
+    "{object}: {reason_text}",
+    meaning="A task runs, but does not listen on a port that is published or routed to it.",
+)
