@@ -7,6 +7,7 @@ from swarmpy.manager.git.status import for_response
 from tests.gitops.team import FOLLOW, URL, simulated
 from tests.gitops.test_follow import DB, WEB, deployment
 from tests.operator_sim.commands import REPOSITORY
+from tests.operator_sim.rewording import reword
 
 BACKED_UP = DB.replace("old: {}", "old: {x-swarmpy: {backup: {keep: {last: 3}}}}")
 
@@ -136,3 +137,44 @@ async def test_nothing_is_pruned_while_paused(team):
 async def test_nothing_is_pruned_after_a_manual_change(team):
     scale = "kubectl scale -n shop deployment/site --replicas 0"
     assert await images_after_a_rename(team, scale) == ["web:1"]
+
+
+@simulated()
+async def test_a_commit_that_only_adds_data_is_deployed_and_keeps_its_findings(team):
+    team.push("Add web", WEB % 1)
+    await team.run(FOLLOW)
+    team.push("Add db", DB.replace("db:", "web: {image: 'web:1'}, db:") % "old")
+    await team.sleep(60)
+    assert await team.states() == ["succeeded"] * 2
+    assert "[DataUnprotected]" in await team.run("stack follow shop")
+
+
+@simulated()
+async def test_an_approval_outlasts_a_new_wording_but_not_new_facts(team):
+    team.push("Use a variable", WEB % "1$UNSET")
+    await team.run(FOLLOW)
+    with pytest.MonkeyPatch.context() as patch:
+        reword(patch)
+        team.push("Move it to another line", "\n" + WEB % "2$UNSET")
+        await team.run("stack follow shop --now")
+        team.push("Use another one", WEB % "2$UNSET$OTHER")
+        await team.run("stack follow shop --now", 6)
+
+
+@simulated()
+async def test_the_sentences_that_0_4_stored_still_approve(team):
+    def as_in_0_4(tx):
+        with tx.git_sources.edit(tx.view.git_sources.by("name", "shop")[0].id) as source:
+            source.ClearField("accepted")
+            source.accepted_risks[:] = [
+                "services.db.image: variable UNSET is not set, using an empty string"
+            ]
+            source.commits[-1].ClearField("holds")
+
+    file = DB.replace("image: db", "image: db$UNSET")
+    team.push("Add db", file % "old")
+    await team.run(FOLLOW)
+    held = team.push("Rename the volume", file % "new")
+    await team.run("stack follow shop --now", 6)
+    await team.cluster.leader().daemon.manager._ctx.write(as_in_0_4)
+    await team.run(f"stack follow shop --approve {held}")

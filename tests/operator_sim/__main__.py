@@ -43,12 +43,16 @@ def main(argv: list[str] | None = None) -> int:
 
 def run_seeds(seeds: Iterable[int], processes: int) -> int:
     known, failed, total_s, count = Counter(), [], 0.0, 0
-    for seed, violations, cpu_s in _outcomes(seeds, processes):
+    cases = Counter()
+    for seed, violations, own_cases, cpu_s in _outcomes(seeds, processes):
+        cases += own_cases
         total_s, count = total_s + cpu_s, count + 1
         known.update({name_of(one) for one in violations} - {""})
         new = [one for one in violations if not name_of(one)]
         print(f"seed {seed}: {f'FAILED: {new[0]}' if new else 'held'} ({cpu_s:.1f} s)", flush=True)
         failed += [seed] if new else []
+    for name, number in sorted(cases.items()):
+        print(f"{number:6} {name}")
     counts = ", ".join(f"{name} {number}" for name, number in known.most_common())
     print(f"seeds with known failures: {counts or 'none'}")
     print(f"{count} seeds, {total_s / max(count, 1):.1f} s each, {len(failed)} failures")
@@ -57,7 +61,9 @@ def run_seeds(seeds: Iterable[int], processes: int) -> int:
     return 1 if failed else 0
 
 
-def _outcomes(seeds: Iterable[int], processes: int) -> Iterator[tuple[int, list[Violation], float]]:
+def _outcomes(
+    seeds: Iterable[int], processes: int
+) -> Iterator[tuple[int, list[Violation], Counter, float]]:
     if processes <= 1:
         yield from map(_run_seed, seeds)
         return
@@ -65,9 +71,9 @@ def _outcomes(seeds: Iterable[int], processes: int) -> Iterator[tuple[int, list[
         yield from pool.map(_run_seed, seeds)
 
 
-def _run_seed(seed: int) -> tuple[int, list[Violation], float]:
-    started_s = time.process_time()
-    return seed, check(simulate(generate(seed))), time.process_time() - started_s
+def _run_seed(seed: int) -> tuple[int, list[Violation], Counter, float]:
+    started_s, cases = time.process_time(), Counter()
+    return seed, check(simulate(generate(seed)), cases), cases, time.process_time() - started_s
 
 
 def _replay(scenario: Scenario, name: str, save: Path | None) -> int:

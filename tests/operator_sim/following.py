@@ -21,6 +21,10 @@ EXIT_CODES = {"succeeded": 0, "rejected": 2, "failed": 4, "held": 6, "superseded
 TIMED_OUT = 5
 
 
+def _text(finding: dict) -> str:
+    return f"{finding['severity']}: {finding['message']} [{finding.get('code', '')}]"
+
+
 class Following:
     def __init__(self, swarm: Swarm) -> None:
         self._swarm = swarm
@@ -62,8 +66,11 @@ class Following:
                 commit.is_approved = True
                 commit.state = commit_row(await self.source(), commit.id).get("state", "")
         await self.source()
-        is_deployed = commit_row(self._source, commit.id).get("deployed_at_ms")
-        if is_deployed and not was_applied(result.command):  # the poller prints no changes
+        row = commit_row(self._source, commit.id)
+        commit.findings = [Line(result.started_s, _text(one)) for one in row.get("findings", ())]
+        if row.get("deployed_at_ms") and not was_applied(
+            result.command
+        ):  # the poller prints no changes
             result.command.lines.append(Line(swarm.now(), "unchanged (not listed)"))
 
     async def _watch(self, commit: Commit, started_s: float) -> Command:

@@ -103,6 +103,8 @@ class Commit:
     status: Command | None = None
     """`status` while it was held."""
     is_approved: bool = False
+    findings: list[Line] = field(default_factory=list)
+    """Those of its record, as the CLI prints them."""
 
     @property
     def is_pending(self) -> bool:

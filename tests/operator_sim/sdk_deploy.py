@@ -5,8 +5,15 @@ import sys
 from pathlib import Path
 
 from swarmpy import SyncClient
+from swarmpy.cli.output.findings import show_finding
 from swarmpy.errors import SwarmPyError
 from swarmpy.manifest.load import load_stack
+from swarmpy.rpc.call_warnings import reported_to
+
+
+def show(finding):
+    if not finding.verbose:
+        show_finding(finding)
 
 
 def main(file, stack, reason, *more):
@@ -15,12 +22,13 @@ def main(file, stack, reason, *more):
     try:
         loaded = load_stack([Path(file)], name=stack, environment=os.environ, profiles=profiles)
         with SyncClient.connect() as client:
-            response = client.deploy_loaded(loaded, reason=reason, resolve_image=mode)
+            response = client.deploy_loaded(
+                loaded, reason=reason, resolve_image=mode, on_finding=show
+            )
             for change in response.changes:
                 print(change.action, change.kind, change.name)
-            for note in response.volume_notes:
-                print("note:", note)
-            client.wait_done(response, timeout_s=240)
+            with reported_to(show):
+                client.wait_done(response, timeout_s=240)
     except SwarmPyError as error:
         print("error:", error.message, file=sys.stderr)
         sys.exit(error.exit_code)

@@ -1,6 +1,7 @@
 """The operator itself: determinism, stored scenarios, excuses, shrinking and printed scripts."""
 
 import subprocess
+from collections import Counter
 from copy import deepcopy
 from dataclasses import replace
 
@@ -14,7 +15,8 @@ from tests.operator_sim.generate import generate
 from tests.operator_sim.observations import Command, Line, Run, StepResult
 from tests.operator_sim.oracle import check, data
 from tests.operator_sim.oracle.history import History
-from tests.operator_sim.oracle.violation import Excuse, Violation
+from tests.operator_sim.oracle.violation import Excuse
+from tests.operator_sim.rewording import reword
 from tests.operator_sim.scenario import (
     File,
     Mount,
@@ -148,18 +150,23 @@ def test_only_an_approval_excuses_a_commit_that_leaves_data_behind():
 @pytest.mark.parametrize(
     ("at_s", "text", "excuses"),
     [
-        (9, "warning: volume shop_data starts empty", True),
-        (11, "warning: volume shop_data starts empty", False),
-        (9, "warning: volume shop_data2 starts empty", False),
-        (9, "warning: volume shop_data gets no backup", False),
-        (9, "volume shop_data starts empty", False),
+        (9, "risk: shop_data is new [StartsEmpty]", True),
+        (11, "risk: shop_data is new [StartsEmpty]", False),
+        (9, "risk: shop_data2 is new [StartsEmpty]", False),
+        (9, "risk: shop_data starts empty [LessProtection]", False),
+        (9, "warning: shop_data starts empty", False),
     ],
 )
-def test_only_an_earlier_warning_about_the_object_excuses(at_s, text, excuses):
-    printed = Command([], 0, lines=[Line(at_s, text)])
-    run = Run(UPDATE, results=[StepResult(UPDATE.steps[0], "", 0, command=printed)])
-    violation = Violation(1, "missing-data", 10, "", excuse=Excuse(("shop_data",), "empty"))
-    assert violation.is_excused(run) == excuses
+def test_an_excuse_needs_the_code_and_the_object_and_ends_with_its_revision(at_s, text, excuses):
+    applied, revision = Line(0, "updated service shop_web"), {"number": 2, "reason": "step-2"}
+    first = Command([], 0, 12, 0, [applied, Line(at_s, text)])
+    results = [
+        StepResult(UPDATE.steps[0], "", 0, 20, command=first),
+        StepResult(UPDATE.steps[1], "", 20, command=Command([], 20, 21, 0), history=[revision]),
+    ]
+    history, excuse = History(Run(UPDATE, results=results)), Excuse(("shop_data",), "StartsEmpty")
+    assert bool(history.excusing_code(excuse, 10)) == excuses
+    assert not history.excusing_code(excuse, 30)
 
 
 def test_a_volume_whose_services_cannot_share_a_node_is_announced():
@@ -167,7 +174,8 @@ def test_a_volume_whose_services_cannot_share_a_node_is_announced():
     run = simulate(with_versions(Scenario((Step("deploy", file=File(services)),), workers=1)))
     assert "volume shop_data has a separate copy on each node" in run.results[0].command.stderr
     assert [violation.kind for violation in data.violations(History(run))] == ["missing-data"]
-    assert check(run) == []
+    assert check(run, cases := Counter()) == []
+    assert cases["excused: missing-data by VolumeSplit"] == 1
 
 
 def test_seeds_draw_every_fault_and_size_and_survive_storage():
@@ -209,7 +217,7 @@ def test_an_unknown_failure_fails_the_run_and_is_printed_as_a_script(monkeypatch
     steps = (*UPDATE.steps, Step("deploy", file=renamed), Step("rollback"))
     monkeypatch.setattr(command, "generate", lambda _: with_versions(Scenario(steps, workers=1)))
     monkeypatch.setattr(known_failures, "KNOWN_FAILURES", {})
-    monkeypatch.setattr(Violation, "is_excused", lambda *_: False)
+    monkeypatch.setattr(History, "excusing_code", lambda *_: "")
     assert command.main(["--seeds", "1"]) == 1
     assert command.main(["--seed", "0", "--save", str(tmp_path / "small.json")]) == 1
     script = capsys.readouterr().out.partition("#!/bin/bash")[2]
@@ -217,3 +225,19 @@ def test_an_unknown_failure_fails_the_run_and_is_printed_as_a_script(monkeypatch
     assert "data2:/mnt/data" in script
     assert "worker" not in script
     assert from_json((tmp_path / "small.json").read_text()).nodes == ["m1"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.sample(2)
+def test_rewording_the_catalogue_changes_no_decision(seed, monkeypatch):
+    def decisions():
+        run, cases = simulate(generate(seed)), Counter()
+        steps = [
+            (x.command and x.command.exit_code, x.commit and x.commit.state) for x in run.results
+        ]
+        return steps, run.tasks, run.requests, [one.kind for one in check(run, cases)], cases
+
+    before = decisions()
+    reword(monkeypatch)
+    assert decisions() == before

@@ -6,6 +6,8 @@ results of requests. It imports nothing from SwarmPy, which an import contract e
 
 from __future__ import annotations
 
+from collections import Counter
+
 from tests.operator_sim.observations import Run
 from tests.operator_sim.oracle import (
     commits,
@@ -26,8 +28,11 @@ from tests.operator_sim.oracle.violation import Violation
 __all__ = ["Violation", "check"]
 
 
-def check(run: Run) -> list[Violation]:
-    """Return the violations that no earlier warning excuses, in the order in which they began."""
+def check(run: Run, cases: Counter[str] | None = None) -> list[Violation]:
+    """Return the violations that no finding excuses, in the order in which they began.
+
+    The numbers of judged, excused and unjudged cases are added to `cases`.
+    """
     if run.crash:
         return [Violation(0, "crash", 0.0, run.crash)]
     history = History(run)
@@ -36,4 +41,8 @@ def check(run: Run) -> list[Violation]:
         fallback,
     )  # fmt: skip
     found = (violation for promise in promises for violation in promise.violations(history))
-    return sorted((one for one in found if not one.is_excused(run)), key=lambda one: one.at_s)
+    judged = [(one, history.excusing_code(one.excuse, one.at_s)) for one in found]
+    if cases is not None:
+        cases.update(history.cases)
+        cases.update(f"excused: {one.kind} by {code}" for one, code in judged if code)
+    return sorted((one for one, code in judged if not code), key=lambda one: one.at_s)

@@ -17,9 +17,15 @@ from tests.operator_sim.oracle.history import Data, History, last_result, volume
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
 from tests.operator_sim.scenario import STACK, Mount, Service
 
-OTHER_DATA = r"starts? (empty|on other data)"
+OTHER_DATA = (
+    "StartsEmpty DataHidden AnonymousDataLeft SuccessorStartsEmpty EarlierDataUnused "
+    "DirectoryStartsEmpty"
+)
 """What announces that an edit leads to other data."""
-OTHER_COPY = r"separate (copy|directory)|find other data|cannot tell whether"
+OTHER_COPY = (
+    "VolumeSplit DirectorySplit PathSplit PathDataElsewhere PathNotShared PathAwaitsRestart "
+    "PathNotBound NodesNotSurveyed"
+)
 """What announces that tasks on different nodes do not share the data."""
 ACCIDENTS = {"power-cut", "unplug", "lose", "engine", "chaos"}
 """After these faults, a failover may lose what the standby does not have."""
@@ -50,7 +56,11 @@ class Use:
     def names(self) -> tuple[str, ...]:
         """What a warning about its data could name."""
         on_node = f"{self.data.stack}/{self.data.name.removeprefix('./')}"
-        return self.data.name, self.mount.target, *([on_node] * (self.data.kind == "directory"))
+        return (
+            self.data.name,
+            f"{self.task.stack}_{self.task.service}",
+            *([on_node] * (self.data.kind == "directory")),
+        )
 
     def __str__(self) -> str:
         task = self.task
@@ -176,26 +186,25 @@ def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Ite
             continue
         facts = _circumstances(history, earlier, at_s)
         faults = history.faults(earlier.task.started_s, at_s)
-        topics = []
+        codes = []
         files = (one.after.file for one in history.between(earlier.task.started_s, at_s))
         services = filter(None, (file and file.service(reader.service.key) for file in files))
         has_new_ports = len({(one.target_port, one.entries) for one in services}) > 1
         if (
             earlier.task.version != reader.task.version or has_new_ports
         ) and "start-first" in facts:
-            topics.append("starts empty in this update")
+            codes.append("UpdateStartsEmpty")
         if reader.service.role == "cron" and any(_overlaps(one, uses) for one in (earlier, reader)):
-            topics.append("run that overlaps another")
+            codes.append("OverlappingRunStartsEmpty")
         if earlier.task.node != reader.task.node:
             # To the only manager, all other nodes are down while it is cut off.
             managers = {"m1"} if history.run.scenario.managers == 1 else set()
             cut_off = (one.kind == "unplug" and one.node in managers for one in faults)
-            if any(one.node in {"", earlier.task.node} for one in faults) or any(cut_off):
-                topics.append("node is down")
-            if "several-replicas" in facts:
-                topics.append("down, drained or unable")
+            is_down = any(one.node in {"", earlier.task.node} for one in faults) or any(cut_off)
+            if is_down or "several-replicas" in facts:
+                codes.append("AnonymousVolume")
         message = f"{reader} found {found} of the {expected} records of {earlier}"
-        yield _missing_data(history, earlier, reader, message, "|".join(topics) or "$^")
+        yield _missing_data(history, earlier, reader, message, " ".join(codes))
 
 
 def _overlaps(use: Use, uses: list[Use]) -> bool:
@@ -210,7 +219,7 @@ def _is_split(earlier: Use, later: Use) -> bool:
 
 
 def _missing_data(
-    history: History, earlier: Use, reader: Use, message: str, topic: str = OTHER_COPY
+    history: History, earlier: Use, reader: Use, message: str, codes: str = OTHER_COPY
 ) -> Violation:
     at_s, message = reader.task.started_s, f"at {reader.mount.target}, {message}"
     row = volume_row(last_result(history.run, at_s), reader.data.name)
@@ -224,7 +233,8 @@ def _missing_data(
     facts = _circumstances(history, earlier, at_s) | circumstances(
         "same-node" if earlier.task.node == reader.task.node else "other-node"
     )
-    return Violation(1, "missing-data", at_s, message, facts, Excuse(reader.names, topic))
+    excuse = Excuse(reader.names, codes, is_said_once="AnonymousVolume" in codes)
+    return Violation(1, "missing-data", at_s, message, facts, excuse)
 
 
 def _circumstances(history: History, use: Use, at_s: float) -> frozenset[str]:
@@ -264,7 +274,7 @@ def _deleted(history: History, uses: list[Use], losses: list[Loss]) -> Iterator[
                 result.started_s + 1,
                 f"no node has the records that {writer} wrote at {writer.mount.target}",
                 _circumstances(history, writer, result.ended_s),
-                Excuse(writer.names, "delet|remov"),
+                Excuse(writer.names, "VolumesDeleted"),
             )
 
 
@@ -286,7 +296,7 @@ def _two_writers(history: History, uses: list[Use]) -> Iterator[Violation]:
                     renamed=is_same_key and earlier.service.name != later.service.name,
                     other_service=not is_same_key,
                 ),
-                Excuse(later.names, "at once|same time"),
+                Excuse(later.names, "RunsOverlap"),
             )
 
 

@@ -20,6 +20,7 @@ from tests.operator_sim.oracle.history import (
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
 from tests.operator_sim.scenario import CRASH_AFTER_S, SEEDED_PATH, STACK, File, Service
 
+NOT_HELD = "DirectClientsNotHeld PortsNotHeld TargetPortChanged StartExceedsHold StopsFirst"
 STEADY_S = 3
 """A version is serving if every request of this long succeeded."""
 RETURN_S, LATE_RETURN_S = 40, 120
@@ -28,7 +29,10 @@ RETURN_S, LATE_RETURN_S = 40, 120
 
 def violations(history: History) -> Iterator[Violation]:
     yield from _false_rollbacks(history)
-    for period in filter(history.is_undisturbed, history.periods):
+    for period in history.periods:
+        if not history.is_undisturbed(period):
+            history.cases["not judged: deployments near a fault"] += period.file is not None
+            continue
         if period.step.action == "service-rollback":
             yield from _service_rollback(history, period)
         if period.file is None:
@@ -41,13 +45,20 @@ def violations(history: History) -> Iterator[Violation]:
             is_left = is_left and (period.step.in_background or not period.step.approves)
             yield from () if flawed or is_left or adds_writer(period) else _refused(history, period)
         elif period.step.in_background:
+            history.cases["not judged: requests of overlapping deployments"] += 1
             yield from _superseded(period)
         elif state.stopped or not history.can_run(period.file, state):
+            history.cases["not judged: requests of stopped or unplaceable files"] += 1
             yield from _agreement(period)
         elif not flawed:
+            history.cases["judged: good deployments"] += 1
             yield from _good(history, period)
         elif flawed[0].role != "cron":
-            yield from _bad(history, period, flawed[0])
+            found = list(_bad(history, period, flawed[0]))
+            is_excused = any(history.excusing_code(one.excuse, one.at_s) for one in found)
+            history.cases["judged: bad deployments"] += 1
+            history.cases["judged: bad deployments that need an excuse"] += is_excused
+            yield from found
 
 
 def _false_rollbacks(history: History) -> Iterator[Violation]:
@@ -104,7 +115,9 @@ def _good(history: History, period: Period) -> Iterator[Violation]:
     if command.exit_code:
         message = f"a good deployment exited with {command.exit_code}: {_error(period)}"
         facts |= {f"exit-{command.exit_code}"}
-        excuse = Excuse(tuple(f"{STACK}_{one.name}" for one in period.file.active), "cannot start")
+        excuse = Excuse(
+            tuple(f"{STACK}_{one.name}" for one in period.file.active), "BindSourceMissing"
+        )
         yield Violation(2, "false-failure", command.ended_s, message, facts, excuse)
     elif period.ended_s > command.ended_s + 10 and _outcome(period.last.history) != "succeeded":
         message = f"the history calls a good deployment {_outcome(period.last.history)}"
@@ -118,7 +131,7 @@ def _good(history: History, period: Period) -> Iterator[Violation]:
                 failed[0].sent_s,
                 f"{len(failed)} requests to {entry} failed in a good deployment",
                 _circumstances(history, period, service) | {failed[0].error},
-                Excuse((f"{STACK}_{service.name}", service.name), "requests|connections"),
+                Excuse((f"{STACK}_{service.name}",), NOT_HELD),
             )
 
 
@@ -155,14 +168,18 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
                 f"after a bad deployment, no working version serves {entry}",
                 _circumstances(history, period, service)
                 | circumstances(flaw, flawed.role, entry_removed=successor is None),
-                Excuse((f"{STACK}_{service.name}", service.name), "stays down|failure_action"),
+                Excuse(
+                    (f"{STACK}_{service.name}",),
+                    "StaysDown HandoverWithoutFallback",
+                    is_outcome=True,
+                ),
             )
 
 
 def _not_listening(service: Service) -> Excuse | None:
     """Without a predecessor that listened, a wrong port cannot be told from a slow start."""
     is_wrong = service.flaw == "wrong-port"
-    return Excuse((f"{STACK}_{service.name}",), "does not listen on") if is_wrong else None
+    return Excuse((f"{STACK}_{service.name}",), "NotListening") if is_wrong else None
 
 
 def _fails_late(service: Service) -> bool:
@@ -181,6 +198,10 @@ def _agreement(period: Period) -> Iterator[Violation]:
         message = "the deployment exited with 0 while the history calls its revision failed"
         facts = circumstances(repeated=period.file == period.before.file)
         yield Violation(2, "false-success", period.command.ended_s, message, facts | {"history"})
+    outcome, code = _outcome(period.result.history_at_exit), period.command.exit_code
+    if code in {3, 4} and outcome in {"in-progress", "succeeded"}:
+        message = f"the deployment exited with {code} while its revision is {outcome}"
+        yield Violation(2, "false-history", period.command.ended_s, message, frozenset({outcome}))
 
 
 def _superseded(period: Period) -> Iterator[Violation]:
@@ -199,7 +220,7 @@ def _interrupted_migration(history: History, period: Period) -> Iterator[Violati
         is_migration &= all(any(one.role == "server" for one in file.active) for file in files)
         if is_migration and task.ended_s < min(task.started_s + service.start_s, period.ended_s):
             message = f"a deployment stopped the migration {task.id} before it had completed"
-            excuse = Excuse((f"{STACK}_{service.name}",), "stop")
+            excuse = Excuse((f"{STACK}_{service.name}",), "UpdateInterruptsMigration")
             yield Violation(2, "interrupted-migration", task.ended_s, message, excuse=excuse)
 
 

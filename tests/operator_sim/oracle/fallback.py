@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from tests.operator_sim.oracle.data import Use, uses_by_data
-from tests.operator_sim.oracle.history import History
-from tests.operator_sim.oracle.violation import Violation
+from tests.operator_sim.oracle.history import History, findings_of
+from tests.operator_sim.oracle.violation import Excuse, Violation
 from tests.operator_sim.scenario import STACK
 
 
@@ -51,7 +51,8 @@ def _needless_outages(history: History, groups: list[list[Use]]) -> Iterator[Vio
         if period.file is None or history.faults(0, period.ended_s):
             continue
         for service in period.file.active:
-            if f"{STACK}_{service.name} stays down" not in period.command.stderr:
+            finding = Excuse((f"{STACK}_{service.name}",), "StaysDown")
+            if not any(finding.code_in(line.text) for line in findings_of(period.result)):
                 continue
             shared = (x for x in groups if any(one.service.key == service.key for one in x))
             uses = [one for x in shared for one in x if one.task.started_s < period.ended_s]

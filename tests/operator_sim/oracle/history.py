@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import math
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from tests.operator_sim.commands import reason_of
-from tests.operator_sim.observations import Command, Fault, Request, Run, StepResult, Task
-from tests.operator_sim.oracle.violation import mentions
+from tests.operator_sim.observations import Command, Fault, Line, Request, Run, StepResult, Task
+from tests.operator_sim.oracle.violation import Excuse, mentions
 from tests.operator_sim.scenario import SHARED_VOLUME, STACK, File, Mount, Service, Step, is_volume
 
 RECOVERY_S = 20
 """How long a swarm may take to recover from a fault."""
+PRINT_S = 0.1
+"""How long a command takes to print its own findings."""
 CHANGE = re.compile(r"^(created|updated|removed|unchanged) +(.+)$", re.MULTILINE)
 
 
@@ -99,6 +102,8 @@ class History:
         }
         self._devices = {one.name for file in self.files for one in file.volumes if one.device}
         self.tasks = {task.id: task for task in run.tasks}
+        self.cases: Counter[str] = Counter()
+        """How often a check applied, was excused, or could not judge."""
         self.periods = list(self._periods())
 
     # --- tasks and requests
@@ -156,6 +161,43 @@ class History:
     def state_at(self, at_s: float) -> State:
         begun = [one.after for one in self.periods if one.started_s <= at_s]
         return begun[-1] if begun else State()
+
+    # --- excuses
+
+    def excusing_code(self, excuse: Excuse | None, at_s: float) -> str:
+        """Return the code of the finding that excuses harm at this time, or ""."""
+        for period in self.between(-math.inf, at_s) if excuse else ():
+            if at_s < self._replaced_s(period, by_revision=not excuse.is_said_once):
+                later = self._late_findings(period) if excuse.is_outcome else ()
+                for line in (*findings_of(period.result), *later):
+                    code = excuse.code_in(line.text)
+                    if code and (line.at_s < at_s or excuse.is_outcome):
+                        return code
+        return ""
+
+    def _late_findings(self, period: Period) -> Iterator[Line]:
+        """If no command sees a failure, as in a probation or a poll, `status` has its finding."""
+        commit, is_late = period.result.commit, period.command.exit_code == 0
+        for status in self.run.statuses if commit or is_late else ():
+            if period.started_s < status.started_s < period.ended_s:
+                causes = (one["cause"] for one in problems_of(status) or ())
+                yield from (Line(status.ended_s, f"warning: {cause}") for cause in causes)
+
+    def _replaced_s(self, period: Period, *, by_revision: bool) -> float:
+        """Return when a step's findings end: with the next revision, or with the stack.
+
+        A revision that fails does not replace one that succeeded.
+        """
+        own = period.command
+        if own is None or (period.step.action == "deploy" and not was_applied(own)):
+            return -math.inf
+        for later in self.periods:
+            if later.started_s > period.started_s and later.step.stack == period.step.stack:
+                succeeds = later.command and not later.command.exit_code
+                replaces = by_revision and later.revision and (succeeds or own.exit_code)
+                if replaces or (succeeds and later.step.action == "remove-volumes"):
+                    return max(later.started_s + PRINT_S, own.ended_s)
+        return math.inf
 
     # --- what a file should do
 
@@ -270,6 +312,18 @@ def _after_command(state: State, step: Step, node: str) -> State:
         "invite": {"roles": state.roles | {step.name}},
     }
     return replace(state, **changes.get(step.action, {}))
+
+
+def findings_of(result: StepResult) -> list[Line]:
+    """Return what a step has told its user. A commit's risks count only with an approval."""
+    commit = result.commit
+    if result.command is None or result.step.action == "plan":
+        return []
+    if commit is None:
+        return result.command.lines
+    is_read = commit.is_approved or (commit.is_setup and commit.status is None)
+    lines = (*result.command.lines, *commit.findings)
+    return [one for one in lines if is_read or not one.text.startswith("risk: ")]
 
 
 def was_applied(deployment: Command) -> bool:

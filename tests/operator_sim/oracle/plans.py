@@ -75,8 +75,8 @@ def _planned_tasks(history: History, period: Period) -> Iterator[Violation]:
         name, service = f"{task.stack}_{task.service}", history.service_of(task)
         is_server = task.stack == STACK and service is not None and service.role == "server"
         names = (name, *(data.name for _, data in history.mounts_of(task)))
-        notes = (line for line in plan.splitlines() if re.search("moves away|tasks restart", line))
-        is_planned = name in forecasts or any(mentions(x, one) for x in notes for one in names)
+        note, lines = Excuse(names, "VolumeMoves VolumeConverted"), period.result.plan.lines
+        is_planned = name in forecasts or any(note.code_in(one.text) for one in lines)
         if is_server and task.ended_s < period.ended_s and not is_planned:
             message = f"task {task.id} of {name} was stopped, which the plan did not say"
             has_host_port = any(one.is_host_port and one.mounts for one in period.file.active)
@@ -113,7 +113,11 @@ def _repeated(history: History, period: Period) -> Iterator[Violation]:
     is_untouched = state.file == state.deployed == period.file and not (
         state.scaled or state.suspended or state.stopped
     )
-    if is_untouched and is_settled(history, period) and (changes := _changes(period)):
+    if not (is_untouched and is_settled(history, period)):
+        return
+    if risks := [one.text for one in period.command.lines if one.text.startswith("risk: ")]:
+        yield Violation(5, "repeated-risk", period.started_s, f"an unchanged file has {risks[0]}")
+    if changes := _changes(period):
         earlier = history.between(0, period.started_s)
         facts = circumstances(sdk=any(one.step.client == "sdk" for one in (*earlier, period)))
         if may_be_undone(history, period.started_s):
@@ -139,7 +143,7 @@ def _undone(history: History, period: Period) -> Iterator[Violation]:
         is_manual = scaled not in {1, earlier and earlier.replicas}
         if service.replicas == 1 and is_manual and counts[service.name] == 1:
             message = f"a file without replicas took {name} from {scaled} replicas to 1"
-            excuse = Excuse((name,), "scale|replicas")
+            excuse = Excuse((name,), "ScaleUndone")
             yield Violation(
                 5, "undone", period.command.ended_s, message, frozenset({"scale"}), excuse
             )
@@ -148,8 +152,7 @@ def _undone(history: History, period: Period) -> Iterator[Violation]:
         states = (period.before, *(history.state_at(task.started_s) for task in later[:1]))
         if later and all(service.name in state.suspended for state in states):
             message = f"a file without suspend started the suspended {name} again"
-            facts, excuse = circumstances("suspend"), Excuse((name,), "suspend")
-            yield Violation(5, "undone", later[0].started_s, message, facts, excuse)
+            yield Violation(5, "undone", later[0].started_s, message, circumstances("suspend"))
 
 
 def _bystanders(history: History, period: Period) -> Iterator[Violation]:
@@ -200,7 +203,7 @@ def _shared_host(history: History) -> Iterator[Violation]:
         requests = history.requests(host, period.command.ended_s, period.ended_s)
         if own and own.serving(host) and (answered := [one for one in requests if one.task_id]):
             message = f"two stacks have a route for {host}, and only one gets its requests"
-            excuse = Excuse((host,), STACK)
+            excuse = Excuse((host,), "HostShared RouteGetsNoRequests")
             yield Violation(5, "shared-host", answered[0].sent_s, message, excuse=excuse)
 
 
@@ -222,13 +225,13 @@ def _lost_hosts(history: History, period: Period) -> Iterator[Violation]:
         if was_declared and answering(host, period.started_s - 2, period.started_s) == {STACK}:
             yield Violation(5, "host-taken", period.started_s, message)
         elif period.file and not period.step.commit:
-            excuse = Excuse((host,), "gets no requests")
+            excuse = Excuse((host,), "RouteGetsNoRequests")
             yield Violation(5, "host-not-gained", period.ended_s, message, excuse=excuse)
 
 
 def _false_drain_warning(history: History, period: Period) -> Iterator[Violation]:
     """A drain says that no other node can run a service, and then moves all its tasks."""
-    warning = re.search(r"no other node can run (.*)", period.command.stderr)
+    warning = re.search(r"(.*) \[NoOtherNode\]", period.command.stderr)
     if period.step.action != "drain" or warning is None:
         return
     before, after = history.running(period.started_s), history.running(period.ended_s - 1)

@@ -18,6 +18,10 @@ from tests.operator_sim.oracle.history import (
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances
 from tests.operator_sim.scenario import STACK, File, Volume
 
+NO_FAILOVER = (
+    "FailoverNeedsQuorum FailoverNeedsOtherData StandbyConstrained StandbyNameTaken "
+    "StandbyNeedsNode PerNodeUnprotected"
+)
 FAILOVER_S = 75
 """An automatic failover has started a task this long after its node has failed."""
 
@@ -88,13 +92,13 @@ def _reductions(history: History) -> Iterator[Violation]:
             is_less = 0 < old.keep > new.keep or (
                 old.standby and old.standby != new.standby != "auto"
             )
-            excuse = Excuse((name,), "less protection")
+            excuse = Excuse((name,), "LessProtection")
             commands = filter(None, (period.result.plan, period.command))
             if (
                 is_less
                 and old in before.declared
                 and not all(
-                    any(excuse.is_given_by(line.text) for line in one.lines) for one in commands
+                    any(excuse.code_in(line.text) for line in one.lines) for one in commands
                 )
             ):
                 message = f"{name} got less protection without a warning"
@@ -143,7 +147,7 @@ def _automatic_failover(history: History, period: Period) -> Iterator[Violation]
         if all((task.stack, task.service) != (STACK, users[0].name) for task in elsewhere):
             message = f"{name} did not fail over when {period.result.node} failed"
             facts = _obstacles(history, state.file, volume)
-            excuse = Excuse((name,), "standby|fail over|failover")
+            excuse = Excuse((name,), NO_FAILOVER)
             yield Violation(3, "standby-unusable", period.started_s, message, facts, excuse)
 
 
@@ -162,7 +166,7 @@ def _manual_failover(history: History, period: Period) -> Iterator[Violation]:
         has_lost_quorum = history.run.scenario.managers < 3 and lost[0].node.startswith("m")
         facts = _obstacles(history, state.file, volume) | circumstances(no_quorum=has_lost_quorum)
         message = f"the failover of {name} failed: {period.command.stderr.splitlines()[0]}"
-        excuse = Excuse((name,), "standby|fail over|failover")
+        excuse = Excuse((name,), NO_FAILOVER)
         yield Violation(3, "standby-unusable", lost[0].started_s, message, facts, excuse)
 
 
@@ -181,5 +185,5 @@ def _unannounced_loss(history: History, period: Period) -> Iterator[Violation]:
         if not volume.keep and not volume.standby:
             message = f"{data.name} had no copy, and was lost with {period.result.node}"
             names = (*writers[0].names, *filter(None, [volume.device]))
-            excuse = Excuse(names, "no backup|no copy|without a backup", prefix="")
+            excuse = Excuse(names, "DataUnprotected OnlyCopyOnNode", is_said_once=True)
             yield Violation(3, "unannounced-loss", period.started_s, message, excuse=excuse)

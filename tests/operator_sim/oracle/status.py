@@ -10,13 +10,30 @@ from collections.abc import Iterator
 from tests.operator_sim.observations import Command
 from tests.operator_sim.oracle.history import History, State, problems_of
 from tests.operator_sim.oracle.migrations import may_be_undone
+from tests.operator_sim.oracle.protection import NO_FAILOVER
 from tests.operator_sim.oracle.violation import Excuse, Violation, circumstances, mentions
 from tests.operator_sim.scenario import OTHER_STACK, STACK, Service
 
 WITHIN_S = 60
 SLICE_S = 10
 """Requests keep failing if some fail in every period of this length."""
-OUTAGES = {"power-cut", "stop", "unplug", "engine", "flush", "lose"}
+STANDBY_PROBLEMS = {"StandbyMissing", "StandbyStale", "FailoverUnavailable"}
+NO_BACKUP = "BackupServiceAmbiguous PerNodeUnprotected BackupStopped"
+DOWN = {"NodeDown", "ManagerUnreachable", "QuorumAtRisk", "NodesUnconfirmed"}
+OUTAGES = {
+    **dict.fromkeys(("power-cut", "stop", "unplug", "lose"), DOWN),
+    "engine": {"EngineUnavailable"},
+    "flush": {"OutboundNatLost"},
+}
+"""The reasons that name each fault of a node."""
+FAILING = {"TasksFailing", "RolloutPaused", "RolledBack", "JobFailed"}
+WAITING = {"TasksPending", "TasksNotReady", "UpdateBlocked", "VolumeUnreachable", "VolumeMissing"}
+FLAWS = {
+    "": {"SlowStart"},
+    "too-big": WAITING,
+    "wrong-port": {"PortNotListening", "SlowStart"} | FAILING,
+}
+"""The reasons that name each flaw of a service. The other flaws make its tasks fail."""
 
 
 def violations(history: History) -> Iterator[Violation]:
@@ -26,11 +43,11 @@ def violations(history: History) -> Iterator[Violation]:
     yield from _crashes(history)
 
 
-def _names(status: Command, *names: str) -> bool:
+def _names(status: Command, name: str, reasons: set[str]) -> bool:
     """Without a leader, that is the cause of everything."""
     problems = problems_of(status)
-    texts = (f"{one['name']} {one['cause']}" for one in problems or ())
-    return problems is None or any(mentions(text, name) for text in texts for name in names)
+    texts = (f"{one['name']} {one['cause']}" for one in problems or () if one["reason"] in reasons)
+    return problems is None or any(mentions(text, name) for text in texts)
 
 
 def _servers(state: State) -> list[Service]:
@@ -52,10 +69,19 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             is_wanted = all(any(entry in x.entries for x in _servers(state)) for state in states)
             if not is_wanted or not all(any(one.error for one in sent) for sent in slices):
                 continue
-            causes = [f"{STACK}_{state.file.serving(entry).name}" for state in states]
-            causes += [node for node in history.nodes for x in faults if x.node in {node, ""}]
+            serving = [(state, state.file.serving(entry)) for state in states]
+            causes = [
+                (f"{STACK}_{x.name}", FLAWS.get(state.flaw(x), FAILING)) for state, x in serving
+            ]
+            causes += [(name, WAITING) for name, _ in causes]  # a task may not get to its flaw
+            causes += [
+                (node, OUTAGES.get(x.kind, DOWN | {"PathBroken"}))
+                for node in history.nodes
+                for x in faults
+                if x.node in {node, ""}
+            ]
             recent = (one for one in history.run.statuses if from_s <= one.started_s <= at_s)
-            if not any(_names(one, *causes) for one in recent):
+            if not any(_names(one, *cause) for one in recent for cause in causes):
                 facts = circumstances(
                     *(fault.kind for fault in faults),
                     *(state.flaw(state.file.serving(entry)) for state in states),
@@ -78,7 +104,14 @@ def _failed_nodes(history: History, status: Command) -> Iterator[Violation]:
     for fault in history.run.faults:
         is_lasting = fault.started_s + WITHIN_S < at_s and status.ended_s + 5 < fault.ended_s
         is_in_use = fault.node not in {*history.state_at(at_s).drained, *removed}
-        if fault.kind in OUTAGES and is_lasting and is_in_use and not _names(status, fault.node):
+        others = (x for x in history.faults(at_s, at_s) if x.node in {fault.node, ""})
+        reasons = set().union(*(OUTAGES.get(x.kind, DOWN) for x in others))
+        if (
+            fault.kind in OUTAGES
+            and is_lasting
+            and is_in_use
+            and not _names(status, fault.node, reasons)
+        ):
             message = f"status does not name {fault.node}, which has failed a minute ago"
             ends_s = (one.ended_s for one in history.run.faults if one.node.startswith("m"))
             has_returned = any(at_s - WITHIN_S < end_s <= at_s for end_s in ends_s)
@@ -101,7 +134,7 @@ def _crashes(history: History) -> Iterator[Violation]:
         if not is_current or not statuses or statuses[-1].started_s < due_s:
             continue
         since = (one for one in statuses if min(times_s) < one.ended_s < due_s + SLICE_S)
-        if not any(_names(status, f"{STACK}_{service.name}") for status in since):
+        if not any(_names(status, f"{STACK}_{service.name}", FAILING) for status in since):
             message = f"{service.name} has crashed three times, and status has never named it"
             yield Violation(4, "silent-crashes", due_s, message, circumstances(service.flaw))
 
@@ -121,7 +154,7 @@ def _false_alarms(history: History, status: Command) -> Iterator[Violation]:
         is_undone = problem["reason"] == "MigrationUndone" and may_be_undone(history, at_s)
         is_true = is_undone or _is_starting(history, status, problem)
         is_true = is_true or _is_undeployed_commit(history, at_s, problem)
-        if not (is_true or _needs_a_person(history, state, problem)):
+        if not (is_true or _needs_a_person(history, at_s, problem)):
             message = f"all is well, but status reports {problem['reason']} of {problem['name']}"
             yield Violation(4, "false-alarm", at_s, message, circumstances(problem["reason"]))
 
@@ -151,8 +184,9 @@ def _is_starting(history: History, status: Command, problem: dict) -> bool:
     return min(listening_from_s, default=math.inf) + SLICE_S > at_s
 
 
-def _needs_a_person(history: History, state: State, problem: dict) -> bool:
+def _needs_a_person(history: History, at_s: float, problem: dict) -> bool:
     """Return whether the scenario has a reason for a problem, although no request fails."""
+    state = history.state_at(at_s)
     reason, services = problem["reason"], state.file.active
     if reason == "DivergedCopy":
         return bool(history.run.faults)
@@ -160,15 +194,7 @@ def _needs_a_person(history: History, state: State, problem: dict) -> bool:
         files = (file for stack, file in history.run.scenario.files if stack == OTHER_STACK)
         hosts = {one.host for file in files for one in file.services}
         return any(one.host and (one.host in hosts or not state.replicas(one)) for one in services)
-    if problem.get("kind") == "volume":  # its standby or backup may be impossible
-        volume = problem["name"].removeprefix(f"{STACK}_")
-        users = [one for one in services if any(mount.source == volume for mount in one.mounts)]
-        was_replicated = any(one.replicas != 1 for file in history.files for one in file.services)
-        is_tied = any(one.node or len(one.mounts) > 1 for one in users)
-        has_other_copy = any(one.step.action == "leftover" for one in history.periods)
-        is_per_node = was_replicated or all(m.read_only for one in users for m in one.mounts)
-        if reason == "BackupFailed" and state.file.volume(volume).is_dumped and len(users) > 1:
-            excuse = Excuse((problem["name"],), "backup.service")
-            return Violation(4, reason, math.inf, "", excuse=excuse).is_excused(history.run)
-        return is_tied or is_per_node or has_other_copy or bool(state.drained)
-    return False
+    if reason in STANDBY_PROBLEMS and state.drained:
+        return True
+    codes = NO_FAILOVER if reason in STANDBY_PROBLEMS else NO_BACKUP * reason.startswith("Backup")
+    return bool(history.excusing_code(Excuse((problem["name"],), codes), at_s))

@@ -1,30 +1,31 @@
-"""A broken promise, and the rule by which a warning excuses it."""
+"""A broken promise, and the rule by which a finding excuses it."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from dataclasses import dataclass
 
-from tests.operator_sim.observations import Line, Run, StepResult
+FINDING = re.compile(r"(?:risk|warning|note): (.*) \[(\w+)\]")
 
 
 @dataclass(frozen=True)
 class Excuse:
-    """What a line must say to announce a violation."""
+    """The findings that announce a violation."""
 
     objects: tuple[str, ...]
     """It names one of these."""
-    topic: str
-    """It matches this pattern, so that a warning about something else does not count."""
-    prefix: str = "warning: "
+    codes: str
+    """It has one of these codes, which are separated by spaces."""
+    is_outcome: bool = False
+    """The command can only know it after the harm."""
+    is_said_once: bool = False
+    """It is a note about new data, which later deployments do not repeat."""
 
-    def is_given_by(self, line: str) -> bool:
-        return (
-            line.startswith(self.prefix)
-            and any(mentions(line, name) for name in self.objects)
-            and re.search(self.topic, line) is not None
-        )
+    def code_in(self, line: str) -> str:
+        """Return the code with which a line announces the violation, or ""."""
+        found = FINDING.fullmatch(line)
+        is_named = found and any(mentions(found[1], name) for name in self.objects)
+        return found[2] if is_named and found[2] in self.codes.split() else ""
 
 
 @dataclass(frozen=True)
@@ -39,25 +40,11 @@ class Violation:
     """Facts of the scenario that tell one cause from another."""
     excuse: Excuse | None = None
 
-    def is_excused(self, run: Run) -> bool:
-        earlier = (x for result in run.results for x in _lines_read(result) if x.at_s < self.at_s)
-        return self.excuse is not None and any(self.excuse.is_given_by(x.text) for x in earlier)
-
     def __str__(self) -> str:
         details = ", ".join(sorted(self.circumstances))
         return (
             f"promise {self.promise}, {self.kind} ({details}) at {self.at_s:.0f} s: {self.message}"
         )
-
-
-def _lines_read(result: StepResult) -> Iterator[Line]:
-    """Nobody reads a commit's warnings, unless a person approves it or sets up the following."""
-    commit = result.commit
-    if commit is None or commit.is_approved or (commit.is_setup and commit.status is None):
-        for command in filter(None, (result.plan, result.command)):
-            yield from command.lines
-    if commit and commit.is_approved:
-        yield Line(commit.status.ended_s, "warning: " + commit.hold.partition("; plan: ")[0])
 
 
 def circumstances(*always: str, **conditions: object) -> frozenset[str]:
