@@ -79,7 +79,7 @@ def laptop(make_hosts, image_file):
     *hosts, client = test_hosts.create(3)
     build_cloud(hosts, client)
     for host in (*hosts, client):
-        host.start_engine(120, live_restore=False, userland_proxy=True)
+        host.start_engine(120, live_restore=False)
     client.docker("load", "-q", "-i", str(image_file))
     created = ssh_hosts.set_up(hosts, client, 8080)
     client.exec("nft", "delete table inet laptop")

@@ -43,7 +43,7 @@ from swarmpy.runtime.docker.images.local import LocalImage, ensure_pause_image, 
 from swarmpy.runtime.docker.images.logins import LoginRefused, is_refusal
 from swarmpy.runtime.docker.images.pull import Puller, PullProgress, RateLimited, pull_error
 from swarmpy.runtime.docker.images.records import PullRecords
-from swarmpy.runtime.docker.images.registry import is_at_registry, look_up
+from swarmpy.runtime.docker.images.registry import LOGIN_ADVICE, is_at_registry, look_up
 from swarmpy.task_group import shielded
 
 log = structlog.get_logger()
@@ -283,9 +283,8 @@ class Images:
         self, task_id: str, registry: str, username: str, backoff: _Backoff
     ) -> None:
         if (left_s := backoff.until_s - self._clock.monotonic()) > 0:
-            self._waiting[task_id] = f"rate limited by {registry}; retrying after {ceil(left_s)} s"
-            if not username:
-                self._waiting[task_id] += "; for a higher limit, use swarmpy registry login"
+            message = f"rate limited by {registry}; retrying after {ceil(left_s)} s"
+            self._waiting[task_id] = message if username else f"{message}; {LOGIN_ADVICE}"
             await self._clock.sleep(left_s)
 
     def _extend_backoff(self, account: tuple[str, str]) -> None:

@@ -23,6 +23,7 @@ from swarmpy.runtime.docker.images.pull import RATE_LIMIT, engine_url, error_tex
 LOOKUP_TIMEOUT_S = 5
 """Limit for one registry request; an engine waits much longer for an unresponsive registry."""
 RECENT_TAGS = 1000
+LOGIN_ADVICE = "for a higher limit, use swarmpy registry login"
 
 
 def look_up(client: APIClient, image: str, credential: RegistryCredential | None) -> RegistryImage:
@@ -49,7 +50,7 @@ def look_up(client: APIClient, image: str, credential: RegistryCredential | None
         with suppress(ImageMissing):
             return look_up(client, image, None)
     if credential is None and RATE_LIMIT.search(reason):
-        reason += "; for a higher limit, use swarmpy registry login"
+        reason += f"; {LOGIN_ADVICE}"
     raise ImageMissing(reason)
 
 
