@@ -30,6 +30,8 @@ class _LoadedStack(Protocol):
     @property
     def builds(self) -> Sequence[ImageBuild]: ...
     @property
+    def rollback_on_failure(self) -> bool: ...
+    @property
     def kept(self) -> Sequence[tuple[str, str]]: ...
     @property
     def bind_sources(self) -> Sequence[BindSource]: ...
@@ -49,6 +51,7 @@ class LoadedStackCalls(ImageCalls, StackCalls):
         allow_empty_secrets: bool = False,
         remove_now: bool = False,
         take_over: bool = False,
+        no_rollback: bool = False,
         migration_timeout_s: float = MIGRATION_TIMEOUT_S,
         image_digests: Mapping[str, str] | None = None,
         built: BuiltImages | None = None,
@@ -100,6 +103,7 @@ class LoadedStackCalls(ImageCalls, StackCalls):
                 self.deploy,
                 reason=reason,
                 take_over=take_over,
+                rollback_on_failure=loaded.rollback_on_failure and not no_rollback,
                 migration_timeout_s=migration_timeout_s,
             )
         )

@@ -53,6 +53,7 @@ class StackCalls(Calls):
         remove_now: bool = False,
         allow_empty_secrets: bool = False,
         take_over: bool = False,
+        rollback_on_failure: bool = False,
         migration_timeout_s: float = MIGRATION_TIMEOUT_S,
         services: Sequence[str] = (),
         fail_on: str | None = None,
@@ -77,6 +78,9 @@ class StackCalls(Calls):
         nothing changes. `on_finding` receives each finding once, and the risks before the commit.
         Without it, findings are logged as warnings or returned in the response's notes.
 
+        With `rollback_on_failure`, all changed services return to their previous version if one of
+        them fails. Otherwise each follows its own failure action.
+
         Returns the objects that were created, updated, removed or unchanged. Raises InvalidInput,
         StateConflict, or TimedOut if the migration outlasts `migration_timeout_s`.
         """
@@ -99,6 +103,7 @@ class StackCalls(Calls):
             remove_now=remove_now,
             refuse_emptied_secrets=not allow_empty_secrets,
             take_over=take_over,
+            rollback_on_failure=rollback_on_failure,
             services=services,
             reads_outcome=True,
         )

@@ -321,7 +321,7 @@ class _WaitTarget:
     ) -> None:
         """Find the awaited revision in a history. Raises StateConflict if it was superseded."""
         is_known = revisions or not is_optional
-        gone = StackRevision(outcome=REVISION_OUTCOME_SUPERSEDED if is_known else None)
+        gone = StackRevision(outcome=REVISION_OUTCOME_SUPERSEDED) if is_known else StackRevision()
         self.stored = next((row for row in revisions if row.number == self.revision), gone)
         if self.stored.outcome == REVISION_OUTCOME_SUPERSEDED:
             raise StateConflict(
@@ -399,13 +399,14 @@ async def _watch_progress(
         if not target.caught_up(cache):
             continue
         target.read_outcome(cache.tables["stack_revisions"].values(), is_optional=True)
-        if target.is_replaced(cache):
+        if target.is_replaced(cache) and not target.stored.rollback.is_running:
             return
         before, progress = progress, target.progress(cache)
         if progress != before:
             yield progress
         has_failed = target.stored.outcome == REVISION_OUTCOME_FAILED
-        if has_failed and (progress.unplaced or not _is_rolling_back(progress)):
+        is_returning = _is_rolling_back(progress) and not progress.unplaced
+        if has_failed and not (is_returning or target.stored.rollback.is_running):
             break
         is_judged = has_failed or target.stored.outcome == REVISION_OUTCOME_IN_PROGRESS
         if not is_judged and (error := _observed_failure(progress, target.volumes(cache))):
@@ -444,10 +445,17 @@ def _stored_failure(
     own = Progress(tuple(one for one in progress.services if one.name == failure.service))
     seen = _observed_failure(own, () if failure.service else volumes)
     command = f"why {failure.service}" if failure.service else "status"
-    return _ERRORS.get(failure.kind, Unhealthy)(
+    remedy = seen.remedy if seen else f"swarmpy {command} shows the cause"
+    serving = (
+        "the rollback is still running"
+        if revision.rollback.is_running
+        else revision.rollback.summary
+    )
+    fields = {"task": failure.task_id, "serving": serving}
+    return _ERRORS.get(failure.kind, RolledBack if isinstance(seen, RolledBack) else Unhealthy)(
         seen.message if seen else revision.outcome_message,
-        remedy=seen.remedy if seen else f"swarmpy {command} shows the cause",
-        fields={"task": failure.task_id} if failure.task_id else {},
+        remedy=f"{remedy}\n{serving}".strip(),
+        fields={key: value for key, value in fields.items() if value},
     )
 
 

@@ -189,6 +189,7 @@ class _ComposeCommit:
             image_digests=found.digests,
             bind_sources=self.loaded.bind_sources,
             reads_outcome=True,
+            rollback_on_failure=self.loaded.rollback_on_failure,
             reads_findings=True,
         )
         apply_lookups(request.spec, found, BuiltImages(), mode="changed", dry_run=dry_run)

@@ -61,6 +61,8 @@ class LoadedStack:
     """The `warnings` about variables that are not set."""
     findings: Sequence[Finding] = ()
     """The `warnings` as data, one for each place. Those that `spec.silence` lists are included."""
+    rollback_on_failure: bool = True
+    """False if a service has an explicit `failure_action: pause`."""
 
     @property
     def important_warnings(self) -> list[str]:
@@ -230,6 +232,7 @@ def _read(
         tuple(context.kept),
         frozenset(warnings).difference(shown),
         binds,
+        rollback_on_failure=not context.pausing,
         unset_variables=frozenset(problems.unset_variables),
         findings=problems.findings,
     )

@@ -2527,6 +2527,7 @@ class DeployStackRequest(_message.Message):
     WAITING_SINCE_MS_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
     READS_OUTCOME_FIELD_NUMBER: _builtins.int
+    ROLLBACK_ON_FAILURE_FIELD_NUMBER: _builtins.int
     READS_FINDINGS_FIELD_NUMBER: _builtins.int
     FAIL_ON_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
@@ -2549,6 +2550,8 @@ class DeployStackRequest(_message.Message):
     """The client takes the result from the revision's outcome. Without this, it is warned if it
     creates a service, whose tasks can run and still fail their monitor period.
     """
+    rollback_on_failure: _builtins.bool
+    """If a changed service fails, roll back all changed services. A leader before 0.5 ignores it."""
     reads_findings: _builtins.bool
     """The client shows the response's findings, so it gets no trailers for them."""
     fail_on: _findings_pb2.FindingSeverity.ValueType
@@ -2590,12 +2593,13 @@ class DeployStackRequest(_message.Message):
         waiting_since_ms: _builtins.int = ...,
         services: _abc.Iterable[_builtins.str] | None = ...,
         reads_outcome: _builtins.bool = ...,
+        rollback_on_failure: _builtins.bool = ...,
         reads_findings: _builtins.bool = ...,
         fail_on: _findings_pb2.FindingSeverity.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "image_digests", b"image_digests", "keep_content", b"keep_content", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_sources", b"bind_sources", "check_index", b"check_index", "dry_run", b"dry_run", "fail_on", b"fail_on", "image_digests", b"image_digests", "keep_content", b"keep_content", "reads_findings", b"reads_findings", "reads_outcome", b"reads_outcome", "reason", b"reason", "refuse_emptied_secrets", b"refuse_emptied_secrets", "remove_now", b"remove_now", "revision", b"revision", "rollback_on_failure", b"rollback_on_failure", "services", b"services", "spec", b"spec", "take_over", b"take_over", "waiting_since_ms", b"waiting_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3310,6 +3310,8 @@ class StackRevision(_message.Message):
     REQUESTED_AT_MS_FIELD_NUMBER: _builtins.int
     AWAITED_VOLUME_IDS_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
+    ROLLBACK_FIELD_NUMBER: _builtins.int
+    ROLLED_BACK_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3326,6 +3328,8 @@ class StackRevision(_message.Message):
     """the user; empty for older revisions"""
     requested_at_ms: _builtins.int
     """set if the deployment had to wait for a migration"""
+    rolled_back: _builtins.bool
+    """by a user, so it is no default target of another rollback"""
     @_builtins.property
     def spec(self) -> _specs_pb2.StackSpec:
         """configs and secrets are stored without their content"""
@@ -3352,6 +3356,10 @@ class StackRevision(_message.Message):
     def failure(self) -> Global___DeploymentFailure:
         """set if it has failed, except by a leader before 0.5"""
 
+    @_builtins.property
+    def rollback(self) -> Global___StackRollback:
+        """set if a failure rolls back the services that it changed"""
+
     def __init__(
         self,
         *,
@@ -3373,14 +3381,84 @@ class StackRevision(_message.Message):
         requested_at_ms: _builtins.int = ...,
         awaited_volume_ids: _abc.Iterable[_builtins.str] | None = ...,
         failure: Global___DeploymentFailure | None = ...,
+        rollback: Global___StackRollback | None = ...,
+        rolled_back: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["failure", b"failure", "rollback", b"rollback", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "requested_at_ms", b"requested_at_ms", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["awaited_volume_ids", b"awaited_volume_ids", "config_ids", b"config_ids", "created_at_ms", b"created_at_ms", "deployed_by", b"deployed_by", "failure", b"failure", "id", b"id", "image_digests", b"image_digests", "number", b"number", "outcome", b"outcome", "outcome_message", b"outcome_message", "reason", b"reason", "requested_at_ms", b"requested_at_ms", "rollback", b"rollback", "rolled_back", b"rolled_back", "secret_ids", b"secret_ids", "spec", b"spec", "spec_versions", b"spec_versions", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackRevision: _TypeAlias = StackRevision  # noqa: Y015
+
+@_typing.final
+class StackRollback(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICES_FIELD_NUMBER: _builtins.int
+    CRON_JOBS_FIELD_NUMBER: _builtins.int
+    IS_ONE_WAY_FIELD_NUMBER: _builtins.int
+    ONLY_FAILED_FIELD_NUMBER: _builtins.int
+    IS_RUNNING_FIELD_NUMBER: _builtins.int
+    SUMMARY_FIELD_NUMBER: _builtins.int
+    is_one_way: _builtins.bool
+    """its success includes a migration or a removal, and sets only_failed"""
+    only_failed: _builtins.bool
+    """healthy services keep their new version"""
+    is_running: _builtins.bool
+    summary: _builtins.str
+    """what serves; set when the rollback has ended"""
+    @_builtins.property
+    def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangedService]: ...
+    @_builtins.property
+    def cron_jobs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the names of those that it changed; they are not rolled back"""
+
+    def __init__(
+        self,
+        *,
+        services: _abc.Iterable[Global___ChangedService] | None = ...,
+        cron_jobs: _abc.Iterable[_builtins.str] | None = ...,
+        is_one_way: _builtins.bool = ...,
+        only_failed: _builtins.bool = ...,
+        is_running: _builtins.bool = ...,
+        summary: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cron_jobs", b"cron_jobs", "is_one_way", b"is_one_way", "is_running", b"is_running", "only_failed", b"only_failed", "services", b"services", "summary", b"summary"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StackRollback: _TypeAlias = StackRollback  # noqa: Y015
+
+@_typing.final
+class ChangedService(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    KEPT_BECAUSE_FIELD_NUMBER: _builtins.int
+    WAS_HEALTHY_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    kept_because: _builtins.str
+    """set if it keeps its new version"""
+    was_healthy: _builtins.bool
+    """its new version is being stopped for the failure of another service"""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        kept_because: _builtins.str = ...,
+        was_healthy: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept_because", b"kept_because", "name", b"name", "was_healthy", b"was_healthy"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangedService: _TypeAlias = ChangedService  # noqa: Y015
 
 @_typing.final
 class DeploymentFailure(_message.Message):

@@ -61,8 +61,6 @@ JOURNEYS = [
         swarmpy=RECOVERS,
         compose=Outcome(Availability.RECOVERS, release=2, has_worker=False),
         cause="shop_worker",
-        # Only the worker returns to the previous release.
-        known_violations={Violation.WRONG_RELEASE},
     ),
     Journey(
         "bad-database-setting",

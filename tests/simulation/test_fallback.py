@@ -21,7 +21,7 @@ def writes(swarm, *, run=1, name="row", after_s=0):
     def install(runtime, check):
         def on_start(task):
             check(task)
-            files = runtime.files_at(task.id, "/data")
+            files = runtime.files_at(task.id, "/data") if task.spec.containers[0].mounts else {}
             files.setdefault("row", b"1")
             if task.spec.containers[0].image == "web:2":
                 runs.append(task.id)

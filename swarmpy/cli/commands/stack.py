@@ -67,6 +67,7 @@ from swarmpy.core.model.service import (
     runs_to_completion,
     update_pause_reason,
 )
+from swarmpy.core.stack.history import describe_outcome
 from swarmpy.core.stack.masking import mask_revisions
 from swarmpy.errors import CannotBePlaced, InvalidInput, NotFound, SwarmPyError, Unhealthy
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
@@ -139,6 +140,10 @@ class DeployFlags(WaitFlags):
             help="Remove the services, ports and routes that the file lacks at once, and not "
             "when the deployment has succeeded.",
         ),
+    ] = False
+    no_rollback: Annotated[
+        bool,
+        typer.Option("--no-rollback", help="If a service fails, keep the others' new versions."),
     ] = False
     take_over: TakeOverOption = False
     no_build: NoBuildOption = False
@@ -259,6 +264,7 @@ def _submit(
         allow_empty_secrets=flags.allow_empty_secrets,
         remove_now=flags.remove_now,
         take_over=flags.take_over,
+        no_rollback=flags.no_rollback,
         migration_timeout_s=flags.timeout,
         services=flags.services or (),
         built=built,
@@ -300,9 +306,10 @@ def deploy(
             render.note(note)
         try:
             wait(client, response, flags)
-        except (Unhealthy, CannotBePlaced):
+        except (Unhealthy, CannotBePlaced) as error:
             with suppress(SwarmPyError):
-                _warn_of_kept_versions(client, response)
+                if "serving" not in error.fields:
+                    _warn_of_kept_versions(client, response)
             raise
 
 
@@ -569,7 +576,7 @@ _REVISION_COLUMNS: Columns[StackRevision] = {
     "AGE": lambda row: time.age(row.created_at_ms),
     "BY": lambda row: row.deployed_by,
     "OUTCOME": lambda row: enum_value_name(RevisionOutcome.DESCRIPTOR, row.outcome),
-    "MESSAGE": lambda row: row.outcome_message,
+    "MESSAGE": describe_outcome,
 }
 
 

@@ -18,6 +18,7 @@ from swarmpy.pb.objects_pb2 import (
     RevisionOutcome,
     RolloutStatus,
     Service,
+    StackRollback,
     Task,
     Verdict,
     VirtualAddress,
@@ -399,6 +400,8 @@ class SetRevisionOutcome:
     outcome: RevisionOutcome.ValueType
     message: str
     failure: DeploymentFailure | None = None
+    rollback: StackRollback | None = None
+    """None keeps the stored one."""
 
 
 @dataclass(frozen=True, slots=True)

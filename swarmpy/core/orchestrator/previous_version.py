@@ -18,6 +18,7 @@ from swarmpy.core.model.service import (
     is_deployment,
     is_skipped,
     is_stalled,
+    rules_of,
     runs_to_completion,
 )
 from swarmpy.core.model.slots import oldest_first
@@ -25,7 +26,7 @@ from swarmpy.core.model.task import is_serving, occupies_slot, should_run
 from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
 from swarmpy.core.orchestrator.task_factory import is_current, successor
 from swarmpy.core.status.fallback import assess
-from swarmpy.pb.objects_pb2 import ImagePins, Service, Task
+from swarmpy.pb.objects_pb2 import ROLLOUT_STATE_PAUSED, ImagePins, Service, Task
 
 
 def previous_version(service: Service, tasks: Iterable[Task]) -> Service | None:
@@ -57,10 +58,12 @@ def previous_version(service: Service, tasks: Iterable[Task]) -> Service | None:
 def version_to_start(service: Service, tasks: Sequence[Task]) -> tuple[Service, bool]:
     """Return the version whose tasks fill the service's empty slots, and whether any may start.
 
-    While the current version waits for its dependencies or its canary, or a Deployment's update is
-    stalled, that is the previous one. An earlier version of a migration is never run again.
+    While the current version waits for its dependencies or its canary, or its update has
+    failed, that is the previous one. An earlier version of a migration is never run again.
     """
     is_unproven = awaits_canary(service) or (is_stalled(service.rollout) and is_deployment(service))
+    is_paused = service.rollout.state == ROLLOUT_STATE_PAUSED and not is_stalled(service.rollout)
+    is_unproven |= is_paused and not rules_of(service.spec).is_docker
     if is_unproven and any(is_serving(task) and not is_current(service, task) for task in tasks):
         return previous_version(service, tasks) or service, True
     if not awaits_dependencies(service):

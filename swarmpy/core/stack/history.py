@@ -93,13 +93,27 @@ def rollback_target(revisions: Sequence[StackRevision]) -> StackRevision | None:
     stack's, the oldest first.
     """
     for revision in reversed(revisions[:-1]):
-        current = revisions[-1]
-        is_same = (
-            has_same_manifest(revision, current) and revision.image_digests == current.image_digests
-        )
-        if is_good(revision) and not is_same:
+        if is_good(revision) and not (revision.rolled_back or _is_same(revision, revisions[-1])):
             return revision
     return None
+
+
+def mark_rolled_back(revisions: Sequence[StackRevision], number: int) -> None:
+    """Mark what a rollback to `number` rejects. Undoing an earlier rollback rejects nothing."""
+    target = next((row for row in revisions if row.number == number), None)
+    if target and not (target.rolled_back or _is_same(target, revisions[-1])):
+        for row in revisions:
+            row.rolled_back |= _is_same(row, revisions[-1])
+
+
+def describe_outcome(revision: StackRevision) -> str:
+    mark = "rolled back by a user" if revision.rolled_back else ""
+    summary = "" if is_good(revision) else revision.rollback.summary
+    return "; ".join(filter(None, (mark, revision.outcome_message, summary)))
+
+
+def _is_same(a: StackRevision, b: StackRevision) -> bool:
+    return has_same_manifest(a, b) and a.image_digests == b.image_digests
 
 
 def expired(revisions: Sequence[StackRevision]) -> list[StackRevision]:

@@ -18,6 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TypeAlias
 
+from swarmpy.core.model.actions import SetRevisionOutcome
 from swarmpy.core.model.service import dependency_wait, is_job, phase, runs_to_completion
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.status.replicas import Replicas, failing_task_id
@@ -64,6 +65,16 @@ class StackState:
 def is_open(revision: StackRevision) -> bool:
     """Return whether a stack's newest revision has yet to succeed."""
     return revision.outcome in {REVISION_OUTCOME_IN_PROGRESS, REVISION_OUTCOME_FAILED}
+
+
+def set_outcome(revision: StackRevision, action: SetRevisionOutcome) -> None:
+    revision.outcome, revision.outcome_message = action.outcome, action.message
+    if action.failure:
+        revision.failure.CopyFrom(action.failure)
+    elif action.outcome != REVISION_OUTCOME_FAILED:
+        revision.ClearField("failure")
+    if action.rollback:
+        revision.rollback.CopyFrom(action.rollback)
 
 
 def revocation(revision: StackRevision, verdicts: Verdicts) -> Assessment | None:

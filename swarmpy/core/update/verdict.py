@@ -32,7 +32,7 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.model.task import is_ready, ran_ms, readiness_since_ms, since_ms
 from swarmpy.core.orchestrator.task_factory import can_create_tasks
-from swarmpy.core.status.crashes import Neighbor
+from swarmpy.core.status.crashes import Neighbor, has_crashed
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState
 from swarmpy.core.update.probation import CONFIRM_MS, Probation, recovery_ms
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, MAX_RECOVERY_MS, has_health_check
@@ -278,12 +278,14 @@ class Convergence:
         return self._waiting(reason)
 
     def _steady_ms(self, crashes: Sequence[Task]) -> int:
-        """A task of a new version or a failed deployment must clearly outlive the crashed ones."""
+        """A task must clearly outlive those that have crashed during the deployment."""
         longest_ms = max(map(ran_ms, crashes), default=0)
         if self.verdict is not None and self.verdict.has_crash_loop:
             return recovery_ms(longest_ms)
         if self.verdict is None and not self.has_failed:
-            return STEADY_MS
+            new = (task for task in crashes if task.created_at_ms >= self.since_ms)
+            longest_ms = max(map(ran_ms, filter(has_crashed, new)), default=0)
+            return max(STEADY_MS, longest_ms + min(longest_ms, CONFIRM_MS))
         limit_ms = MAX_RECOVERY_MS if self.has_failed else CONFIRM_MS
         return max(STEADY_MS, min(2 * longest_ms, limit_ms))
 

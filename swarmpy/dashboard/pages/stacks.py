@@ -8,6 +8,7 @@ from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
 from swarmpy.core.model.service import is_job, rules_of
 from swarmpy.core.stack.git_source import followed_ref, short_id, state_name
+from swarmpy.core.stack.history import describe_outcome
 from swarmpy.dashboard.cache import SwarmState
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
 from swarmpy.dashboard.status import Status, Tone, outcome_status, replicas_of, worst_of
@@ -177,7 +178,7 @@ async def history(ctx: ViewContext) -> Json:
                 "by": revision.deployed_by,
                 "reason": revision.reason,
                 "current": is_current,
-                "outcome": outcome_status(revision.outcome, revision.outcome_message),
+                "outcome": outcome_status(revision.outcome, describe_outcome(revision)),
                 "changes": before and _changes(ctx, before, revision),
                 "offers": await permitted(ctx, name, [] if is_current else [offer]),
             }

@@ -67,6 +67,7 @@ from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import data_kind, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
+from swarmpy.core.stack.outcome import set_outcome
 from swarmpy.core.storage.affinity import empty_copy_warning
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.hold import replacement_of
@@ -83,7 +84,7 @@ from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
 from swarmpy.manager.storage.volumes.binding import claim_volumes, must_wait
 from swarmpy.pb.causes_pb2 import CAUSE_CONFIG, CAUSE_UNSPECIFIED
-from swarmpy.pb.objects_pb2 import Event, Eviction, Service, StackRevision, Task, Volume
+from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
 from swarmpy.pb.types_pb2 import (
     TASK_STATE_ASSIGNED,
     TASK_STATE_PENDING,
@@ -340,11 +341,9 @@ def _edit_other(
             tx.nodes.check(node_id)
             with tx.volumes.edit(volume_id) as volume:
                 _set_volume_nodes(volume, action)
-        case SetRevisionOutcome(revision_id, outcome, message, failure):
-            with tx.stack_revisions.edit(revision_id) as revision:
-                revision.outcome, revision.outcome_message = outcome, message
-                revision.ClearField("failure")
-                revision.MergeFrom(StackRevision(failure=failure))
+        case SetRevisionOutcome():
+            with tx.stack_revisions.edit(action.revision_id) as revision:
+                set_outcome(revision, action)
         case SetVerdict(service_id, verdict):
             store_verdict(tx, service_id, verdict)
         case SetMaintenance(node_id, is_open):

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
+from copy import deepcopy
+from dataclasses import replace
 from typing import ClassVar
 
-from swarmpy.core.model.actions import NO_ACTION, Decision, SetRevisionOutcome
+from swarmpy.core.model.actions import NO_ACTION, Action, Decision, SetRevisionOutcome
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import desired_replicas, is_one_off
 from swarmpy.core.model.task import just_terminated, should_run
 from swarmpy.core.orchestrator.depends_on import dependencies_of
-from swarmpy.core.stack.outcome import evaluate_outcome, is_open, revocation
+from swarmpy.core.stack.outcome import evaluate_outcome, is_open, revocation, set_outcome
+from swarmpy.core.stack.rollback import Rollback
 from swarmpy.core.status.crashes import Neighbor
 from swarmpy.core.status.service import ServiceLookup
 from swarmpy.core.update import verdict
@@ -22,6 +25,7 @@ from swarmpy.manager.controllers.base import Controller
 from swarmpy.manager.queries.service_revisions import current_revision
 from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.manager.queries.stack_revisions import revisions_of, state_of, verdicts_of
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_IN_PROGRESS,
     REVISION_OUTCOME_SUCCEEDED,
@@ -199,7 +203,7 @@ class StackOutcomeController(_OpenKeyController):
         if not revisions:
             return NO_ACTION
         # A leader of an older release adds revisions without closing the previous one.
-        actions = [
+        actions: list[Action] = [
             SetRevisionOutcome(row.id, REVISION_OUTCOME_SUPERSEDED, "")
             for row in revisions[:-1]
             if row.outcome == REVISION_OUTCOME_IN_PROGRESS
@@ -216,8 +220,12 @@ class StackOutcomeController(_OpenKeyController):
         state = state_of(view, key)
         self._keep_open(view, key, state.services.values(), now_ms)
         found = evaluate_outcome(newest, state, now_ms)
-        if found.outcome != newest.outcome:
-            actions.append(
-                SetRevisionOutcome(newest.id, found.outcome, found.message, found.failure)
-            )
+        revision = deepcopy(newest)
+        change = SetRevisionOutcome(newest.id, found.outcome, found.message, found.failure)
+        set_outcome(revision, change)
+        if revision.HasField("rollback"):
+            actions += Rollback(revision, state, volume_finder(view), now_ms).steps()
+            change = replace(change, rollback=revision.rollback)
+        if revision != newest:
+            actions.append(change)
         return Decision(tuple(actions), found.requeue_at_ms)

@@ -16,6 +16,7 @@ from swarmpy.core.stack.git_source import (
     state_name,
     title,
 )
+from swarmpy.core.stack.history import describe_outcome
 from swarmpy.core.stack.manual_changes import undone_scales
 from swarmpy.core.stack.outcome import evaluate_outcome
 from swarmpy.core.status.problem import Problem
@@ -75,7 +76,7 @@ def with_outcomes(view: View, stored: GitSource, now_ms: int) -> GitSource:
     revisions = {row.number: row for row in revisions_of(view, source.stack_id)}
     for commit in source.commits:
         if (revision := revisions.get(commit.revision)) is not None:
-            commit.state, commit.message = _STATE_OF[revision.outcome], revision.outcome_message
+            commit.state, commit.message = _STATE_OF[revision.outcome], describe_outcome(revision)
     if (newest := last_deployed(source)) is not None and not newest.revision:
         _assess_objects(view, source, newest, now_ms)
     return source

@@ -5,20 +5,32 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from swarmpy.core.container.images import common_digests, images_of
+from swarmpy.core.model.actions import SetRevisionOutcome
+from swarmpy.core.model.service import runs_to_completion
+from swarmpy.core.model.task import is_serving
 from swarmpy.core.stack.history import (
     expired,
     has_same_manifest,
     is_good,
+    mark_rolled_back,
     new_stack_revision,
     restore_stack_spec,
     stack_fingerprint,
 )
-from swarmpy.core.stack.outcome import StackState, Verdicts, final_outcome, infer_outcome, is_open
+from swarmpy.core.stack.outcome import (
+    StackState,
+    Verdicts,
+    final_outcome,
+    infer_outcome,
+    is_open,
+    set_outcome,
+)
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.storage.volumes import conversion
 from swarmpy.errors import NotFound
 from swarmpy.manager.auth.admission import ACTOR
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.queries.service_revisions import verdict_of
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
@@ -32,6 +44,7 @@ from swarmpy.pb.objects_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.standby_pb2 import StandbyPolicy
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_CONTINUE
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -105,6 +118,9 @@ def record(
             return before[-1].number
         if not is_good(before[-1]) and has_same_manifest(revision, before[-1]):
             revision.awaited_volume_ids.extend(before[-1].awaited_volume_ids)
+        mark_rolled_back(before, request.revision)
+        if request.rollback_on_failure:
+            _plan_rollback(tx.view, revision, before[-1], services, planned)
     revision.id, revision.stack_id = ctx.ids.new_id(), stack.id
     revision.number, revision.reason = before[-1].number + 1 if before else 1, request.reason
     revision.requested_at_ms = request.waiting_since_ms
@@ -118,6 +134,40 @@ def record(
             with tx.stack_revisions.edit(row.id) as stored:
                 stored.CopyFrom(row)
     return revision.number
+
+
+def _plan_rollback(
+    view: View,
+    revision: StackRevision,
+    last: StackRevision,
+    services: list[Service],
+    planned: StackPlan,
+) -> None:
+    """List the versions that a deployment starts, tries again, or takes over from `last`."""
+    if any(row.spec.update.failure_action == FAILURE_ACTION_CONTINUE for row in services):
+        return
+    rollback, updated = revision.rollback, dict(planned.update_services)
+    is_unfinished = last.outcome == REVISION_OUTCOME_SUPERSEDED or not (
+        is_good(last) or last.rollback.summary
+    )
+    inherited = {one.name for one in last.rollback.services if is_unfinished}
+    for row in services:
+        name, old = row.spec.name, view.services.find(row.id) or Service()
+        is_inherited = name in inherited and last.spec_versions[name] == old.spec_version
+        is_retry = row.id in updated and verdict_of(view, old).outcome == REVISION_OUTCOME_FAILED
+        if old.spec_version != row.spec_version or is_inherited or is_retry:
+            entry = rollback.services.add(name=name)
+            rollback.is_one_way |= runs_to_completion(row)
+            serving = filter(is_serving, view.tasks.by("service_id", row.id))
+            oldest = min((task.spec_version for task in serving), default=0)
+            if oldest > row.proven_version and not (is_inherited or is_retry):
+                entry.kept_because = "the version before it had not succeeded"
+    for change in planned.changes if rollback.services else ():
+        if (change.kind, change.action) == ("cron job", "updated"):
+            rollback.cron_jobs.append(change.name)
+        is_removed = change.action == "removed" and change.kind in {"service", "route", "network"}
+        rollback.is_one_way |= is_removed or (change.kind, change.action) == ("route", "updated")
+        rollback.only_failed |= is_removed and not change.deferred
 
 
 def _restart_conversions(tx: Transaction) -> list[str]:
@@ -146,9 +196,11 @@ def _close(view: View, revision: StackRevision, now_ms: int) -> None:
     """Complete a revision that is being replaced: its outcome, and digests that nodes reported."""
     state = state_of(view, revision.stack_id)
     found = final_outcome(revision, state, now_ms)
-    revision.outcome, revision.outcome_message = found.outcome, found.message
-    if found.failure:
-        revision.failure.CopyFrom(found.failure)
+    set_outcome(
+        revision, SetRevisionOutcome(revision.id, found.outcome, found.message, found.failure)
+    )
+    if revision.rollback.is_running:
+        revision.rollback.is_running = False
     if revision.outcome == REVISION_OUTCOME_FAILED:
         return  # its services may have returned to other digests
     # A service that was updated separately since may no longer run what this revision ran.

@@ -59,6 +59,8 @@ class Context:
     "configs" and "secrets" -> the names that the deployed stack has."""
     kept: list[tuple[str, str]] = field(default_factory=list)
     """("config" or "secret", name) of each file that keeps its deployed content."""
+    pausing: set[str] = field(default_factory=set)
+    """The services with an explicit `failure_action: pause`."""
     env_texts: dict[Path, str] = field(default_factory=dict)
     """The env files that were read, so that one that many services use is decrypted once."""
 

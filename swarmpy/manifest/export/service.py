@@ -205,7 +205,7 @@ def _update(config: UpdateConfig | None, extension: dict[str, Any]) -> dict[str,
             "delay": duration(config.delay_s),
             "monitor": duration(config.monitor_s),
             "max_failure_ratio": config.max_failure_ratio,
-            "failure_action": keyword_for(ACTIONS, config.failure_action),
+            "failure_action": keyword_for(ACTIONS, config.failure_action or None),
             "order": keyword_for(ORDERS, config.order),
         }
     )

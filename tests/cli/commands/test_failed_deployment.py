@@ -17,7 +17,8 @@ services:
     deploy: {{update_config: {{failure_action: {action}}}}}
   waiting: {{image: "waiting:{api}", depends_on: [api]}}
 """)
-        return run("stack", "deploy", "-c", str(path), "shop")
+        flags = () if action == "pause" else ("--no-rollback",)
+        return run("stack", "deploy", "-c", str(path), "shop", *flags)
 
     crash = "{fake.exit_after_s: '1', fake.exit_code: '1'}"
     assert "warning" not in deploy(1, 1).stderr
@@ -25,3 +26,23 @@ services:
     assert result.exit_code == 4
     assert "new version: shop_web; to undo it: swarmpy stack rollback shop" in result.stderr
     assert "new version: " not in deploy(2, 3, crash).stderr
+
+
+def test_a_failed_deployment_ends_with_what_serves(run, tmp_path):
+    def deploy(version, labels="{}"):
+        path = tmp_path / "compose.yaml"
+        path.write_text(f"""
+services:
+  web: {{image: "web:{version}", deploy: {{update_config: {{order: start-first}}}}}}
+  api: {{image: "api:{version}", labels: {labels}}}
+  report: {{image: "r:{version}", deploy: {{mode: replicated-job}}, x-cron: {{schedule: "@daily"}}}}
+""")
+        return run("stack", "deploy", "-c", str(path), "shop")
+
+    assert deploy(1).exit_code == 0
+    result = deploy(2, "{fake.exit_after_s: '1', fake.exit_code: '1'}")
+    previous, new = result.stderr.splitlines()[-1].split("; ")
+    assert result.exit_code == 4
+    assert all(text in previous for text in ("the previous version", "shop_web", "shop_api"))
+    assert new == "the new version of shop_report (a cron job)"
+    assert "failure_action" not in run("stack", "export", "shop").stdout

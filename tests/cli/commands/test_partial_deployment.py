@@ -173,7 +173,7 @@ def test_an_earlier_failure_of_another_service_is_named_and_fails_the_revision(o
     job = '  migrate: {image: migrate, restart: "no", labels: {fake.exit_after_s: "1"}}\n'
     awaited = ("[db]", "{migrate: {condition: service_completed_successfully}}")
     ok("stack deploy", (WORKER, WORKER + job), awaited)
-    ok("stack deploy", ('s: "1"', 's: "1", fake.exit_code: "1"'), exit_code=4)
+    ok("stack deploy --no-rollback", ('s: "1"', 's: "1", fake.exit_code: "1"'), exit_code=4)
     output = ok("stack deploy --service worker", ("worker:1", "worker:2"), exit_code=4)
     assert "shop_migrate failed in an earlier deployment" in output
     ok("stack deploy --service web", ("web:1", "web:2"), exit_code=4)
@@ -195,7 +195,7 @@ def test_a_corrected_migration_releases_the_service_that_waited(ok, swarm, flags
     job = f'  migrate: {{image: migrate, restart: "no", {labels}}}\n'
     awaited = ("[db]", "{migrate: {condition: service_completed_successfully}}")
     edits = (WORKER, WORKER + job), awaited, ("web:1", "web:2")
-    ok("stack deploy", *edits, exit_code=4)
+    ok("stack deploy --no-rollback", *edits, exit_code=4)
     ok(f"stack deploy --detach {flags}", ('exit_code: "1"', 'exit_code: "0"'))
     for _ in range(60):
         assert newest(swarm).outcome != REVISION_OUTCOME_FAILED

@@ -88,7 +88,7 @@ def test_a_version_that_never_becomes_healthy_ends_with_the_old_one_back(shop):
         shop.until_outcome("failed")
         old = {(200, f"version {shop.serving}")}
         until(lambda: load.next_responses() == old, TIMEOUT_S, "the old version is back")
-        assert ("shop_web", "RolloutPaused") in shop.problems()
+        assert ("shop_web", "RolledBack") in shop.problems()
     assert f"version {shop.version}" not in {request.body for request in load.requests}
 
     with shop.under_load() as load:

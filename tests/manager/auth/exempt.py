@@ -286,7 +286,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         ),
         "DeleteObjectsRequest": "dry_run",
         "DeployStackRequest": "reason check_index dry_run refuse_emptied_secrets "
-        "remove_now take_over waiting_since_ms services reads_outcome reads_findings fail_on",
+        "remove_now take_over waiting_since_ms services reads_outcome reads_findings fail_on "
+        "rollback_on_failure",
         "UpdateSecretRequest": "refuse_emptied_secrets",
         "CreateServiceRequest": "dry_run",
         "UpdateCronJobRequest": "version",

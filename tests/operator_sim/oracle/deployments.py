@@ -154,6 +154,7 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
     if (outcome := _outcome(period.last.history)) != "failed":
         message = f"the history calls a deployment with the flaw {flaw} {outcome}"
         yield Violation(2, "false-history", period.ended_s, message, facts | {outcome}, excuse)
+    yield from _mixed_release(history, period, flawed)
     removed = dict(_working_entries(history, period, period.before.file))
     for entry, service in (removed | dict(_working_entries(history, period, period.file))).items():
         successor = period.file.serving(entry)
@@ -176,6 +177,31 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
             )
 
 
+def _mixed_release(history: History, period: Period, flawed: Service) -> Iterator[Violation]:
+    """A server without data returns with the failed service, unless something was handed over."""
+    before = [task for task in history.running(period.started_s) if task.stack == STACK]
+    earlier = {one.name: one for one in map(history.service_of, before) if one}
+    entries = {one.name: one.entries for one in (period.before.file or File(())).active}
+    if (
+        period.step.action != "deploy"
+        or not entries
+        or period.command.exit_code not in {3, 4}
+        or _outcome(last_result(history.run, period.started_s).history) != "succeeded"
+        or entries != {one.name: one.entries for one in period.file.active}
+        or any(one.flaw for one in (*earlier.values(), *period.before.file.active))
+    ):
+        return
+    for task in history.running(period.ended_s - 1):
+        new, old = history.service_of(task), earlier.get(task.service)
+        if task.stack != STACK or not (new and old) or new.role != "server":
+            continue
+        has_data = any(not mount.read_only for mount in (*new.mounts, *old.mounts))
+        is_needed = any(one.needs == new.name for one in period.file.active)
+        if new.version != old.version and not (has_data or is_needed):
+            message = f"{new.name} keeps its new version after the failure of {flawed.name}"
+            yield Violation(2, "mixed-release", period.ended_s, message)
+
+
 def _not_listening(service: Service) -> Excuse | None:
     """Without a predecessor that listened, a wrong port cannot be told from a slow start."""
     is_wrong = service.flaw == "wrong-port"
@@ -194,6 +220,12 @@ def _fails_late(service: Service) -> bool:
 
 
 def _agreement(period: Period) -> Iterator[Violation]:
+    if (
+        period.command.exit_code in {3, 4}
+        and _outcome(period.result.history_at_exit) == "in-progress"
+    ):
+        message = "the deployment failed while the history calls its revision in progress"
+        yield Violation(2, "false-history", period.command.ended_s, message)
     if period.command.exit_code == 0 and _outcome(period.result.history_at_exit) == "failed":
         message = "the deployment exited with 0 while the history calls its revision failed"
         facts = circumstances(repeated=period.file == period.before.file)

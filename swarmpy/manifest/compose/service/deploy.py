@@ -102,8 +102,8 @@ JOB_MODES = {"replicated_job", "global_job"}
 ENDPOINT_MODES = {"vip": ENDPOINT_MODE_VIRTUAL_ADDRESS, "dnsrr": ENDPOINT_MODE_DNS}
 
 
-def read_deploy(service: Reader, spec: ServiceSpec) -> None:
-    """Apply `deploy`, `scale` and `restart` to `spec`."""
+def read_deploy(service: Reader, spec: ServiceSpec, pausing: set[str]) -> None:
+    """Apply `deploy`, `scale` and `restart` to `spec`. An explicit pause adds it to `pausing`."""
     restart = read_restart(service)
     deploy = service.section("deploy")
     if deploy is None:
@@ -123,6 +123,8 @@ def read_deploy(service: Reader, spec: ServiceSpec) -> None:
     update, rollback = deploy.section("update_config"), deploy.section("rollback_config")
     if update:
         spec.update.CopyFrom(_update_config(update))
+        if update.has("failure_action") and spec.update.failure_action == FAILURE_ACTION_PAUSE:
+            pausing.add(spec.name)
     if rollback:
         spec.rollback.CopyFrom(_update_config(rollback))
     mode = deploy.choice("endpoint_mode", ENDPOINT_MODES, ENDPOINT_MODE_VIRTUAL_ADDRESS)

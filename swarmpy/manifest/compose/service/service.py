@@ -70,7 +70,7 @@ def read_service(
         spec.task.containers[0].host.no_network = True
     read_hooks(service, spec.task.containers[0])
     read_pre_start(service, spec.task, container)
-    read_deploy(service, spec)
+    read_deploy(service, spec, context.pausing)
     read_limits(service, spec.task)
     read_platform(service, spec.task.placement)
     warn_of_scheduler_zone(service, spec.task.containers[0])
