@@ -69,7 +69,7 @@ class Review:
         """Raises what the transaction would, and as `KubernetesWebhooks`."""
         reject_duplicates(self.request)
         writes = sorted(self.request.writes, key=write_order)
-        for (is_put, _), step in groupby(writes, key=write_order):
+        for (is_put, *_), step in groupby(writes, key=write_order):
             if is_put:  # deletions free quota
                 self._objects.written |= {key_of(one): None for one in writes if one.delete}
             # Namespaces and definitions come first, because the reviews of others depend on them.

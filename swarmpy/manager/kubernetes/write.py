@@ -75,7 +75,7 @@ NAME: Final = re.compile(r"(?!\.\.?$)[^/%\s\x00-\x1f]{1,253}")
 NAMESPACE: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 """Any stack can be used as a namespace."""
 GOVERNING_KINDS: Final = frozenset(
-    {"Namespace", "CustomResourceDefinition", "LimitRange", "ResourceQuota"}
+    {"Namespace", "CustomResourceDefinition", "IngressClass", "LimitRange", "ResourceQuota"}
 )
 
 
@@ -375,7 +375,7 @@ def authorize(
 
 def write_order(write: KubernetesWrite) -> tuple[bool, bool, bool]:
     """Sort key: deletions free names and quota, and some kinds govern the admission of others."""
-    is_route = write.kind == "Ingress" or is_gateway_route(write.group, write.kind)
+    is_route = is_gateway_route(write.group, write.kind)
     return not write.delete, write.kind not in GOVERNING_KINDS, is_route
 
 

@@ -100,3 +100,15 @@ def test_an_http_route_is_reported_until_a_controller_has_it():
         assert not await problems(cluster)
 
     with_cluster(scenario)
+
+
+def test_an_ingress_is_reviewed_after_the_class_in_the_same_request():
+    async def scenario(cluster):
+        hooks = new("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "a")
+        await cluster.put(hooks | {"metadata": {"name": "a"}}, service(), ingress())
+        traefik = new("networking.k8s.io/v1", "IngressClass", "t", spec={"controller": "t.io/t"})
+        writes = [write_of(ingress(LOGIN, ingressClassName="t")), write_of(traefik)]
+        await cluster.client.write_kubernetes_objects(writes)
+        assert cluster.native("routes", "web") is None
+
+    with_cluster(scenario)
