@@ -15,6 +15,7 @@ from swarmpy.core.container.step import ObservedState, Report
 from swarmpy.core.findings.causes import add_warnings, set_message
 from swarmpy.core.model.pod import SANDBOX, all_containers, follows_kubernetes_rules
 from swarmpy.core.network.loopback import loopback_targets
+from swarmpy.pb.causes_pb2 import CAUSE_OUT_OF_MEMORY
 from swarmpy.pb.objects_pb2 import OfflineRestarts, Task, TaskStatus
 from swarmpy.pb.types_pb2 import (
     CONTAINER_STATE_ENDED,
@@ -78,6 +79,8 @@ def report_end(
     kind = "init container" if deciding.init else "container"
     status.message = deciding.message
     status.error = f"{kind} {deciding.name}: {deciding.message}" if has_failed else ""
+    if deciding.oom_killed and not deciding.killed_because:
+        status.cause = CAUSE_OUT_OF_MEMORY
     return Report(status)
 
 

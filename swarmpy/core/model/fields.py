@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from typing import Any
 
-from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 
@@ -29,5 +29,6 @@ def outermost(paths: Collection[str]) -> list[str]:
     return sorted({path for path in paths if path.rpartition(".")[0] not in paths})
 
 
-def is_map(field: FieldDescriptor) -> bool:
+def is_map(field: Any) -> bool:
+    """`field` is a descriptor, whose class depends on the protobuf implementation."""
     return field.message_type is not None and field.message_type.GetOptions().map_entry

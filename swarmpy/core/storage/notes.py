@@ -154,8 +154,8 @@ def volume_notes(one: PlannedVolume, *, will_move: bool) -> Iterator[Finding]:
         and not (planned.node_ids or planned.binding in BINDINGS.values())
     ):
         yield storage.EXTERNAL_VOLUME_MISSING(name)
-    kind = data_kind(planned)
-    if (kind.is_pinned or kind.is_per_slot) and users.stated_location() is not Location.NODE:
+    scope = data_kind(planned)
+    if (scope.is_pinned or scope.is_per_slot) and users.stated_location() is not Location.NODE:
         yield storage.DATA_POLICY_IGNORED(name)
     where = _names(nodes, planned.node_ids) or "the node of its first task"
     if will_move:
