@@ -23,6 +23,7 @@ from swarmpy.errors import (
 from swarmpy.manifest.load import load_stack
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.rpc.call_warnings import reported_to
 from tests.dashboard.tab import open_tab
 from tests.manager.team import team
 from tests.manager.tenants import tenants
@@ -186,3 +187,13 @@ async def test_a_plan_hides_environment_values_until_they_are_requested() -> Non
         await deploy(swarm.admin, text % "one", await plan(swarm.admin, text % "one"))
         [change] = (await plan(swarm.admin, text % "two"))["changes"]
         assert change["fields"][0][1:] == ["(old value)", "(new value)", "one", "two"]
+
+
+async def test_a_plan_reports_the_leaders_findings() -> None:
+    text, found = "services: {web: {image: web}}", []
+    async with tenants() as swarm:
+        await deploy(swarm.admin, text, await plan(swarm.admin, text))
+        await swarm.admin.scale("shop_web", 2)
+        with reported_to(found.append):
+            await plan(swarm.admin, text)
+        assert "ScaleUndone" in {one.code for one in found}
