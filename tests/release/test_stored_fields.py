@@ -29,6 +29,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "GitCommit.holds": "it compares the sentences in `risks`",
     "GitSource.accepted": "it compares the sentences in `accepted_risks`",
     "StackSpec.silence": "its warnings have no codes, and are all shown",
+    "DeployStackRequest.fail_on": "the client first checks has_findings in a plan",
+    "DeployStackRequest.reads_findings": "it sends trailers and notes, which the client prints",
     "ClusterSpec.store_secrets": "under such a leader, no node stores secrets",
     "StackRevision.failure": "it is read only while the outcome is failed, and has a default",
     "StackRevision.rollback": "each service follows its failure action, and the client says so",
