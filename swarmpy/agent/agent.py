@@ -80,7 +80,7 @@ from swarmpy.pb.dispatcher_pb2 import AssignmentSet, CaUpdate, GossipAccess, Hel
 from swarmpy.pb.dispatcher_pb2_grpc import DispatcherStub
 from swarmpy.pb.gossip_pb2 import GossipEndpoint
 from swarmpy.pb.local_pb2 import LocalLogsRequest, LocalLogsResponse
-from swarmpy.pb.objects_pb2 import ManagerStatus, Network, Task
+from swarmpy.pb.objects_pb2 import ManagerStatus, Network, NodeFault, Task
 from swarmpy.pb.specs_pb2 import TaskSpec
 from swarmpy.pb.types_pb2 import NodeRole
 from swarmpy.rpc.transfer_port import TransferPort
@@ -129,6 +129,8 @@ class Agent:
     read_memory: MemoryReader | None = None
     """If None, the node reports no memory pressure."""
     fault_sources: list[FaultSource] = field(default_factory=list)
+    policy_fault: Callable[[], NodeFault | None] = lambda: None
+    """Why network policies are not enforced. `blocks_tasks` applies only to selected services."""
     managers: Callable[[], Sequence[str]]
     """Returns the managers' API addresses, likely leader first. Called before every attempt."""
     manager_status: Callable[[], ManagerStatus | None]
@@ -289,6 +291,7 @@ class Agent:
             listeners=self.listeners,
         )
         routes.task_ports, routes.api_relay = task_ports, self.api_relay
+        self.fault_sources.append(lambda: routes.policy_faults(self.policy_fault()))
         routes.loopback = self._create_loopback_ports(dependencies, time)
         due = context.inventory_due
         VolumeMoveHandlers(
@@ -321,6 +324,7 @@ class Agent:
                 missing_addresses=self.missing_addresses,
                 can_use_addresses=self.can_use_addresses,
                 fence_error=self.fence_error,
+                policy_fault=self.policy_fault,
                 answers_probes=self.path_prober.answers_probes if self.path_prober else bool,
             ),
             runtime=self.runtime,

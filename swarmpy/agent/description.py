@@ -13,7 +13,7 @@ from swarmpy.core.cluster.memory import default_reserve_bytes
 from swarmpy.core.cluster.protocol_versions import SUPPORTED, to_wire
 from swarmpy.errors import EngineUnavailable
 from swarmpy.interfaces import Clock, Overlay, Runtime
-from swarmpy.pb.objects_pb2 import NodeDescription, NodeListener
+from swarmpy.pb.objects_pb2 import NodeDescription, NodeFault, NodeListener
 
 log = structlog.get_logger()
 
@@ -44,6 +44,7 @@ class NodeDescriber:
         can_use_addresses: Callable[[], bool] = bool,
         fence_error: Callable[[], str] = str,
         answers_probes: Callable[[], bool] = bool,
+        policy_fault: Callable[[], NodeFault | None] = lambda: None,
     ) -> None:
         """A non-empty `hostname` overrides the engine's. `generic` holds the counts of resources
         that the engine does not report. `reserved_memory_bytes` is None for the default.
@@ -61,6 +62,7 @@ class NodeDescriber:
         self._can_use_addresses = can_use_addresses
         self._fence_error = fence_error
         self._answers_probes = answers_probes
+        self._policy_fault = policy_fault
         self._current: NodeDescription | None = None
 
     async def first(self) -> NodeDescription:
@@ -109,6 +111,8 @@ class NodeDescriber:
         description.no_overlay = self._overlay.unable
         description.fence_error = self._fence_error()
         description.answers_probes = self._answers_probes()
+        if (fault := self._policy_fault()) and fault.blocks_tasks:
+            description.policy_obstacle = fault.cause
         description.encryption = self._overlay.encryption
         description.has_ingress = bool(self._ingress_ports)
         description.ingress_ports.extend(self._ingress_ports)

@@ -35,7 +35,7 @@ from swarmpy.daemon.roles.backends import (
     fence_error,
     traffic_hello,
 )
-from swarmpy.daemon.roles.data_plane import open_data_plane
+from swarmpy.daemon.roles.data_plane import open_data_plane, policy_fault
 from swarmpy.daemon.roles.docker_socket import DockerApi
 from swarmpy.daemon.roles.gossip import GossipComponent
 from swarmpy.daemon.roles.host_network import HostNetwork
@@ -188,9 +188,7 @@ class Node:
         )
         gossip.outlive_daemon(self._traffic)
         ingress = IngressClient(self._traffic) if self._traffic.hello.ingress_ports else None
-        host = HostNetwork(
-            settings, node_id, choice.name, self._clock, lambda: gossip.neighbours.picture
-        )
+        host = HostNetwork(settings, node_id, choice.name, self._clock, gossip.neighbours)
         self._listeners = listeners = node_listeners(settings, is_manager=self._is_manager())
         gossip.report_errors_to(partial(listeners.report, GOSSIP, settings.gossip_port))
         transfer_port = create_transfer_port(settings, lambda: self._identity, listeners)
@@ -242,6 +240,7 @@ class Node:
             transfer_port=transfer_port,
             lease_port=transfer_port,
             create_fence=partial(create_fence, node_id, self._clock),
+            policy_fault=partial(policy_fault, settings, choice.name),
             fence_error=partial(fence_error, settings),
             listeners=listeners,
         )

@@ -53,6 +53,8 @@ _IFLA_LINKINFO, _IFLA_IFALIAS, _IFLA_GROUP, _IFLA_NET_NS_FD, _IFLA_LINK_NETNSID 
 _INFO_KIND, _INFO_DATA, _INFO_SLAVE_KIND, _INFO_SLAVE_DATA = 1, 2, 4, 5
 _VXLAN_ID, _VXLAN_LOCAL, _VXLAN_TTL, _VXLAN_LEARNING = 1, 4, 5, 7
 _VXLAN_PORT, _VXLAN_LOCAL6, _VETH_PEER = 15, 17, 1
+_BRIDGE_NF_CALLS: Final = (36, 37)
+"""IFLA_BR_NF_CALL_IPTABLES and IFLA_BR_NF_CALL_IP6TABLES."""
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
 _RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_TABLE = 1, 4, 5, 15
 _FRA_GOTO, _FRA_PRIORITY, _FRA_FWMARK, _FRA_TABLE, _FRA_FWMASK = 4, 6, 10, 15, 16
@@ -100,6 +102,8 @@ class Interface:
     vxlan: Vxlan | None
     has_foreign_link: bool
     """Whether its peer or its socket is in another network namespace."""
+    skips_netfilter: bool = False
+    """Whether it is a bridge whose own options for `br_netfilter` are off."""
 
 
 class Address(NamedTuple):
@@ -170,6 +174,13 @@ class Rtnetlink(Netlink):
     def set_link(self, index: int, settings: bytes = b"", *, up: bool = False) -> None:
         """Apply `link_settings`. Without `up`, the link's state is unchanged."""
         self._change(RTM_SETLINK, 0, _link(index, flags=_IFF_UP if up else 0) + settings)
+
+    def filter_bridge(self, bridge: Interface) -> None:
+        """Make `br_netfilter` handle a bridge's frames, whatever its sysctls are."""
+        if bridge.skips_netfilter:
+            data = b"".join(attribute(option, b"\1") for option in _BRIDGE_NF_CALLS)
+            info = _string(_INFO_KIND, "bridge") + attribute(_INFO_DATA, data)
+            self._change(RTM_NEWLINK, 0, _link(bridge.index) + attribute(_IFLA_LINKINFO, info))
 
     def set_port_flags(self, index: int, flags: Mapping[PortFlag, bool]) -> None:
         info = b"".join(attribute(flag, bytes([value])) for flag, value in flags.items())
@@ -337,6 +348,7 @@ def _interface(body: bytes) -> Interface:
     info = attributes(attrs.get(_IFLA_LINKINFO, b""))
     kind, is_port = _text(info, _INFO_KIND), _text(info, _INFO_SLAVE_KIND) == "bridge"
     port = attributes(info.get(_INFO_SLAVE_DATA, b"")) if is_port else {}
+    bridge = attributes(info.get(_INFO_DATA, b"")) if kind == "bridge" else {}
     return Interface(
         index=index,
         name=_text(attrs, _IFLA_IFNAME),
@@ -350,6 +362,7 @@ def _interface(body: bytes) -> Interface:
         port_flags={flag: any(port[flag]) for flag in PortFlag if flag in port} if port else {},
         vxlan=_vxlan(attributes(info[_INFO_DATA])) if kind == "vxlan" else None,
         has_foreign_link=_IFLA_LINK_NETNSID in attrs,
+        skips_netfilter=b"\0" in map(bridge.get, _BRIDGE_NF_CALLS),
     )
 
 

@@ -95,4 +95,5 @@ class MembershipCache:
             health=self._pulse.health,
             malformed=self._pulse.malformed,
             dropped=dict(self._pulse.dropped),
+            sources=dict(self._pulse.sources),
         )

@@ -64,6 +64,8 @@ class GossipNode:
         self.streams: Final = StreamTransport(cluster_id, credentials, self._receive_stream)
         self.core: Final = create_core(self._udp.address, self.now())
         self.on_events: Callable[[tuple[Event, ...]], None] = lambda _events: None
+        self.sources: dict[str, str] = {}
+        """As in `GossipSnapshot`."""
         self._timer: asyncio.TimerHandle | None = None
         self._outgoing: set[asyncio.Task[None]] = set()
         self._tasks: TaskGroup | None = None
@@ -113,6 +115,10 @@ class GossipNode:
             return 1
         if not (self._probes and self._handle_diagnostic_ack(packet)):
             self.core.receive(packet, now)
+            if sender := self.core.member(packet.sender_id, now):
+                self.sources[packet.sender_id] = source[0]
+                if sender.member.address.startswith(f"{source[0]}:"):
+                    del self.sources[packet.sender_id]
             self.flush()
         return 1 + len(packet.rumours) + len(packet.endpoints)
 

@@ -206,7 +206,8 @@ class GossipProcess:
         """Report changes at most ten times a second, and no faster than the daemon reads them."""
         while True:
             self._changed.clear()
-            for report in self._reporter.reports(self._node.now(), self._node.codec.dropped):
+            node = self._node
+            for report in self._reporter.reports(node.now(), node.codec.dropped, node.sources):
                 pipe.put(self._writer, report)
                 await self._writer.drain()
                 await asyncio.sleep(0)

@@ -69,7 +69,9 @@ class Reporter:
         """Mark a member as possibly changed or removed."""
         self._members[node_id] = None
 
-    def reports(self, now: float, dropped: Mapping[str, int]) -> Iterator[GossipReport]:
+    def reports(
+        self, now: float, dropped: Mapping[str, int], sources: Mapping[str, str] | None = None
+    ) -> Iterator[GossipReport]:
         """Yield the pending reports. Changes count as reported as soon as they are yielded."""
         if now - self._resynced_at > RESYNC_INTERVAL_S:
             self._resynced_at = now
@@ -84,6 +86,7 @@ class Reporter:
             health=self._core.health,
             malformed=self._core.malformed,
             dropped=dropped,
+            sources=sources,
         )
         if has_changes or pulse != self._pulse:
             self._pulse = pulse

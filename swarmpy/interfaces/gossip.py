@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from swarmpy.pb.gossip_pb2 import GossipEndpoint, GossipMember, GossipState
@@ -38,6 +38,8 @@ class GossipSnapshot:
     """The number of packets and entries that were authenticated but invalid."""
     dropped: Mapping[str, int]
     """The number of dropped packets by reason: "foreign", "replayed", "rate", ..."""
+    sources: Mapping[str, str] = field(default_factory=dict)
+    """By node id: where its authenticated packets come from, if NAT or routing changes that."""
 
 
 @dataclass(frozen=True, slots=True)

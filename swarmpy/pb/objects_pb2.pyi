@@ -547,6 +547,7 @@ class NodeDescription(_message.Message):
     SUBNETS_FIELD_NUMBER: _builtins.int
     PROTOCOLS_FIELD_NUMBER: _builtins.int
     MISSING_ADDRESSES_FIELD_NUMBER: _builtins.int
+    POLICY_OBSTACLE_FIELD_NUMBER: _builtins.int
     HAS_PLACEHOLDERS_FIELD_NUMBER: _builtins.int
     CAPABILITIES_FIELD_NUMBER: _builtins.int
     METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
@@ -567,6 +568,8 @@ class NodeDescription(_message.Message):
     """it serves HTTP once routes exist"""
     encryption: _builtins.str
     """overlay encryption backend: "WireGuard in the kernel"; empty: none"""
+    policy_obstacle: _builtins.str
+    """why it gets no new service that a network policy selects"""
     has_placeholders: _builtins.bool
     """its tasks can use the missing addresses within their host"""
     metrics_address: _builtins.str
@@ -633,6 +636,7 @@ class NodeDescription(_message.Message):
         subnets: _abc.Iterable[Global___NodeSubnet] | None = ...,
         protocols: _abc.Iterable[_types_pb2.ProtocolVersions] | None = ...,
         missing_addresses: _abc.Iterable[_builtins.str] | None = ...,
+        policy_obstacle: _builtins.str = ...,
         has_placeholders: _builtins.bool = ...,
         capabilities: _abc.Iterable[_builtins.str] | None = ...,
         metrics_address: _builtins.str = ...,
@@ -646,7 +650,7 @@ class NodeDescription(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform", "resources", b"resources", "system_reserved", b"system_reserved"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers_probes", b"answers_probes", "capabilities", b"capabilities", "encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "fence_error", b"fence_error", "has_ingress", b"has_ingress", "has_placeholders", b"has_placeholders", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "listeners", b"listeners", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "protocols", b"protocols", "resources", b"resources", "rootless_engine", b"rootless_engine", "snapshots_error", b"snapshots_error", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version", "system_reserved", b"system_reserved"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answers_probes", b"answers_probes", "capabilities", b"capabilities", "encryption", b"encryption", "engine", b"engine", "engine_labels", b"engine_labels", "fence_error", b"fence_error", "has_ingress", b"has_ingress", "has_placeholders", b"has_placeholders", "hostname", b"hostname", "ingress_ports", b"ingress_ports", "listeners", b"listeners", "metrics_address", b"metrics_address", "missing_addresses", b"missing_addresses", "no_overlay", b"no_overlay", "platform", b"platform", "plugins", b"plugins", "policy_obstacle", b"policy_obstacle", "protocols", b"protocols", "resources", b"resources", "rootless_engine", b"rootless_engine", "snapshots_error", b"snapshots_error", "subnets", b"subnets", "swarmpy_version", b"swarmpy_version", "system_reserved", b"system_reserved"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2742,6 +2746,7 @@ class Task(_message.Message):
     BOUND_BY_FIELD_NUMBER: _builtins.int
     VOLUME_DRIVERS_FIELD_NUMBER: _builtins.int
     VOLUME_CONSTRAINTS_FIELD_NUMBER: _builtins.int
+    NEEDS_POLICIES_FIELD_NUMBER: _builtins.int
     NEEDS_SNAPSHOTS_FIELD_NUMBER: _builtins.int
     PREFERRED_NODE_IDS_FIELD_NUMBER: _builtins.int
     IMAGE_NODE_IDS_FIELD_NUMBER: _builtins.int
@@ -2807,6 +2812,8 @@ class Task(_message.Message):
     """default for containers that set no hostname"""
     bound_by: _builtins.str
     """names of the volumes that determined its node at creation"""
+    needs_policies: _builtins.bool
+    """it must not be placed on a node with a `policy_obstacle`"""
     needs_snapshots: _builtins.bool
     """it is about to bind a volume that has a standby"""
     predecessor_node_id: _builtins.str
@@ -2964,6 +2971,7 @@ class Task(_message.Message):
         bound_by: _builtins.str = ...,
         volume_drivers: _abc.Iterable[_builtins.str] | None = ...,
         volume_constraints: _abc.Iterable[_builtins.str] | None = ...,
+        needs_policies: _builtins.bool = ...,
         needs_snapshots: _builtins.bool = ...,
         preferred_node_ids: _abc.Iterable[_builtins.str] | None = ...,
         image_node_ids: _abc.Iterable[_builtins.str] | None = ...,
@@ -2997,7 +3005,7 @@ class Task(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "data_watch", b"data_watch", "drain_timeout_s", b"drain_timeout_s", "eviction", b"eviction", "fallback_port", b"fallback_port", "metadata", b"metadata", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pod", b"pod", "previous", b"previous", "previous_listening", b"previous_listening", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "metadata", b"metadata", "name", b"name", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s", "_fallback_port", b"_fallback_port", "_offline_restart_ban", b"_offline_restart_ban", "addresses", b"addresses", "anonymous_volumes", b"anonymous_volumes", "awaited_ports", b"awaited_ports", "bound_by", b"bound_by", "created_at_ms", b"created_at_ms", "data_watch", b"data_watch", "desired_state", b"desired_state", "drain_s", b"drain_s", "drain_timeout_s", b"drain_timeout_s", "environment", b"environment", "eviction", b"eviction", "fallback_port", b"fallback_port", "hostname", b"hostname", "id", b"id", "image_digests", b"image_digests", "image_node_ids", b"image_node_ids", "image_platforms", b"image_platforms", "job_iteration", b"job_iteration", "last_node_id", b"last_node_id", "learns_ports", b"learns_ports", "local_volumes", b"local_volumes", "loopback_ports", b"loopback_ports", "may_force_start", b"may_force_start", "metadata", b"metadata", "name", b"name", "needs_policies", b"needs_policies", "needs_snapshots", b"needs_snapshots", "node_id", b"node_id", "nominated_node_id", b"nominated_node_id", "offline_restart_ban", b"offline_restart_ban", "one_off", b"one_off", "pending_cause", b"pending_cause", "pending_reason", b"pending_reason", "pod", b"pod", "pod_security", b"pod_security", "ports", b"ports", "predecessor_node_id", b"predecessor_node_id", "preferred_node_ids", b"preferred_node_ids", "previous", b"previous", "previous_listening", b"previous_listening", "pushed_images", b"pushed_images", "resumes_on_node", b"resumes_on_node", "sequence", b"sequence", "service_id", b"service_id", "service_labels", b"service_labels", "service_name", b"service_name", "skips_image_health_check", b"skips_image_health_check", "slot", b"slot", "spec", b"spec", "spec_version", b"spec_version", "stack_name", b"stack_name", "start_after_ms", b"start_after_ms", "status", b"status", "stop_first", b"stop_first", "unready_since_ms", b"unready_since_ms", "updated_at_ms", b"updated_at_ms", "version", b"version", "volume_constraints", b"volume_constraints", "volume_drivers", b"volume_drivers", "volumes", b"volumes", "workload", b"workload"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__drain_timeout_s: _TypeAlias = _typing.Literal["drain_timeout_s"]  # noqa: Y015
     _WhichOneofArgType__drain_timeout_s: _TypeAlias = _typing.Literal["_drain_timeout_s", b"_drain_timeout_s"]  # noqa: Y015

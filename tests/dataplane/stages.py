@@ -309,16 +309,18 @@ def create_hosts() -> dict[str, NetnsHost]:
     for name, address in (("node", NODE), ("other", OTHER), ("client", CLIENT)):
         hosts[name].plug(hosts["fabric"], "cable", f"to-{name}", f"{address}/24")
     node = hosts["node"]
-    node.add_bridge("br0", f"{GATEWAY}/24")
+    for kind in ("ip", "ip6"):  # as after the daemon has loaded br_netfilter
+        node.run("sysctl", "-qew", f"net.bridge.bridge-nf-call-{kind}tables=0")
+    node.add_bridge("swb0", f"{GATEWAY}/24")
     for number, name in enumerate(TASKS, 1):
-        hosts[name].plug(node, "br0", f"to-{name}", f"10.5.0.{number}/24")
+        hosts[name].plug(node, "swb0", f"to-{name}", f"10.5.0.{number}/24")
         hosts[name].ip("route", "add", "default", "via", GATEWAY)
     for rule in (
         "-P FORWARD DROP",
         "-N DOCKER-USER",
         "-A FORWARD -j DOCKER-USER",
-        "-A FORWARD -o br0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT",
-        "-A FORWARD -i br0 -j ACCEPT",
+        "-A FORWARD -o swb0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT",
+        "-A FORWARD -i swb0 -j ACCEPT",
         "-A DOCKER-USER -j RETURN",
     ):
         node.run("iptables", *rule.split())

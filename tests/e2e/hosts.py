@@ -28,6 +28,12 @@ NET = os.environ.get("SWARMPY_HOSTS_NET", "10.99.0")
 ROOT = Path(os.environ.get("SWARMPY_HOSTS_ROOT", "/tmp/swarmpy-hosts"))
 FABRIC = f"{PREFIX}-fab"
 FABRIC_FILE = f"/run/netns/{FABRIC}"
+BOOT_SYSCTLS = (
+    "-e",
+    "net.ipv4.ip_forward=0",  # an engine that has to enable it also sets FORWARD to DROP
+    "net.bridge.bridge-nf-call-iptables=0",  # as after the daemon has loaded br_netfilter
+    "net.bridge.bridge-nf-call-ip6tables=0",
+)
 DOCKERD = Path(__file__).parents[2] / "scripts/dockerd"
 IMAGES = ROOT / "images.tar"
 
@@ -118,7 +124,7 @@ class Host:
         run("ip", "-n", self.namespace, "link", "set", "eth0", "up")
         run("ip", "-n", self.namespace, "addr", "add", f"{self.address}/24", "dev", "eth0")
         run("ip", "-n", self.namespace, "route", "add", "default", "via", f"{NET}.1")
-        run("ip", "netns", "exec", self.namespace, "sysctl", "-qw", "net.ipv4.ip_forward=1")
+        run("ip", "netns", "exec", self.namespace, "sysctl", "-qw", *BOOT_SYSCTLS)
         (self.root / "run-docker").mkdir(parents=True)
         self._mounts.touch()
         run("unshare", f"--mount={self._mounts}", "--propagation", "private", "sh", "-c",
@@ -147,7 +153,6 @@ class Host:
                 f"--host=unix://{self.root}/docker.sock",
                 f"--bip=10.98.{self.number}.1/24",
                 f"--cgroup-parent=/{self.namespace}",
-                "--ip6tables=false",
                 "--log-level=warn",
                 f"--live-restore={str(live_restore).lower()}",
             ),

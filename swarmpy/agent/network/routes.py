@@ -37,7 +37,7 @@ from swarmpy.core.routes.reports.traffic import merge_traffic
 from swarmpy.interfaces import ApiRelay, DataPlane
 from swarmpy.pb.dispatcher_pb2 import ClosedPorts, Guard, PortProbe, ServiceEndpoints
 from swarmpy.pb.http_pb2 import TaskTraffic
-from swarmpy.pb.objects_pb2 import ClosedPort, Network, Task
+from swarmpy.pb.objects_pb2 import ClosedPort, Network, NodeFault, Task
 
 log = structlog.get_logger()
 
@@ -208,6 +208,15 @@ class RouteSync:
             if not selected.issubset(self._installed_guards.get(key, Guard()).addresses):
                 return "waiting for its network policy rules"
         return ""
+
+    def policy_faults(self, fault: NodeFault | None) -> list[NodeFault]:
+        """Return the fault for `status`, if a policy selects one of this node's tasks."""
+        if fault is None and (error := self._data_plane.policy_error):
+            cause = f"it cannot write the rules of its network policies: {error}"
+            fault = NodeFault(cause=cause, remedy="run swarmpy doctor on that host")
+        if fault is None or not self.guards:
+            return []
+        return [NodeFault(reason="PoliciesNotEnforced", cause=fault.cause, remedy=fault.remedy)]
 
     async def run(self) -> None:
         """Install every change and retry failed ports, until cancelled."""

@@ -49,11 +49,12 @@ class SetDesiredState:
 
 
 @dataclass(frozen=True, slots=True)
-class SetNeedsSnapshots:
-    """Change whether a pending task needs a node that can use btrfs."""
+class SetNodeNeeds:
+    """Change whether a pending task needs a node that can use btrfs, or enforce policies."""
 
     task_id: str
     needs_snapshots: bool
+    needs_policies: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -416,7 +417,7 @@ Action: TypeAlias = (
     CreateTask
     | SetDesiredState
     | StartAt
-    | SetNeedsSnapshots
+    | SetNodeNeeds
     | AdoptTask
     | CompareData
     | AllocateTask

@@ -153,9 +153,14 @@ def restricted_services(
     """Yield the ids of services whose ingress is restricted by a policy."""
     restricting = [policy for policy in policies if policy.spec.limits_ingress]
     for service in services if restricting else ():
-        group = LabelGroup(service.stack_id, {}, labels_of(service.spec.task))
-        if any(applies_to(policy, group) for policy in restricting):
+        if is_selected(restricting, service):
             yield service.id
+
+
+def is_selected(policies: Iterable[NetworkPolicy], service: Service) -> bool:
+    """Return whether one of these policies applies to a service's new tasks."""
+    group = LabelGroup(service.stack_id, {}, labels_of(service.spec.task))
+    return any(applies_to(policy, group) for policy in policies)
 
 
 def _is_peer(rule: PolicyRule, stack_id: str, group: LabelGroup) -> bool:

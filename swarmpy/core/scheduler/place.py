@@ -151,6 +151,7 @@ def _group_key(task: Task) -> tuple[object, ...]:
         bool(task.loopback_ports),
         bool(task.image_platforms),
         task.needs_snapshots,
+        task.needs_policies,
         bool(task.last_node_id),
     )
 
@@ -175,6 +176,7 @@ class FeasibilityCache:
             requirements.binds,
             requirements.image_platforms,
             requirements.needs_snapshots,
+            requirements.needs_policies,
         )
         if key not in self._cache:
             filters = applicable_filters(NODE_FILTERS, requirements)

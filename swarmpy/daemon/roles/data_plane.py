@@ -19,14 +19,22 @@ import structlog
 from swarmpy import linux
 from swarmpy.daemon.roles.backends import needs_overlays, overlay_unsupported_reason
 from swarmpy.daemon.settings import Settings
+from swarmpy.dataplane.host import bridge_filter
 from swarmpy.dataplane.nftables import NftablesRouter
 from swarmpy.dataplane.nftables.kernel import NftablesKernel, check_nftables
 from swarmpy.dataplane.nftables.router import KernelBackend
 from swarmpy.errors import SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, DataPlane, Disk
+from swarmpy.pb.objects_pb2 import NodeFault
 from swarmpy.traffic.protocol import ProxyKind
 
 log = structlog.get_logger()
+
+NFTABLES_REMEDY: Final = "install the package nftables on that host, and restart its node as root"
+MODULE_REMEDY: Final = (
+    "install the modules of that host's running kernel (on RHEL: kernel-modules-extra), or load "
+    "br_netfilter outside its container; then run swarmpy restart"
+)
 
 
 # IPVS is imported on first use, because its netlink library takes much memory.
@@ -143,6 +151,8 @@ def open_data_plane(
                 from swarmpy.dataplane.ipvs import IpvsRouter  # noqa: PLC0415
 
                 return IpvsRouter(*parts, scheduler=settings.ipvs_scheduler), choice
+            if settings.runtime != "process":
+                bridge_filter.load()
             node = _ipv4(settings.advertise_address)
             return NftablesRouter(*parts, node=node, private=settings.private_address), choice
     remove_rules(settings.state_dir, disk)
@@ -153,6 +163,26 @@ def open_data_plane(
 
     has_vips = has_bridges and can_create_vip_namespace()
     return create_proxy("mesh with VIPs" if has_vips else "mesh"), choice
+
+
+def policy_fault(settings: Settings, data_plane: str) -> NodeFault | None:
+    """Return why a node does not enforce network policies.
+
+    `blocks_tasks` is set unless the node's own settings are the reason.
+    """
+    if settings.runtime == "process":
+        cause, remedy, blocks = "its tasks are host processes", "use --runtime docker", False
+    elif data_plane != "nftables":
+        is_pinned = settings.published_address and settings.published_on
+        blocks = settings.data_plane == "auto" and needs_overlays(settings) and not is_pinned
+        cause = f"its data plane is {data_plane}"
+        remedy = NFTABLES_REMEDY if blocks else "set data_plane: nftables on that node"
+    elif not bridge_filter.is_loaded():
+        cause, remedy, blocks = "the kernel module br_netfilter is missing", MODULE_REMEDY, True
+    else:
+        return None
+    cause = f"it does not enforce network policies, because {cause}"
+    return NodeFault(cause=cause, remedy=remedy, blocks_tasks=blocks)
 
 
 def _ipv4(address: str) -> str:

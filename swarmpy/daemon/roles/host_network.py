@@ -1,4 +1,4 @@
-"""Keeps the host's network usable for the swarm: firewall marks, 1:1 NAT and the path MTU.
+"""Keeps the host's network usable for the swarm: packet filters, 1:1 NAT and the path MTU.
 
 What is installed outlives the daemon, like the data plane's rules.
 """
@@ -18,15 +18,16 @@ import structlog
 from swarmpy.core.network.paths.in_use import Traffic
 from swarmpy.core.network.ports import NO_ANSWER, TOO_LARGE, describe_wrong_sysctl
 from swarmpy.core.network.task_ports import TUNNEL_ENDS
-from swarmpy.daemon.roles.backends import has_net_admin
+from swarmpy.daemon.roles.backends import has_net_admin, needs_overlays
+from swarmpy.daemon.roles.data_plane import NFTABLES_REMEDY
 from swarmpy.daemon.settings import Settings
-from swarmpy.dataplane.host import path_routes, sysctls
+from swarmpy.dataplane.host import bridge_filter, path_routes, sysctls
 from swarmpy.dataplane.host.engine_nat import engine_writes_rules, has_engine_rules
 from swarmpy.dataplane.host.kernel import HostKernel, address_events, claim_host, engine_bridges
 from swarmpy.dataplane.host.rules import HostRules
 from swarmpy.dataplane.overlay.path_probe import probe_paths
 from swarmpy.errors import SwarmPyError, Unavailable
-from swarmpy.interfaces import Clock, GossipSnapshot
+from swarmpy.interfaces import Clock, GossipMembership, GossipSnapshot
 from swarmpy.pb.dispatcher_pb2 import NodeProbe, PortProbe, ProbeTarget
 from swarmpy.pb.gossip_pb2 import GOSSIP_STATE_LEFT
 from swarmpy.pb.objects_pb2 import NodeFault
@@ -90,6 +91,15 @@ def peers_of(snapshot: GossipSnapshot, node_id: str) -> dict[str, int]:
             tunnel = snapshot.endpoints.get((TUNNEL_ENDS, member_id))
             peers[host] = peers[(tunnel and tunnel.vxlan_address) or host] = port
     return peers
+
+
+def vxlan_senders(snapshot: GossipSnapshot) -> frozenset[str]:
+    """Return every address from which a member's VXLAN packets may arrive."""
+    found = {endpoint.vxlan_address for endpoint in snapshot.endpoints.values()}
+    for node_id, entry in snapshot.members.items():
+        if entry.member.address and entry.state != GOSSIP_STATE_LEFT:
+            found |= {split_address(entry.member.address)[0], snapshot.sources.get(node_id, "")}
+    return frozenset(found - {""})
 
 
 async def measure_path(host: str, port: int, hint_bytes: int = 0) -> PathMtu | None:
@@ -183,7 +193,7 @@ class HostNetwork:
         node_id: str,
         data_plane: str,
         clock: Clock,
-        gossip: Callable[[], GossipSnapshot],
+        gossip: GossipMembership,
     ) -> None:
         self._settings = settings
         self._node_id = node_id
@@ -197,11 +207,18 @@ class HostNetwork:
         """None after the host's addresses have changed."""
         self._changed = asyncio.Event()
         self._error = ""
-        self._nat_failures = 0
+        self._nat_failures = self._rule_failures = 0
+        self._senders: frozenset[str] = frozenset()
+        self._gossip_since_s: float | None = None
+        self._filters_bridges = data_plane == "nftables" and settings.runtime != "process"
 
     def faults(self) -> list[NodeFault]:
         """Implements `FaultSource`. One failed check may have met a firewall reload in progress."""
-        return [OUTBOUND_NAT_LOST] if self._nat_failures > 1 else []
+        faults = [OUTBOUND_NAT_LOST] if self._nat_failures > 1 else []
+        if self._rule_failures > 1 and needs_overlays(self._settings):
+            cause = f"its VXLAN port and task ports may be open to any host: {self._error}"
+            faults.append(NodeFault(reason="HostNotFiltered", cause=cause, remedy=NFTABLES_REMEDY))
+        return faults
 
     def allow_api_relay(self, address: str, port: int) -> None:
         """Let containers reach this port through the host's firewall."""
@@ -213,12 +230,14 @@ class HostNetwork:
         if not has_net_admin() or (self._is_loopback and self._settings.runtime == "process"):
             return
         async with TaskGroup() as group:
-            group.create_task(self._watch_outbound_nat())
+            group.create_task(self._watch_kernel())
             group.create_task(self._maintain_host())
 
-    async def _watch_outbound_nat(self) -> None:
+    async def _watch_kernel(self) -> None:
         nat = OutboundNat(self._settings)
         while True:
+            if self._filters_bridges and not bridge_filter.is_loaded():
+                await asyncio.to_thread(bridge_filter.load)
             is_lost = await asyncio.to_thread(nat.is_lost)
             if is_lost is not None:
                 self._nat_failures = self._nat_failures + 1 if is_lost else 0
@@ -233,15 +252,24 @@ class HostNetwork:
                 if not self._is_loopback:
                     self._monitor = PathMtuMonitor(self._clock, self._peers)
                     group.create_task(self._monitor.run())
+                    group.create_task(self._watch_senders())
+
+    async def _watch_senders(self) -> None:
+        async for snapshot in self._gossip.watch():
+            if snapshot.members and (senders := vxlan_senders(snapshot)) != self._senders:
+                self._gossip_since_s = self._gossip_since_s or self._clock.monotonic()
+                self._senders = senders
+                self._changed.set()
 
     def _peers(self) -> dict[str, int]:
-        return peers_of(self._gossip(), self._node_id)
+        return peers_of(self._gossip.picture, self._node_id)
 
     async def _maintain_rules(self) -> None:
         try:
             kernel = await asyncio.to_thread(HostKernel)
         except (Unavailable, OSError) as error:
             log.warning("host_rules_not_written", error=str(error))
+            self._error, self._rule_failures = str(error), 2
             return
         loop = asyncio.get_running_loop()
         with contextlib.closing(kernel), address_events() as events:
@@ -249,6 +277,8 @@ class HostNetwork:
             def on_address_change() -> None:
                 with contextlib.suppress(OSError):
                     events.recv(1)
+                with contextlib.suppress(OSError):
+                    bridge_filter.filter_bridges()  # before a container can start on a new one
                 self._gateways = None
                 self._changed.set()
 
@@ -276,14 +306,19 @@ class HostNetwork:
             error = str(failure)
         if error and error != self._error:
             log.warning("host_rules_not_written", error=error, retry_s=REPAIR_INTERVAL_S)
-        self._error = error
+        self._error, self._rule_failures = error, self._rule_failures + 1 if error else 0
 
     def _write(self, kernel: HostKernel, rules: HostRules) -> None:
         # This lets connections recover on a path that has not been measured, such as that of a
         # joining node.
         if not self._is_loopback and sysctls.read(MTU_PROBING) == "0":
             sysctls.restore({MTU_PROBING: "1"})
-        kernel.apply(rules)
+        try:
+            if not self._is_loopback:
+                now_s = self._clock.monotonic()
+                kernel.filter_vxlan(self._senders, now_s - (self._gossip_since_s or now_s))
+        finally:
+            kernel.apply(rules)
 
     # PathProber
 

@@ -1,13 +1,14 @@
-"""Installs and repairs the host's table and its `INPUT` rule. Everything here blocks."""
+"""Installs and repairs the host's tables and its `INPUT` rule. Everything here blocks."""
 
 from __future__ import annotations
 
 import socket
+from collections.abc import Collection
 from contextlib import nullcontext
 from typing import Final
 
 from swarmpy import linux
-from swarmpy.dataplane.host import rules
+from swarmpy.dataplane.host import rules, vxlan_filter
 from swarmpy.dataplane.netlink import NETFILTER, ROUTE, Message, Netlink, attributes
 from swarmpy.dataplane.nftables import firewall
 from swarmpy.dataplane.nftables.libnftables import Libnftables
@@ -35,6 +36,21 @@ class HostKernel:
         self._table = ManagedTable(rules.TABLE, lambda: nullcontext(self._netfilter), self._nft.run)
         self._input_rule = firewall.RepeatedCheck(firewall.ensure_input_rule, self._netfilter)
         self._written: rules.HostRules | None = None
+        self._vxlan = ManagedTable(
+            vxlan_filter.TABLE, lambda: nullcontext(self._netfilter), self._nft.run
+        )
+        inherited = vxlan_filter.installed_senders(self._nft.run)
+        self._senders = vxlan_filter.Senders(inherited, vxlan_filter.tunnel_remotes)
+        self._admitted: Collection[str] | None = None
+
+    def filter_vxlan(self, known: Collection[str], now_s: float) -> None:
+        """Install or repair the VXLAN filter. The arguments are those of `Senders.admitted`."""
+        before, self._admitted = self._admitted, None
+        admitted = self._senders.admitted(known, now_s)
+        if admitted is not None and admitted != before:
+            self._vxlan.write(vxlan_filter.commands(admitted))
+        self._vxlan.repair()
+        self._admitted = admitted
 
     def apply(self, desired: rules.HostRules) -> None:
         """Install these rules, and undo external changes."""
@@ -46,8 +62,8 @@ class HostKernel:
         self._input_rule.run()
 
     def remove(self) -> None:
-        """Remove the table and the rule."""
-        self._nft.run(rules.REMOVAL)
+        """Remove the tables and the rule."""
+        self._nft.run(rules.REMOVAL + vxlan_filter.REMOVAL)
         firewall.remove_input_rule()
 
     def close(self) -> None:

@@ -19,10 +19,8 @@ from swarmpy.pb.dispatcher_pb2 import WrongSysctl
 log = structlog.get_logger()
 
 FORWARDING: Final = {"ipv4/ip_forward": "1"}
-BRIDGED: Final = "bridge/bridge-nf-call-iptables"
-NFTABLES: Final = {**FORWARDING, BRIDGED: "1", "bridge/bridge-nf-call-ip6tables": "1"}
 IPVS: Final = {**FORWARDING, "ipv4/vs/conntrack": "1", "ipv4/vs/expire_nodest_conn": "1"}
-BY_DATA_PLANE: Final[Mapping[str, Mapping[str, str]]] = {"nftables": NFTABLES, "ipvs": IPVS}
+BY_DATA_PLANE: Final[Mapping[str, Mapping[str, str]]] = {"nftables": FORWARDING, "ipvs": IPVS}
 STRICT, LOOSE = "1", "2"
 """Values of rp_filter. The higher of an interface's value and that of "all" applies."""
 

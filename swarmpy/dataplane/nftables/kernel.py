@@ -11,7 +11,7 @@ from typing import Final
 
 import structlog
 
-from swarmpy.dataplane.host import sysctls
+from swarmpy.dataplane.host import bridge_filter, sysctls
 from swarmpy.dataplane.netlink import NETFILTER, Netlink
 from swarmpy.dataplane.nftables import firewall, policies
 from swarmpy.dataplane.nftables.conntrack import delete_stale_flows, delete_unreplied_flows
@@ -43,8 +43,8 @@ class NftablesKernel:
         self._nft = Libnftables()
         self._netfilter = Netlink(NETFILTER)
         self._routes = VipRoutes()
-        sysctls.restore(sysctls.NFTABLES)
-        self._options = Options(published_address, sysctls.read(sysctls.BRIDGED) == "1")
+        sysctls.restore(sysctls.FORWARDING)
+        self._options = Options(published_address, bridge_filter.is_loaded())
         self._accept_rule = firewall.RepeatedCheck(firewall.ensure_accept_rule, self._netfilter)
         self._tunnel = TunnelRoutes(node, bind_address=private)
         self.keeps_clients = bool(node) and self._open_tunnel()
@@ -81,6 +81,8 @@ class NftablesKernel:
             Unavailable: the kernel rejected them, and its state is now unknown.
             OSError: the same, for the VIP routes.
         """
+        if rules.guards:
+            bridge_filter.filter_bridges()
         self._policies.write(policies.policy_commands(rules.guards))
         before, self._applied = self._applied, None
         if self.keeps_clients and (before is None or before.nodes != rules.nodes):
@@ -127,7 +129,12 @@ class NftablesKernel:
         if rules is None:
             return False
         self._accept_rule.run()
-        repaired = sysctls.restore(sysctls.NFTABLES)
+        repaired = sysctls.restore(sysctls.FORWARDING)
+        if rules.guards:
+            bridge_filter.filter_bridges()
+        if self._options.bridged != bridge_filter.is_loaded():
+            self._options = Options(self._options.published_address, not self._options.bridged)
+            self._rewrite(rules)
         repaired |= self._repair_table(rules)
         repaired |= self._policies.repair()
         missing = _addresses(rules) - self._routes.installed()

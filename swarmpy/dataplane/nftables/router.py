@@ -18,6 +18,7 @@ import structlog
 
 from swarmpy.core.model.diff import without
 from swarmpy.core.network.routing import RoutingTable
+from swarmpy.dataplane.host import bridge_filter
 from swarmpy.dataplane.nftables.desired import Rules, RulesBuilder
 from swarmpy.dataplane.nftables.kernel import NftablesKernel
 from swarmpy.dataplane.nftables.node_marks import uniquely_marked_peers
@@ -106,6 +107,9 @@ class NftablesRouter:
         """Start the router. No traffic is affected until a table is installed."""
         await self._mesh.start()
         self._kernel = await self._in_thread(self._open)
+        if self.enforces_policies:
+            # Masquerading is no substitute between nodes, because all have the gateway's address.
+            self.carries_virtual_addresses = bridge_filter.is_loaded()
 
     def _open(self) -> KernelBackend:
         """Create the kernel backend. Runs in the backend's thread."""

@@ -99,6 +99,7 @@ class VipRoutes:
             links = self._netlink.links()
             bridges = [link for link in links if link.index in indexes and link.kind == "bridge"]
             for bridge in bridges:
+                self._netlink.filter_bridge(bridge)
                 self._prepare(bridge.name, [link for link in links if link.master == bridge.index])
         return {bridge.name for bridge in bridges}
 

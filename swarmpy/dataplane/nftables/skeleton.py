@@ -109,6 +109,7 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
     refused = "ct state new ip daddr @virtual_addresses"
     # The table is for IPv4. The mesh router serves ports that are published on an IPv6 address.
     published = [] if ":" in options.published_address else [f"{_local(options)} {to_published}"]
+    unfiltered = "iifname != @bridges " if options.bridged else ""
     return {
         "prerouting": (
             f"nat hook prerouting priority {DSTNAT}",
@@ -122,6 +123,14 @@ def _chains(options: Options) -> Mapping[str, tuple[str, Sequence[str]]]:
                 *to_virtual,
                 to_external,
                 *(f"ip daddr != 127.0.0.0/8 {rule}" for rule in published),
+            ],
+        ),
+        # A task would reply directly to a client on its own bridge, and so bypass DNAT.
+        "same_bridge": (
+            f"filter hook prerouting priority {AFTER_DSTNAT + 1}",
+            [
+                f'ct state new {_marked(PUBLISHED_MARK)} meta iifkind "bridge" {unfiltered}'
+                f"fib daddr . iif oif exists ct mark set ct mark | {SNAT_MARK}"
             ],
         ),
         "postrouting": (f"nat hook postrouting priority {SRCNAT}", _masquerade_rules(options)),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from functools import partial
+from functools import cache, partial
 from itertools import chain, filterfalse
 from typing import ClassVar, TypeVar
 
@@ -16,12 +16,13 @@ from swarmpy.core.model.actions import (
     AllocatePorts,
     AllocateVirtualAddresses,
     Decision,
-    SetNeedsSnapshots,
+    SetNodeNeeds,
     batch_steps,
 )
 from swarmpy.core.model.events import RecordEvent
-from swarmpy.core.model.task import is_terminated, occupies_slot
+from swarmpy.core.model.task import is_terminated, may_have_started, occupies_slot
 from swarmpy.core.model.volumes import may_have_data, needs_snapshots, volume_uses
+from swarmpy.core.network.policy import is_selected
 from swarmpy.core.scheduler.place import is_pending
 from swarmpy.core.stack.retirement import wait_reason
 from swarmpy.ids import IdSource
@@ -54,6 +55,7 @@ class Allocator(Controller):
         "services",
         "load_balancers",
         "networks",
+        "network_policies",
         "nodes",
         "volumes",
         "tasks",
@@ -71,8 +73,8 @@ class Allocator(Controller):
         self._unsettled = dict.fromkeys(row.id for row in (*view.services, *view.load_balancers))
         """Ids of the services and load balancers that may need an allocation."""
         self._holdings: Holdings | None = None
-        self._standbys_changed = True
-        """Whether `Task.needs_snapshots` of a pending task may be outdated."""
+        self._needs_changed = True
+        """Whether `needs_snapshots` or `needs_policies` of a pending task may be outdated."""
 
     def keys(self, view: View) -> Iterable[str]:
         self._reset()
@@ -81,7 +83,9 @@ class Allocator(Controller):
     def affected_keys(self, change: RowChange) -> Iterable[str]:
         if change.table == "kubernetes_objects":
             return (KEY,) if deletes_or_restores_file(change) else ()
-        if change.table == "nodes":
+        if change.table == "network_policies" or _changes_policy_obstacle(change):
+            self._needs_changed = True
+        elif change.table == "nodes":
             is_same = _subnets(change.old) == _subnets(change.new)
             # A task may be waiting for a writer on that node, or for a manager's capabilities.
             return (
@@ -92,7 +96,7 @@ class Allocator(Controller):
         if change.table == "networks":
             self._network_changed(change.new or change.old)
         elif change.table == "volumes":
-            self._standbys_changed |= _awaits_btrfs(change.old) != _awaits_btrfs(change.new)
+            self._needs_changed |= _awaits_btrfs(change.old) != _awaits_btrfs(change.new)
         elif change.table in {"services", "load_balancers"}:
             self._unsettled[change.id] = None
             if self._holdings is not None:
@@ -141,8 +145,9 @@ class Allocator(Controller):
             reserved_ports=reserved_ports(view),
             wait_reason=lambda task: deleted_file_reason(view, task) or handover_reason(task),
         )
-        outdated = list(_outdated_needs(view)) if self._standbys_changed else []
-        self._standbys_changed = bool(outdated)
+        new = view.tasks.by("to_allocate", "yes")
+        outdated = list(_outdated_needs(view, new, of_pending=self._needs_changed))
+        self._needs_changed &= bool(outdated)
         actions = chain(outdated, allocate(state))
         decision = batch_steps(
             (action,) for action in actions if not _is_duplicate_event(view, action)
@@ -174,16 +179,38 @@ def _allocatable_tasks(view: View, now_ms: int) -> list[Task]:
     return list(filterfalse(awaits_location(view, now_ms), view.tasks.by("to_allocate", "yes")))
 
 
+def _changes_policy_obstacle(change: RowChange) -> bool:
+    nodes = (change.old, change.new) if change.table == "nodes" else ()
+    return len({bool(node and node.description.policy_obstacle) for node in nodes}) > 1
+
+
 def _awaits_btrfs(volume: Volume | None) -> bool:
     return volume is not None and volume.spec.HasField("standby") and not volume.node_ids
 
 
-def _outdated_needs(view: View) -> Iterator[Action]:
-    """A volume can gain or lose its standby while its first task waits for a node."""
-    find = volume_finder(view)
-    for task in filter(is_pending, view.tasks if view.volumes else ()):
-        if needs_snapshots(volume_uses(task, find)) != task.needs_snapshots:
-            yield SetNeedsSnapshots(task.id, not task.needs_snapshots)
+def _outdated_needs(view: View, new: Iterable[Task], *, of_pending: bool) -> Iterator[Action]:
+    """Standbys and network policies can come and go while a task waits for a node."""
+    find, needs_policies = volume_finder(view), cache(partial(_needs_policies, view))
+    for task in new if view.network_policies or of_pending else ():
+        if needs_policies(task.service_id) != task.needs_policies:
+            yield SetNodeNeeds(task.id, task.needs_snapshots, not task.needs_policies)
+    for task in filter(is_pending, view.tasks if of_pending else ()):
+        needs = needs_snapshots(volume_uses(task, find)), needs_policies(task.service_id)
+        if needs != (task.needs_snapshots, task.needs_policies):
+            yield SetNodeNeeds(task.id, *needs)
+
+
+def _needs_policies(view: View, service_id: str) -> bool:
+    """A workload that already runs without enforcement must still restart and update."""
+    service = view.services.find(service_id)
+    if service is None or not is_selected(view.network_policies, service):
+        return False
+    lacking = {node.id for node in view.nodes if node.description.policy_obstacle}
+    runs = (
+        view.services.by("cron_job_id", service.cron_job_id) if service.cron_job_id else [service]
+    )
+    tasks = (task for run in runs if lacking for task in view.tasks.by("service_id", run.id))
+    return not any(task.node_id in lacking and may_have_started(task) for task in tasks)
 
 
 def _oldest_first(table: Table[R], ids: Iterable[str]) -> list[R]:

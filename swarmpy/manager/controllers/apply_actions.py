@@ -42,7 +42,7 @@ from swarmpy.core.model.actions import (
     SetDesiredState,
     SetJobStatus,
     SetMaintenance,
-    SetNeedsSnapshots,
+    SetNodeNeeds,
     SetPendingReason,
     SetPreviousBackends,
     SetReplicas,
@@ -154,7 +154,7 @@ def apply_actions(  # noqa: C901  # one case per group of actions
             case (
                 SetDesiredState()
                 | StartAt()
-                | SetNeedsSnapshots()
+                | SetNodeNeeds()
                 | AdoptTask()
                 | CompareData()
                 | AllocateTask()
@@ -397,7 +397,7 @@ def _edit_task(  # noqa: C901  one case for each action
     action: (
         SetDesiredState
         | StartAt
-        | SetNeedsSnapshots
+        | SetNodeNeeds
         | AdoptTask
         | CompareData
         | AllocateTask
@@ -417,8 +417,8 @@ def _edit_task(  # noqa: C901  one case for each action
                 task.desired_state = state
             case CompareData():
                 task.data_watch.is_requested = True
-            case SetNeedsSnapshots(_, is_needed):
-                task.needs_snapshots = is_needed
+            case SetNodeNeeds(_, snapshots, policies):
+                task.needs_snapshots, task.needs_policies = snapshots, policies
             case StartAt(_, at_ms):
                 task.start_after_ms = at_ms
             case AdoptTask(_, spec_version):

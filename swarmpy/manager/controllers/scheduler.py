@@ -106,7 +106,7 @@ def _became_pending(old: Task | None, new: Task | None) -> bool:
     """Return whether a task is newly pending, or pending with other requirements."""
     if new is None or not is_pending(new):
         return False
-    if old is None or not is_pending(old):
+    if old is None or not is_pending(old) or old.needs_policies != new.needs_policies:
         return True
     return old.image_platforms != new.image_platforms or old.needs_snapshots != new.needs_snapshots
 

@@ -57,14 +57,14 @@ async def test_a_client_is_the_namespace_that_currently_has_its_address_on_the_b
     stage: KernelStage,
 ) -> None:
     node = stage.hosts["node"]
-    address, namespaces = stage.address("c"), ClientNamespaces(socket.if_nametoindex("br0"))
+    address, namespaces = stage.address("c"), ClientNamespaces(socket.if_nametoindex("swb0"))
     stage.hosts["other"].ip("addr", "add", "10.5.0.77/24", "dev", "lo")
     assert namespaces.namespace_of("10.5.0.77") is None, "it is not on the bridge"
     assert namespaces.namespace_of(address) == DIRECTORY / stage.hosts["c"].name
     for name in ("first", "second"):
         temporary = NetnsHost(name)
         try:
-            temporary.plug(node, "br0", name, "10.5.0.7/24")
+            temporary.plug(node, "swb0", name, "10.5.0.7/24")
             assert namespaces.namespace_of("10.5.0.7") == DIRECTORY / temporary.name
         finally:
             temporary.remove()
@@ -73,7 +73,7 @@ async def test_a_client_is_the_namespace_that_currently_has_its_address_on_the_b
 async def test_lookups_for_unknown_addresses_are_limited(
     stage: KernelStage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    namespaces, scans = ClientNamespaces(socket.if_nametoindex("br0")), count()
+    namespaces, scans = ClientNamespaces(socket.if_nametoindex("swb0")), count()
     scan = namespaces._scan
     monkeypatch.setattr(namespaces, "_scan", lambda: (next(scans), scan())[1])
     assert not any(namespaces.namespace_of(f"10.5.0.{number}") for number in range(100, 200))

@@ -11,11 +11,12 @@ import pytest
 
 from swarmpy.core.network.dual_stack import DualStack
 from swarmpy.core.network.routing import RoutingTable
+from swarmpy.dataplane.host import bridge_filter
 from swarmpy.dataplane.nftables.policies import REMOVAL, policy_commands
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening, OpenPort
 from swarmpy.testing.conformance.data_plane import NOBODY, TASKS, published, virtual
 from tests.dataplane.namespaces import require_namespaces
-from tests.dataplane.stages import TARGET, Client, KernelStage, kernel_stage, serve
+from tests.dataplane.stages import NODE, TARGET, Client, KernelStage, kernel_stage, serve
 
 pytestmark = pytest.mark.slow
 
@@ -126,3 +127,22 @@ def stage_table(stage: KernelStage) -> RoutingTable:
 def test_no_chain_is_created_without_restrictions(guards: tuple[Guard, ...]) -> None:
     assert "chain" not in policy_commands(guards)
     assert policy_commands(guards).startswith(REMOVAL)
+
+
+async def test_other_bridges_stay_unfiltered(stage: KernelStage) -> None:
+    node = stage.hosts["node"]
+    node.add_bridge("virbr0", "192.168.122.1/24")
+    await stage.plane.install(RoutingTable(guards=(guard(A, ingress=[]),)))
+    await stage.settled()
+    assert "nf_call_iptables 0" in node.ip("-d", "link", "show", "virbr0")
+    assert node.run("sysctl", "-n", "net.bridge.bridge-nf-call-iptables") == "0\n"
+
+
+@pytest.mark.parametrize("is_loaded", [True, False])
+async def test_a_published_port_answers_on_its_tasks_unfiltered_bridge(monkeypatch, is_loaded):
+    require_namespaces()
+    monkeypatch.setattr(bridge_filter, "is_loaded", lambda: is_loaded)
+    async with kernel_stage() as stage:
+        await stage.plane.install(stage_table(stage))
+        assert await stage.ask_from("c", NODE, stage.port, "tcp") == "a"
+        assert stage.plane.carries_virtual_addresses == is_loaded

@@ -229,7 +229,7 @@ async def test_bridges_are_added_to_the_anti_spoofing_set(stage: KernelStage) ->
     await stage.plane.install(virtual(stage, "a"))
     await stage.settled()
     listed = node(stage, "nft", "list", "set", "ip", "swarmpy", "bridges")
-    assert '"br0"' in listed
+    assert '"swb0"' in listed
 
 
 async def test_many_vips_are_added_and_removed_at_once(stage: KernelStage) -> None:

@@ -235,7 +235,7 @@ def check_sysctls_are_restored_or_named(cluster):
         third.exec("umount", "/proc/sys")
     third.exec("sysctl", "-qw", "net.ipv4.ip_forward=0", "net.bridge.bridge-nf-call-iptables=0")
     check_serving(cluster)
-    assert third.exec("sysctl", "-n", "net.bridge.bridge-nf-call-iptables").strip() == "1"
+    assert third.exec("sysctl", "-n", "net.bridge.bridge-nf-call-iptables").strip() == "0"
 
 
 def check_nat_that_forwards_nothing_is_named(cluster):

@@ -54,6 +54,7 @@ class TaskRequirements:
     image_platforms: tuple[str, ...] = ()
     """The node platforms that can run the images, if their registries have reported any."""
     needs_snapshots: bool = False
+    needs_policies: bool = False
     group_topology: GroupTopology | None = field(default=None, compare=False)
 
     @property
@@ -96,6 +97,7 @@ class TaskRequirements:
             _unlocated(task),
             tuple(task.image_platforms),
             task.needs_snapshots,
+            task.needs_policies,
         )
 
 

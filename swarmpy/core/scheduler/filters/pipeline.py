@@ -18,6 +18,7 @@ from swarmpy.core.scheduler.filters.node import (
     Taints,
 )
 from swarmpy.core.scheduler.filters.pod_security import PodSecurity
+from swarmpy.core.scheduler.filters.policies import NetworkPolicies
 from swarmpy.core.scheduler.filters.resources import (
     DiskPressure,
     DiskReservations,
@@ -41,6 +42,7 @@ NODE_FILTERS: tuple[Filter, ...] = (
     Capabilities(),
     Snapshots(),
     PodSecurity(),
+    NetworkPolicies(),
     DiskPressure(),
 )
 USAGE_FILTERS: tuple[Filter, ...] = (
