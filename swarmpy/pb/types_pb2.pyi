@@ -601,6 +601,7 @@ class Mount(_message.Message):
     SUB_PATH_FIELD_NUMBER: _builtins.int
     NODE_IDS_FIELD_NUMBER: _builtins.int
     TMPFS_OPTIONS_FIELD_NUMBER: _builtins.int
+    SELINUX_FIELD_NUMBER: _builtins.int
     type: Global___MountType.ValueType
     source: _builtins.str
     """volume name or host path; empty for tmpfs"""
@@ -620,6 +621,8 @@ class Mount(_message.Message):
     """bind only: create a missing source as an empty directory"""
     sub_path: _builtins.str
     """Mount only this relative path of the volume. For a bind mount, `source` already ends with it."""
+    selinux: _builtins.str
+    """bind only: label the source for all containers ("z") or this stack ("Z")"""
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """bind only: the nodes that have the source, to which the task is restricted; empty: any node"""
@@ -644,10 +647,11 @@ class Mount(_message.Message):
         sub_path: _builtins.str = ...,
         node_ids: _abc.Iterable[_builtins.str] | None = ...,
         tmpfs_options: _abc.Iterable[_builtins.str] | None = ...,
+        selinux: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create", b"create", "in_memory", b"in_memory", "no_copy", b"no_copy", "node_ids", b"node_ids", "propagation", b"propagation", "read_only", b"read_only", "source", b"source", "sub_path", b"sub_path", "target", b"target", "tmpfs_bytes", b"tmpfs_bytes", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create", b"create", "in_memory", b"in_memory", "no_copy", b"no_copy", "node_ids", b"node_ids", "propagation", b"propagation", "read_only", b"read_only", "selinux", b"selinux", "source", b"source", "sub_path", b"sub_path", "target", b"target", "tmpfs_bytes", b"tmpfs_bytes", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -50,7 +50,7 @@ DOCKER_API = (
     container_restart mounts(ephemeral) configs.key configs.version configs.on_change secrets.key
     secrets.version secrets.on_change startup_probe readiness_probe liveness_probe post_start
     pre_stop environment_from pull_policy devices device_requests host.privileged host.ipc
-    host.pid no_args data
+    host.pid no_args data mounts.selinux
 """)
 )
 
@@ -66,7 +66,7 @@ KUBERNETES = (
     service_account.tokens service_account_files pod.service_links pod.indexed
     pod.pull_secrets.version first:labels further:labels expands no_entrypoint no_args
     mounts(tmpfs).type mounts.propagation mounts.no_copy mounts.tmpfs_mode mounts.create
-    mounts.tmpfs_options data pod_fields configs.pod_field configs.follows_pod
+    mounts.selinux mounts.tmpfs_options data pod_fields configs.pod_field configs.follows_pod
     mounts(ephemeral).sub_path configs.uid configs.gid configs.version configs.on_change
     configs.no_permissions secrets.uid secrets.gid secrets.version secrets.on_change
     secrets.no_permissions health_check stop_signal init log_driver log_options devices
@@ -89,7 +89,7 @@ CLI = (
     + names("""
     further:* name force_update placement.platforms placement.tolerations.stay_s
     mounts(ephemeral) mounts.create stdin_open host.privileged host.security_options host.ipc
-    mounts.sub_path
+    mounts.sub_path mounts.selinux
     host.pid device_requests.driver device_requests.device_ids device_requests.capabilities
     device_requests.options
     startup_probe.http_get.headers startup_probe.http_get.host

@@ -72,6 +72,7 @@ READ_BY = {
         initial_delay_s period_s success_threshold failure_threshold startup_probe.timeout_s
         readiness_probe.timeout_s liveness_probe.timeout_s
     """,
+    "runtime/docker/selinux.py": "selinux",
     "agent/tasks/pod_step.py": "grace_s",
     "agent/tasks/dependencies.py": "id",
 }

@@ -41,6 +41,7 @@ OUTPUT_MARKER = "swarmpy-output"
 FACTS_SCRIPT = "; ".join(
     [
         "command -v dockerd >/dev/null || [ -S /var/run/docker.sock ] && echo has-engine",
+        "[ -e /snap/bin/docker ] && ! command -v dockerd >/dev/null && echo has-snap-engine",
         "[ -e /opt/swarmpy/current ] && echo has-installation",
         f"[ -e {STATE_DIR}/node.json ] && echo is-member && "
         f'sed -n "/BEGIN CERTIFICATE/,/END CERTIFICATE/p" {STATE_DIR}/node.pem',
@@ -65,6 +66,7 @@ class HostFacts:
     """Whether install.sh has installed a version."""
     node: Subject | None
     """The host's node and its swarm, according to its certificate."""
+    has_snap_engine: bool = False
 
 
 class Host:
@@ -94,7 +96,9 @@ class Host:
                     remedy="run swarmpy doctor on that host; swarmpy leave --force there stops its "
                     "tasks and deletes its swarm state",
                 ) from error
-        return HostFacts("has-engine" in lines, "has-installation" in lines, node)
+        return HostFacts(
+            "has-engine" in lines, "has-installation" in lines, node, "has-snap-engine" in lines
+        )
 
     def swarmpy(self, *arguments: str, stdin: Writer | None = None, show: bool = False) -> str:
         """Run the host's `swarmpy` command, as `run` does."""

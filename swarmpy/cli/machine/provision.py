@@ -64,6 +64,7 @@ def init(address: SshAddress, name: str, setup: Setup) -> None:
                 remedy="name a manager of that swarm, or remove it with swarmpy machine rm first",
             )
         node = facts.node or host.facts().node
+        _doctor(host, "policies", "probe")
     assert node is not None
     with contexts.edit() as stored:
         context = stored.contexts.get(name) or Context(name, str(address))
@@ -102,6 +103,7 @@ def add(address: SshAddress, role: NodeRole.ValueType | None, setup: Setup) -> N
                 _check_member(address, facts.node, cluster_id, client.nodes(), role)
                 _resume(host, setup, "The host is already in this swarm")
             node = facts.node or host.facts().node
+            _doctor(host, "policies", "probe")
         assert node is not None
         is_manager = node.role == NODE_ROLE_MANAGER
         inventory.record(node.node_id, address, is_manager=is_manager)
@@ -157,18 +159,33 @@ def _check_member(
 
 
 def _install(host: Host, facts: HostFacts, setup: Setup) -> None:
+    if facts.has_snap_engine:
+        raise WrongState(
+            f"{host.address.host} has Docker from Snap, which is not supported: it cannot mount "
+            "secrets or project directories",
+            remedy="save its volumes, run snap remove docker there, and repeat this command",
+        )
     options = [] if setup.compiles else ["--no-compile"]
     if setup.installs_engine and not facts.has_engine:
         options.append("--with-docker")
     host.report(f"Sending SwarmPy {__version__} ({setup.package.size_bytes / 1e6:.1f} MB)")
     script = f'{setup.package.unpack_script()}; sh "$installer" --no-advice {shlex.join(options)}'
     host.run(f'{script} "$wheel"', setup.package.write_archive)
+    _doctor(host)
+
+
+def _doctor(host: Host, *names: str) -> None:
+    """Report the checks with these names, or else all that need attention."""
     for finding in json.loads(host.run("swarmpy doctor --format json || [ $? = 1 ]") or "[]"):
         what = finding["what"].removeprefix("warning: ")
+        if names and finding["name"] not in names:
+            continue
         if not finding["ok"] or what != finding["what"]:  # init and join refuse what is fatal
             host.report(f"warning: {finding['name']}: {what}")
             for line in finding["remedy"].splitlines():
                 host.report(f"  {line}")
+        elif names:
+            host.report(f"{finding['name']}: {what}")
 
 
 def _resume(host: Host, setup: Setup, state: str) -> None:

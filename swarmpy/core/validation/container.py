@@ -214,6 +214,8 @@ def _check_mounts(mounts: Iterable[Mount], errors: ErrorList) -> None:
 
 
 def _check_source(mount: Mount, at: ErrorList) -> None:
+    if mount.selinux and (mount.selinux not in {"z", "Z"} or mount.type != MOUNT_TYPE_BIND):
+        at.add("selinux", f"is {mount.selinux!r}", "z or Z, on a bind mount", "correct it")
     if mount.type == MOUNT_TYPE_BIND and not mount.source.startswith("/"):
         at.add("source", f"is {mount.source!r}", "an absolute host path", "start it with /")
     elif mount.type == MOUNT_TYPE_TMPFS and mount.source:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import shutil
 import socket
 import sys
@@ -25,6 +26,7 @@ from swarmpy.core.network.reserved_ports import (
 from swarmpy.core.network.routing import Listener
 from swarmpy.daemon.addresses import address_conditions, is_on_host
 from swarmpy.daemon.bootstrap import running_pid
+from swarmpy.daemon.diagnostics import probe
 from swarmpy.daemon.diagnostics.cluster_checks import (
     incompatibilities,
     missing_programs,
@@ -42,7 +44,7 @@ from swarmpy.daemon.roles.backends import (
     needs_overlays,
     overlay_unsupported_reason,
 )
-from swarmpy.daemon.roles.data_plane import installed_data_plane, select_data_plane
+from swarmpy.daemon.roles.data_plane import installed_data_plane, policy_fault, select_data_plane
 from swarmpy.daemon.roles.host_network import OUTBOUND_NAT_LOST, OutboundNat
 from swarmpy.daemon.roles.listeners import INGRESS, all_ports
 from swarmpy.daemon.settings import Settings, is_member, load
@@ -249,11 +251,28 @@ def _node(settings: Settings, dashboard: Port | None) -> Iterator[Finding]:
     readiness = list(_readiness(settings)) if daemon.ok else []  # it may renew meanwhile
     yield _certificate(settings)
     yield from readiness
+    yield from _containers(settings) if daemon.ok and settings.runtime != "process" else ()
     for reason in incompatibilities(settings.socket_path) if daemon.ok else ():
         yield Finding("versions", ok=False, what=reason, remedy=UPGRADE_REMEDY)
     for package, feature in missing_programs(settings.socket_path) if daemon.ok else ():
         what = f"is not installed, and the swarm uses {feature}"
         yield Finding(package, ok=False, what=what, remedy=f"install the package {package}")
+
+
+def _containers(settings: Settings) -> Iterator[Finding]:
+    """Check that policies are enforced, and run the probe."""
+    if fault := policy_fault(settings, installed_data_plane(settings.state_dir) or "mesh"):
+        yield Finding("policies", not fault.blocks_tasks, fault.cause, fault.remedy)
+    if os.geteuid() or overlay_unsupported_reason(settings):
+        yield Finding("probe", ok=True, what="not run: it needs root and an engine on this host")
+        return
+    try:
+        for action, error in probe.probe(settings.engine_host, has_policies=fault is None):
+            what = f"a container cannot {action}: {error}" if error else f"a container can {action}"
+            yield Finding("probe", not error, what, probe.REMEDIES[action])
+    except SwarmPyError as error:
+        remedy = "check that docker run works, and that no other swarmpy doctor is running"
+        yield Finding("probe", ok=False, what=f"cannot run: {error.message}", remedy=remedy)
 
 
 def _addresses(settings: Settings) -> Iterator[Finding]:

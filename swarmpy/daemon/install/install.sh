@@ -322,11 +322,30 @@ install_docker() {
         warn "Docker Engine did not start; see journalctl -u docker"
 }
 
+# Only a warning without --with-docker: a client can build and push images with that engine.
+check_snap_docker() {
+    [ -e /snap/bin/docker ] && ! have dockerd || return 0
+    problem="Docker from Snap is not supported on a node: it cannot mount secrets or project directories"
+    [ -z "$with_docker" ] || fail "$problem" "save its volumes, run snap remove docker, and try again"
+    warn "$problem"
+}
+
+# RHEL 10 has br_netfilter and the engine's xt_addrtype in a package that cloud images lack.
+# The name without a version also covers a newer kernel that the host boots next.
+install_kernel_modules() {
+    case $(uname -r) in *.el1[0-9][._]*) ;; *) return 0 ;; esac
+    modinfo br_netfilter xt_addrtype >/dev/null 2>&1 ||
+        install_packages kernel-modules-extra "kernel-modules-extra-$(uname -r)" ||
+        warn "Docker Engine and network policies need kernel-modules-extra; install it and reboot"
+}
+
 install_system_packages() {
     detect_system
+    check_snap_docker
     obtain_python
     [ "$kind" != git ] || have git || require_package git "a git URL needs git"
     if [ "$(id -u)" = 0 ]; then
+        [ "$manager" != dnf ] || install_kernel_modules
         have nft || install_packages --no-install-recommends nftables ||
             warn "nftables is not installed, so a slower userspace proxy may forward published ports"
         have restic || install_restic

@@ -34,8 +34,10 @@ def commands(senders: Collection[str]) -> str:
             by_version[address.version].add(str(address))
     ours = f"udp dport {VXLAN_PORT} @th,96,24 >= {FIRST_ID}"
     lines = [f"add table {TABLE}"]
-    for hook in ("input", "forward"):
-        lines.append(f"add chain {TABLE} {hook} {{ type filter hook {hook} priority -10; }}")
+    lines += (
+        f"add chain {TABLE} {hook} {{ type filter hook {hook} priority -10; }}"
+        for hook in ("input", "forward")
+    )
     lines.append(f'add rule {TABLE} input {ours} iifname "swb*" drop')
     for version, family in ((4, "ip"), (6, "ip6")):
         name = f"nodes{version}"

@@ -115,7 +115,11 @@ def _mount(mount: Mount, short: ShortName) -> dict[str, Any]:
                 "target": mount.target,
                 "read_only": mount.read_only,
                 "bind": non_empty(
-                    {"propagation": mount.propagation, "create_host_path": mount.create}
+                    {
+                        "propagation": mount.propagation,
+                        "create_host_path": mount.create,
+                        "selinux": mount.selinux,
+                    }
                 ),
                 "volume": non_empty({"nocopy": mount.no_copy, "subpath": sub_path}),
                 "tmpfs": non_empty(

@@ -221,6 +221,7 @@ class Engine:
         self._client: APIClient | None = None
         self._connecting = threading.Lock()
         self._id_mapping: IdMapping | None = None
+        self._security_options: list[str] | None = None
 
     def client(self) -> APIClient:
         """Return the connected client. This blocks, so call it only from worker threads."""
@@ -242,9 +243,15 @@ class Engine:
             )
         return self._id_mapping
 
+    async def security_options(self) -> list[str]:
+        if self._security_options is None:
+            info = await self.call("describe itself", lambda client: client.info())
+            self._security_options = list(info.get("SecurityOptions") or ())
+        return self._security_options
+
     def forget_configuration(self) -> None:
         """Call this when the engine is unreachable, because it may return with other settings."""
-        self._id_mapping = None
+        self._id_mapping = self._security_options = None
 
     async def check(self) -> None:
         """Ping the engine from a dedicated thread, so that other calls cannot delay it.

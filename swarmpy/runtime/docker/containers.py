@@ -31,6 +31,7 @@ from swarmpy.errors import EngineUnavailable, TaskRefused
 from swarmpy.interfaces import Clock, Dependencies, NameServer
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.specs_pb2 import ContainerSpec
+from swarmpy.runtime.docker import selinux
 from swarmpy.runtime.docker.anonymous_volumes.engine import (
     DockerVolumeEngine,
     find_targets,
@@ -556,6 +557,10 @@ class Containers:
                     "inspect an image", lambda c: image_entrypoint(c, image.reference)
                 )
             await self.log_limits.apply(plan.body)
+        if selinux.ENGINE_OPTION in await self._engine.security_options():
+            await asyncio.to_thread(
+                selinux.label_mounts, plan.body["HostConfig"], task, self._files
+            )
         if spec is None:
             created_id = await self._create(task, name, plan, [])
         else:

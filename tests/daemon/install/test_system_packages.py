@@ -59,6 +59,7 @@ class System:
     def __init__(self, root, distribution, manager, minor):
         self.root = root
         self.program("bin/id", "echo 0")
+        self.program("bin/uname", "echo 5.14.0-570.el9.x86_64")
         self.program("bin/python3", python(minor))
         self.program("bin/systemctl", 'echo "systemctl $*" >>"$ROOT/log"')
         self.program(f"bin/{manager}", PACKAGE_MANAGER)
@@ -88,6 +89,7 @@ class System:
         assert main
         functions = functions.replace("/usr/bin/python3", f"{self.root}/bin/python3")
         functions = functions.replace("/etc/", f"{self.root}/")
+        functions = functions.replace("/snap/", f"{self.root}/snap/")
         script = f'{functions}\nwork=$ROOT kind=wheel; parse_arguments "$@"; {steps}'
         return subprocess.Popen(
             ["/bin/sh", "-c", script, "sh", "--prefix", self.root / "opt", *arguments],
@@ -241,3 +243,20 @@ def test_the_installer_waits_for_apts_lock(jammy, apt_lock):
 def test_the_wait_for_apts_lock_ends_with_an_error(jammy):
     _, messages = jammy.install(steps="APT_LOCK_WAIT_S=0; update_apt", code=1)
     assert "error: apt is still locked after 0 s: Could not get lock" in messages
+
+
+def test_docker_from_snap_is_named_before_anything_is_installed(jammy):
+    jammy.program("snap/bin/docker", "")
+    assert "snap remove docker" in jammy.install("--with-docker", code=1)[1]
+    assert jammy.commands() == []
+    assert "warning: Docker from Snap" in jammy.install()[1]
+
+
+@pytest.mark.parametrize("has_modules", [False, True])
+def test_rhel_10_gets_the_modules_of_its_running_kernel(tmp_path, has_modules):
+    system, kernel = System(tmp_path, "rocky", "dnf", 12), "6.12.0-55.el10_0.x86_64"
+    system.program("bin/uname", f"echo {kernel}")
+    system.program("bin/modinfo", f"exit {int(not has_modules)}")
+    system.offer(f"kernel-modules-extra-{kernel}")
+    system.install()
+    assert system.commands()[0].endswith(f"extra-{kernel}") != has_modules

@@ -141,6 +141,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "FileTree": "entries",
         "FileTreeEntry": "path directory mode uid gid data",
     },
+    "Changes only the label of a host path that the task may mount.": {"Mount": "selinux"},
     POD_SECURITY: {
         "ContainerSpec": "user cap_add cap_drop devices log_driver run_as_non_root",
         "Mount": "propagation create sub_path",

@@ -11,13 +11,14 @@ import pytest
 
 from swarmpy.ids import IdSource
 from swarmpy.manager.controllers.registry import PLACEMENT_CONTROLLERS
-from swarmpy.pb.objects_pb2 import Cluster, Service, Task
+from swarmpy.pb.objects_pb2 import Cluster, NetworkPolicy, Service, Task
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_ACTIVE,
     AVAILABILITY_PAUSE,
     TASK_STATE_ASSIGNED,
     TASK_STATE_NEW,
     TASK_STATE_PENDING,
+    TASK_STATE_RUNNING,
     TASK_STATE_SHUTDOWN,
 )
 from swarmpy.store.store import Store
@@ -234,3 +235,26 @@ async def test_nothing_is_written_in_a_steady_state(manager: Manager) -> None:
             row.spec.labels["a"] = "b"
     await settle()
     assert manager.commits == written + 1, "only the test's own"
+
+
+@pytest.mark.parametrize("change", ["no policy", "a repair", "it already runs there"])
+async def test_a_new_service_with_a_policy_waits_for_a_node_that_enforces_it(manager, change):
+    lacking, first = node("a"), new("t1")
+    lacking.description.policy_obstacle = "no module"
+    async with manager.store.update() as tx:
+        tx.nodes.create(lacking)
+        tx.network_policies.create(NetworkPolicy(id="p", spec={"name": "deny"}))
+        create(tx, service(first.service_id), first)
+        if change == "it already runs there":
+            create(tx, task("t0", state=TASK_STATE_RUNNING, on="a"))
+    await settle()
+    if change != "it already runs there":
+        assert "network policy" in manager.task("t1").pending_reason
+        async with manager.store.update() as tx:
+            if change == "no policy":
+                tx.network_policies.delete("p")
+            else:
+                with tx.nodes.edit("a") as row:
+                    row.description.policy_obstacle = ""
+        await settle()
+    assert manager.task("t1").node_id == "a"
