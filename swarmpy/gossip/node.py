@@ -32,6 +32,7 @@ MAX_OUTGOING_STREAMS: Final = 16
 PROBE_TIMEOUT_S: Final = 2.0
 DIAGNOSTIC_PING_BASE: Final = 1 << 31
 """Diagnostic pings use sequence numbers from here on, apart from the state machine's own."""
+GREETING_INTERVAL_S: Final = 20.0
 TICK_MIN_S: Final = 0.001
 
 
@@ -66,6 +67,9 @@ class GossipNode:
         self.on_events: Callable[[tuple[Event, ...]], None] = lambda _events: None
         self.sources: dict[str, str] = {}
         """As in `GossipSnapshot`."""
+        self.streams.on_request = self._record_source
+        self._greeted: set[str] = set()
+        self._greet_again_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._outgoing: set[asyncio.Task[None]] = set()
         self._tasks: TaskGroup | None = None
@@ -115,12 +119,14 @@ class GossipNode:
             return 1
         if not (self._probes and self._handle_diagnostic_ack(packet)):
             self.core.receive(packet, now)
-            if sender := self.core.member(packet.sender_id, now):
-                self.sources[packet.sender_id] = source[0]
-                if sender.member.address.startswith(f"{source[0]}:"):
-                    del self.sources[packet.sender_id]
+            self._record_source(packet.sender_id, source[0])
             self.flush()
         return 1 + len(packet.rumours) + len(packet.endpoints)
+
+    def _record_source(self, node_id: str, host: str) -> None:
+        sender = self.core.member(node_id, self.now())
+        if sender and not sender.member.address.startswith((f"{host}:", f"[{host}]")):
+            self.sources[node_id] = host
 
     def _receive_stream(self, frame: GossipFrame) -> Iterator[GossipFrame]:
         responses = self.core.receive_stream(frame, self.now())
@@ -144,6 +150,7 @@ class GossipNode:
         outbox = self.core.outbox()
         for datagram in outbox.datagrams:
             self._send(datagram.address, datagram.packet)
+            self._greet(datagram.address)
         for stream in outbox.streams:
             self._dial(stream.address, stream.frame)
         events = self.core.events()
@@ -155,6 +162,16 @@ class GossipNode:
         data = self.codec.encrypt(packet.SerializeToString())
         if data is not None and not self._udp.send(address, data):
             self.codec.count_drop(DropReason.UNSENT)
+
+    def _greet(self, address: str) -> None:
+        """Show a member the source address that NAT gives to new flows, such as those of VXLAN."""
+        if self.now() >= self._greet_again_at:
+            self._greeted, self._greet_again_at = set(), self.now() + GREETING_INTERVAL_S
+        if address not in self._greeted:
+            packet = GossipPacket(sender_id=self.core.me.node_id)
+            if data := self.codec.encrypt(packet.SerializeToString()):
+                self._greeted.add(address)
+                self._udp.send_from_second_port(address, data)
 
     def _dial(self, address: str, frame: GossipFrame) -> None:
         # A node that has no gossip key yet must not fetch cluster state.

@@ -76,6 +76,7 @@ class StreamTransport:
         self._receive = receive
         self._server_context: ssl.SSLContext | None = None
         self._client_context: ssl.SSLContext | None = None
+        self.on_request: Callable[[str, str], None] = lambda _node_id, _source: None
         self.failures = 0
         """The number of streams that failed."""
         if credentials is not None:
@@ -112,6 +113,8 @@ class StreamTransport:
             for response in self._receive(request):
                 await _send(writer, response)
                 await asyncio.sleep(0)  # yield to other tasks before building the next response
+            if source := writer.get_extra_info("peername"):
+                self.on_request(peer, source[0])
             await _send(writer, GossipFrame())
 
     # --- client

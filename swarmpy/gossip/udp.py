@@ -6,6 +6,7 @@ import asyncio
 import ipaddress
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache
 from typing import Final, TypeAlias
 
@@ -45,6 +46,7 @@ class UdpSocket:
                 f"cannot listen on {address} (UDP): {error.strerror}",
                 remedy="stop the program that uses the port, or choose another --gossip-port",
             ) from error
+        self._second_port = 0
         self.address: Final = join_address(host, self._socket.getsockname()[1])
 
     def open(self, on_datagram: OnDatagram) -> None:
@@ -62,6 +64,15 @@ class UdpSocket:
         except OSError:  # full buffer, no route or a firewall: treat it as packet loss
             return False
         return True
+
+    def send_from_second_port(self, address: str, data: bytes) -> None:
+        """The port is reused while it is free, because receivers keep state for each source."""
+        if target := sockaddr(address):
+            with suppress(OSError), socket.socket(self._socket.family, socket.SOCK_DGRAM) as sock:
+                port, self._second_port = self._second_port, 0
+                sock.bind((self._socket.getsockname()[0], port))
+                self._second_port = sock.getsockname()[1]
+                sock.sendto(data, socket.MSG_DONTWAIT, target)
 
     def close(self) -> None:
         if self._socket.fileno() >= 0:

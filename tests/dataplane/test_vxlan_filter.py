@@ -59,6 +59,7 @@ def arrives(stage, sender, vxlan_id=4097, port=7948, receiver="node", address=NO
 @pytest.mark.system
 async def test_the_kernel_accepts_only_nodes_and_other_users_of_vxlan(stage):
     node = stage.hosts["node"]
+    node.ip("link", "del", "swarmpy-nodes")  # the test needs its port
     for number, name in enumerate(("node", "other", "client"), 1):
         stage.hosts[name].ip("addr", "add", f"fd00::{number}/64", "dev", "eth0", "nodad")
     node.run("iptables", "-t", "nat", "-A", "POSTROUTING", "-o", "eth0", "-j", "MASQUERADE")

@@ -100,7 +100,7 @@ def test_protections_work_or_fail_visibly(make_hosts, tmp_path):
     assert first.exec("sysctl", "-n", "net.bridge.bridge-nf-call-iptables").strip() == "0"
 
     first.exec("mount", "-t", "tmpfs", "-o", "ro", "none", "/proc/sys/net/bridge")
-    first.exec("iptables", *"-t raw -A PREROUTING -p udp --dport 53 -j DROP".split())
+    first.exec("sh", "-c", "iptables -t raw -A PREROUTING -p udp --dport 53 -j DROP")
     module, dns = (what for what, is_ok in doctor(cluster, first).items() if not is_ok)
     assert "br_netfilter" in module
     assert "resolve a name" in dns
