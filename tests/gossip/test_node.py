@@ -12,6 +12,7 @@ import pytest
 from swarmpy.gossip.node import GossipNode
 from swarmpy.gossip.swim.context import Datagram, StreamRequest
 from swarmpy.gossip.swim.events import Event, MemberDead
+from swarmpy.gossip.swim.gossip import MemberView
 from swarmpy.gossip.wire import PacketCodec
 from swarmpy.pb.gossip_pb2 import (
     GossipEndpoint,
@@ -66,7 +67,7 @@ async def test_a_datagram_reaches_the_other_core() -> None:
     core_a.datagrams.append(Datagram(b.address, packet))
     async with running(a, b):
         await until(lambda: core_b.packets)
-    assert core_b.packets == [packet]
+    assert core_b.packets[0] == packet
 
 
 async def test_a_stream_request_returns_all_responses() -> None:
@@ -185,3 +186,14 @@ async def test_a_probe_of_an_unreachable_member_returns_none() -> None:
     async with running(a):
         unreachable = GossipMember(node_id="x", address=free_address())
         assert await a.probe(unreachable) == (None, None)
+
+
+@pytest.mark.parametrize("is_translated", [False, True])
+async def test_a_greeting_reveals_a_source_that_is_not_advertised(is_translated: bool) -> None:
+    (a, core_a), (b, core_b) = new_node("a"), new_node("b")
+    member = GossipMember(node_id="a", address="192.0.2.1:7947" if is_translated else a.address)
+    core_b.views["a"] = MemberView(member, 0, 0, True)
+    core_a.datagrams.append(Datagram(b.address, GossipPacket(pulled=True)))
+    async with running(a, b):
+        await until(lambda: len(core_b.packets) == 2)
+    assert b.sources == ({"a": "127.0.0.1"} if is_translated else {})

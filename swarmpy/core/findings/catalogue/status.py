@@ -42,6 +42,10 @@ REASONS: Final = {one.code: one for one in (
     Reason("PathBroken", "critical", "Traffic between the named nodes fails because of a closed "
         "port, the path MTU, a routing rule or a sysctl. See [broken "
         "paths](../operations/troubleshooting.md#broken-paths)."),
+    Reason("PoliciesNotEnforced", "warning", "A network policy selects a task on a node that "
+        "[cannot enforce it](../guides/network-policies.md#nodes-that-cannot-enforce-policies)."),
+    Reason("HostNotFiltered", "warning", "A node cannot write nftables rules, so its [VXLAN "
+        "port](../operations/ports.md#the-vxlan-port) may be open to any host."),
     Reason("OutboundNatLost", "critical", "A firewall reload has removed the Docker Engine's NAT "
         "rules. The node gets no new tasks until you restart its engine."),
     Reason("DuplicateNode", "warning", "Two hosts have one node's identity, as after [cloning a "

@@ -55,15 +55,10 @@ REFUSED_TYPES = {
 API_SOCKET = "/var/run/docker.sock"
 SHORT_SYNTAX = "[SOURCE:]TARGET[:ro|rw]"
 DESKTOP_OPTIONS = ("cached", "consistent", "delegated")
-IGNORED_OPTIONS = {
-    **dict.fromkeys(DESKTOP_OPTIONS, "it is for Docker Desktop"),
-    **dict.fromkeys(("z", "Z"), "set the SELinux label of the files on the node"),
-}
-SHORT_OPTIONS = {"ro", "rw", "nocopy", *filter(None, PROPAGATIONS), *IGNORED_OPTIONS}
-IGNORED_BIND_KEYS = {
-    "recursive": "submounts are always included",
-    "selinux": IGNORED_OPTIONS["z"],
-}
+FOR_DESKTOP = "it is for Docker Desktop"
+LABELS = {"z": "z", "Z": "Z"}
+SHORT_OPTIONS = {"ro", "rw", "nocopy", *filter(None, PROPAGATIONS), *DESKTOP_OPTIONS, *LABELS}
+IGNORED_BIND_KEYS = {"recursive": "submounts are always included"}
 TMPFS_HAS_NO_DATA = "cannot be set for a tmpfs, which keeps no data"
 
 
@@ -96,6 +91,8 @@ def read_mounts(
         if mount.type == MOUNT_TYPE_BIND:
             creates = mount.create or not isinstance(item, MappingNode)
             context.binds.append(WrittenBind(mount.source, text, creates))
+        else:
+            mount.selinux = ""  # the engine labels volumes by itself
     mounts = [mount for mount, _, _ in by_target.values()]
     if service.boolean("use_api_socket") and API_SOCKET not in by_target:
         mounts.append(Mount(type=MOUNT_TYPE_BIND, source=API_SOCKET, target=API_SOCKET))
@@ -199,9 +196,9 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
         remedy = "use a Linux path or a named volume: nodes run Linux" if is_windows else ""
         service.problems.add(item.place, path, f"found {text!r}", SHORT_SYNTAX, remedy)
         return None
-    for option in sorted(set(options) & IGNORED_OPTIONS.keys()):
-        what = f"{option!r} has no effect: {IGNORED_OPTIONS[option]}"
-        service.problems.warn(item.place, path, what, NO_EFFECT, harmless=option in DESKTOP_OPTIONS)
+    for option in sorted(set(options) & set(DESKTOP_OPTIONS)):
+        what = f"{option!r} has no effect: {FOR_DESKTOP}"
+        service.problems.warn(item.place, path, what, NO_EFFECT, harmless=True)
     for option in sorted(set(options) - SHORT_OPTIONS - {""}):
         service.problems.warn(
             item.place, path, f"unknown option {option!r} has no effect", NO_EFFECT
@@ -214,6 +211,7 @@ def _short(item: Value, path: str, service: Reader) -> Mount | None:
         target=parts[-1],
         read_only=next((option == "ro" for option in last_first if option in {"ro", "rw"}), False),
         no_copy="nocopy" in options,
+        selinux=next((option for option in last_first if option in LABELS), ""),
         propagation=next(
             (option for option in last_first if option and option in PROPAGATIONS), ""
         ),
@@ -236,6 +234,7 @@ def _long(volume: Reader) -> tuple[Mount, DataPolicy.ValueType]:
     if bind is not None:
         mount.propagation = bind.text("propagation")
         mount.create = bind.boolean("create_host_path")
+        mount.selinux = bind.choice("selinux", LABELS, "")
         bind.warn_ignored(IGNORED_BIND_KEYS)
         bind.done()
     if named is not None:
@@ -250,7 +249,7 @@ def _long(volume: Reader) -> tuple[Mount, DataPolicy.ValueType]:
         if policy and mount.type == MOUNT_TYPE_TMPFS:
             extension.error("data", TMPFS_HAS_NO_DATA, remedy="remove it")
         extension.done()
-    volume.warn_ignored({"consistency": IGNORED_OPTIONS["consistent"]}, harmless=True)
+    volume.warn_ignored({"consistency": FOR_DESKTOP}, harmless=True)
     volume.done({"image": REFUSED_TYPES["image"]})
     return mount, policy
 
