@@ -167,7 +167,7 @@ class GossipNode:
         """Show a member the source address that NAT gives to new flows, such as those of VXLAN."""
         if self.now() >= self._greet_again_at:
             self._greeted, self._greet_again_at = set(), self.now() + GREETING_INTERVAL_S
-        if address not in self._greeted:
+        if address not in self._greeted and self.codec.has_key:
             packet = GossipPacket(sender_id=self.core.me.node_id)
             if data := self.codec.encrypt(packet.SerializeToString()):
                 self._greeted.add(address)

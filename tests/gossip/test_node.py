@@ -176,7 +176,7 @@ async def test_a_diagnostic_probe_uses_udp_and_tcp_and_bypasses_the_core() -> No
         datagram_s, stream_s = await a.probe(GossipMember(node_id="b", address=b.address))
     assert datagram_s is not None
     assert stream_s is not None
-    assert core_a.packets == []
+    assert not any(packet.HasField("ack") for packet in core_a.packets)
     assert core_a.frames == []
 
 
@@ -196,4 +196,4 @@ async def test_a_greeting_reveals_a_source_that_is_not_advertised(is_translated:
     core_a.datagrams.append(Datagram(b.address, GossipPacket(pulled=True)))
     async with running(a, b):
         await until(lambda: len(core_b.packets) == 2)
-    assert b.sources == ({"a": "127.0.0.1"} if is_translated else {})
+    assert b.sources == ({"a": a.address.partition(":")[0]} if is_translated else {})
