@@ -81,7 +81,7 @@ class NftablesKernel:
             Unavailable: the kernel rejected them, and its state is now unknown.
             OSError: the same, for the VIP routes.
         """
-        if rules.guards:
+        if rules.guards or self._applied is None:
             bridge_filter.filter_bridges()
         self._policies.write(policies.policy_commands(rules.guards))
         before, self._applied = self._applied, None

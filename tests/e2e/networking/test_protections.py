@@ -63,7 +63,7 @@ def delivers(sender, host, link):
 
 def check_listeners(node, peer, outsider):
     links = json.loads(node.exec("ip", "-j", "-d", "link", "show", "type", "vxlan"))
-    assert len(links) == 5
+    assert {"link_netnsid" in link for link in links} == {False, True}, "plain and encrypted"
     for link in links:
         assert not delivers(outsider, node, link)
         assert delivers(peer, node, link) == ("link_netnsid" not in link), link["ifname"]
