@@ -18,3 +18,4 @@ async def test_loading_the_module_enforces_policies_and_filters_no_other_bridge(
         await stage.settled()
         assert not await reaches(stage, "c", A)
         assert await reaches(stage, "c", stage.address("b"))
+    run("modprobe", "-r", "br_netfilter")
