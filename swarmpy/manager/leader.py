@@ -114,6 +114,7 @@ class LeaderState:
             "autoscaler": self.autoscaler.run,
             "canaries": CanarySampler(ctx, self.ingress).run,
             "metric history": self.metrics.run,
+            "responses": self.metrics.follow_updates,
             "image cleanup": self.storage.run,
             "pushed images": self.images.run,
             "image pulls": ImagePuller(ctx, self.transfers, self.storage).run,

@@ -72,6 +72,7 @@ services open{} - The stack's services: &service
       max_surge: budget - Extra tasks during an update, as a number or a percentage.
       max_unavailable: budget - Unavailable tasks during an update, as a number or a percentage.
       progress_deadline: duration - How long an update may make no progress before it fails.
+      ignore_responses: boolean - Keeps a new version even if its requests get 5xx responses.
       canary closed - Tries the new version on a part of the requests first:
         percent: integer - The share of replicas and requests, from 1 to 99. The default is 10.
         for: duration - How long the canary is observed. The default is 2m.

@@ -1120,18 +1120,22 @@ class ResponseCounts(_message.Message):
 
     REQUESTS_FIELD_NUMBER: _builtins.int
     ERRORS_FIELD_NUMBER: _builtins.int
+    UNAVAILABLE_FIELD_NUMBER: _builtins.int
     requests: _builtins.int
     errors: _builtins.int
     """responses with a 5xx status"""
+    unavailable: _builtins.int
+    """those that are a task's own 503; not counted for a canary"""
     def __init__(
         self,
         *,
         requests: _builtins.int = ...,
         errors: _builtins.int = ...,
+        unavailable: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "requests", b"requests"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "requests", b"requests", "unavailable", b"unavailable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1373,6 +1377,7 @@ class Service(_message.Message):
     CRASH_HISTORY_FIELD_NUMBER: _builtins.int
     STOPPED_FIELD_NUMBER: _builtins.int
     GATEWAY_ERROR_FIELD_NUMBER: _builtins.int
+    ERROR_RESPONSES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -1478,6 +1483,10 @@ class Service(_message.Message):
 
     @_builtins.property
     def crash_history(self) -> Global___CrashHistory: ...
+    @_builtins.property
+    def error_responses(self) -> Global___ResponseCounts:
+        """a sample, set while a high share of its responses is 5xx"""
+
     def __init__(
         self,
         *,
@@ -1525,10 +1534,11 @@ class Service(_message.Message):
         crash_history: Global___CrashHistory | None = ...,
         stopped: _builtins.bool = ...,
         gateway_error: _http_pb2.GatewayError.ValueType = ...,
+        error_responses: Global___ResponseCounts | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["crash_history", b"crash_history", "data_changes", b"data_changes", "dependencies", b"dependencies", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["crash_history", b"crash_history", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "data_changed_version", b"data_changed_version", "data_changes", b"data_changes", "dependencies", b"dependencies", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "data_changed_version", b"data_changed_version", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1744,6 +1754,8 @@ class Verdict(_message.Message):
     MONITOR_MS_FIELD_NUMBER: _builtins.int
     HAS_CRASH_LOOP_FIELD_NUMBER: _builtins.int
     IS_UNPLACEABLE_FIELD_NUMBER: _builtins.int
+    RESPONSE_FAILURE_FIELD_NUMBER: _builtins.int
+    ROUTED_SERVICE_ID_FIELD_NUMBER: _builtins.int
     outcome: Global___RevisionOutcome.ValueType
     message: _builtins.str
     """why it has failed or was superseded"""
@@ -1761,9 +1773,13 @@ class Verdict(_message.Message):
     monitor_ms: _builtins.int
     """how long a task must stay up, because the same spec has crashed before"""
     has_crash_loop: _builtins.bool
-    """that is why it has failed"""
+    """it has failed because of that, or because of `response_failure`"""
     is_unplaceable: _builtins.bool
     """it has failed because a task has no node"""
+    response_failure: _builtins.str
+    """set while errors have replaced the successful responses"""
+    routed_service_id: _builtins.str
+    """the service for which the ingress counted those errors"""
     def __init__(
         self,
         *,
@@ -1778,10 +1794,12 @@ class Verdict(_message.Message):
         monitor_ms: _builtins.int = ...,
         has_crash_loop: _builtins.bool = ...,
         is_unplaceable: _builtins.bool = ...,
+        response_failure: _builtins.str = ...,
+        routed_service_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["crashed_after_ms", b"crashed_after_ms", "crashes", b"crashes", "has_crash_loop", b"has_crash_loop", "is_unplaceable", b"is_unplaceable", "message", b"message", "monitor_ms", b"monitor_ms", "outcome", b"outcome", "probation_until_ms", b"probation_until_ms", "since_ms", b"since_ms", "spec_version", b"spec_version", "succeeded_at_ms", b"succeeded_at_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["crashed_after_ms", b"crashed_after_ms", "crashes", b"crashes", "has_crash_loop", b"has_crash_loop", "is_unplaceable", b"is_unplaceable", "message", b"message", "monitor_ms", b"monitor_ms", "outcome", b"outcome", "probation_until_ms", b"probation_until_ms", "response_failure", b"response_failure", "routed_service_id", b"routed_service_id", "since_ms", b"since_ms", "spec_version", b"spec_version", "succeeded_at_ms", b"succeeded_at_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

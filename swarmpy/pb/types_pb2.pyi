@@ -843,6 +843,7 @@ class UpdateConfig(_message.Message):
     PROGRESS_DEADLINE_S_FIELD_NUMBER: _builtins.int
     CANARY_FIELD_NUMBER: _builtins.int
     ON_DELETE_FIELD_NUMBER: _builtins.int
+    IGNORE_RESPONSES_FIELD_NUMBER: _builtins.int
     parallelism: _builtins.int
     """tasks per batch, at least 1; unset: 1"""
     delay_s: _builtins.float
@@ -857,6 +858,8 @@ class UpdateConfig(_message.Message):
     """a new task that is not RUNNING by then has failed; 0 means 600"""
     on_delete: _builtins.bool
     """an outdated task is replaced only when a user deletes it"""
+    ignore_responses: _builtins.bool
+    """5xx responses fail no revision of it, or of a service behind it"""
     @_builtins.property
     def max_surge(self) -> Global___Budget:
         """If either budget is set, slots are updated as soon as both allow it, regardless of parallelism,
@@ -886,10 +889,11 @@ class UpdateConfig(_message.Message):
         progress_deadline_s: _builtins.float = ...,
         canary: Global___CanaryConfig | None = ...,
         on_delete: _builtins.bool = ...,
+        ignore_responses: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_parallelism", b"_parallelism", "canary", b"canary", "max_surge", b"max_surge", "max_unavailable", b"max_unavailable", "parallelism", b"parallelism"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_parallelism", b"_parallelism", "canary", b"canary", "delay_s", b"delay_s", "failure_action", b"failure_action", "max_failure_ratio", b"max_failure_ratio", "max_surge", b"max_surge", "max_unavailable", b"max_unavailable", "monitor_s", b"monitor_s", "on_delete", b"on_delete", "order", b"order", "parallelism", b"parallelism", "progress_deadline_s", b"progress_deadline_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_parallelism", b"_parallelism", "canary", b"canary", "delay_s", b"delay_s", "failure_action", b"failure_action", "ignore_responses", b"ignore_responses", "max_failure_ratio", b"max_failure_ratio", "max_surge", b"max_surge", "max_unavailable", b"max_unavailable", "monitor_s", b"monitor_s", "on_delete", b"on_delete", "order", b"order", "parallelism", b"parallelism", "progress_deadline_s", b"progress_deadline_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__parallelism: _TypeAlias = _typing.Literal["parallelism"]  # noqa: Y015
     _WhichOneofArgType__parallelism: _TypeAlias = _typing.Literal["_parallelism", b"_parallelism"]  # noqa: Y015

@@ -30,6 +30,8 @@ from swarmpy.pb.images_pb2 import PushedImage
 from swarmpy.pb.notifications_pb2 import Receiver
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_RUNNING,
+    ROLLOUT_STATE_ROLLING_BACK,
+    ROLLOUT_STATE_UPDATING,
     Account,
     Certificate,
     Cluster,
@@ -120,6 +122,12 @@ def _rollout_phases(service: Service) -> tuple[str, ...]:
     return ("pulling",) if pull.node_ids and not pull.complete else ()
 
 
+def _response_states(service: Service) -> tuple[str, ...]:
+    """Return the reasons for which the leader follows a service's responses."""
+    is_changing = service.rollout.state in {ROLLOUT_STATE_UPDATING, ROLLOUT_STATE_ROLLING_BACK}
+    return ("changing",) * is_changing + ("errors",) * service.HasField("error_responses")
+
+
 def _volume_kind(volume: Volume) -> tuple[str, ...]:
     derived = tuple(name for name in ("host_path", "anonymous") if volume.HasField(name))
     return derived or (("binds_path",) if bound_path(volume.spec) else ())
@@ -152,6 +160,7 @@ SCHEMAS: tuple[Schema, ...] = (
             ),
             "has_volume_error": lambda service: ("yes",) if service.volume_error else (),
             "rollout": _rollout_phases,
+            "responses": _response_states,
             "prioritized": lambda service: ("yes",) if service.spec.task.priority else (),
             "published": lambda service: {
                 str(port.published) for port in (*service.ports, *service.spec.endpoint.ports)
@@ -169,7 +178,11 @@ SCHEMAS: tuple[Schema, ...] = (
         "revisions",
         "revision",
         Revision,
-        {"service_id": lambda row: (row.service_id,), "file": lambda row: files_of((row.spec,))},
+        {
+            "service_id": lambda row: (row.service_id,),
+            "file": lambda row: files_of((row.spec,)),
+            "responses": lambda row: ("failed",) if row.verdict.response_failure else (),
+        },
     ),
     Schema(
         "cron_jobs",

@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.ingress.worker.report import build_report
 from swarmpy.pb import http_pb2 as http
 from tests.ingress.support.backend import backend, sends
@@ -137,6 +138,19 @@ def reported_replies(first, status=502):
 def test_the_report_counts_the_502s_that_the_router_generated(response, expected):
     with backend({"/": sends(response, close_after=True)}) as task:
         assert reported_replies(table(task.port)) == expected
+
+
+@pytest.mark.parametrize(
+    ("status", "expected"),
+    [(200, (0, 0)), (404, (0, 0)), (500, (1, 0)), (502, (1, 0)), (503, (0, 1))],
+)
+def test_the_report_counts_a_tasks_503_apart_from_its_other_errors(status, expected):
+    response = b"HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n" % status
+    with backend({"/": sends(response)}) as task, run_worker(table(task.port)) as router:
+        assert status_of(router.send(get("/"))) == status
+    report = merge_reports([build_report(router.router)])
+    assert (report.services[-1].task_errors, report.services[-1].task_unavailable) == expected
+    assert report.upstreams[0].server_errors == sum(expected)
 
 
 def test_the_report_tells_a_refused_connection_from_other_local_replies():

@@ -2,7 +2,15 @@
 
 from __future__ import annotations
 
-from tests.journeys import conversions, events, failover, restarts, small_faults, without_leader
+from tests.journeys import (
+    conversions,
+    events,
+    failover,
+    responses,
+    restarts,
+    small_faults,
+    without_leader,
+)
 from tests.journeys.daemon_faults import on_a_worker, prevent_start
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
@@ -90,8 +98,14 @@ JOURNEYS = [
         compose=DOWN,
         cause="shop_web",
         edits=[ROUTE],
-        # The health check passes, and responses are not counted.
-        known_violations={Violation.NOT_SERVING, Violation.STATUS_OMITS_CAUSE},
+    ),
+    Journey(
+        "ten-releases-with-scanner",
+        responses.good_releases_with_scanner,
+        Promise.DEPLOYMENTS | Promise.STATUS,
+        swarmpy=Outcome(Availability.UNINTERRUPTED, release=responses.RELEASES + 1),
+        compose=None,
+        edits=[ROUTE, responses.FRAGILE_PAGE],
     ),
     Journey(
         "edited-nginx-config",

@@ -90,6 +90,8 @@ def _environment(service: Service) -> dict:
         variables |= {"EXIT_AFTER_S": CRASH_AFTER_S[service.flaw], "EXIT_CODE": 1}
     if service.flaw == "dependency":
         variables["NEEDS"] = "/ready/flag"
+    if service.flaw == "errors":
+        variables["STATUS"] = 500
     if service.only_reads:
         variables["ONLY_READS"] = 1
     if service.needs:
@@ -114,7 +116,7 @@ def _port(service: Service) -> str | dict:
 
 
 def _health_check(service: Service) -> dict:
-    test = ["CMD", "wget", "-qO-", f"http://127.0.0.1:{service.port}/"]
+    test = ["CMD", "wget", "-qO-", f"http://127.0.0.1:{service.port}/health"]
     return {"test": test, "start_period": "1m", "start_interval": f"{START_INTERVAL_S}s"}
 
 

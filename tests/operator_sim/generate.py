@@ -58,6 +58,8 @@ OUTAGES = {
     "flush": 2,
 }
 NAMES = ("web", "db", "worker", "api", "proxy")
+ERRORS_SHARE = 0.1
+"""Of all seeds, those that end with a release that answers with 500."""
 FOLLOWING_SHARE = 0.25
 """Of all seeds, those in which the main stack follows a repository."""
 
@@ -98,8 +100,34 @@ def without_commits(seed: int) -> Scenario:
     rng = random.Random(seed)
     managers, workers = _draw(rng, SIZES)
     scenario = Scenario((), managers, workers, seed)
-    steps = (_with_variants(seed, step) for step in _Operator(rng, scenario).history())
+    history = list(_Operator(rng, scenario).history())
+    history += _release_with_errors(random.Random(f"errors {seed}"), history)
+    steps = (_with_variants(seed, step) for step in history)
     return with_versions(replace(scenario, steps=tuple(steps)))
+
+
+def _release_with_errors(rng: random.Random, steps: list[Step]) -> list[Step]:
+    """Return a good release in which a server has a route, and then one that answers with 500."""
+    last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
+    servers = [one for one in last.file.active if one.role == "server" and not one.is_host_port]
+    if rng.random() >= ERRORS_SHARE or not servers:
+        return []
+    chosen = rng.choice(servers)
+
+    def deploy(flaw: str, wait_s: int) -> Step:
+        services = tuple(
+            replace(one, flaw=flaw, host="pages.example")
+            if one is chosen
+            else replace(one, flaw="")
+            for one in last.file.services
+        )
+        file = replace(last.file, services=services)
+        return Step("deploy", file=file, client=last.client, wait_s=wait_s)
+
+    return [
+        deploy("", rng.choice((20, 45))),
+        deploy("errors", 130 + chosen.replicas * chosen.start_s),
+    ]
 
 
 def _with_variants(seed: int, step: Step) -> Step:

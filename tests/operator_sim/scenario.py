@@ -59,7 +59,8 @@ class Service:
     """Identifies everything that its tasks run with. `with_versions` assigns it."""
     flaw: str = ""
     """One of `CRASH_AFTER_S`; "dependency", which exits at once until that is provided; "too-big"
-    or "missing-bind", which start no container; or "wrong-port": healthy, but unreachable."""
+    or "missing-bind", which start no container; "wrong-port": healthy, but unreachable; or
+    "errors": healthy, but it answers with 500."""
     only_reads: bool = False
     """It writes no records, although its mounts are writable."""
     needs: str = ""

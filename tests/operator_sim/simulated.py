@@ -19,12 +19,12 @@ from swarmpy.pb.types_pb2 import NODE_ROLE_UNSPECIFIED
 from swarmpy.rpc.peer import Peer
 from swarmpy.testing import simulation, virtual_loop
 from swarmpy.testing.clock import EPOCH_S
-from swarmpy.testing.fake_ingress import FakeIngress
 from swarmpy.testing.fault_schedule import FaultSchedule
 from swarmpy.testing.memory_transport import MemoryTransport
 from swarmpy.testing.simulated_daemon import API_PORT, CLUSTER_ID
 from swarmpy.testing.story import Broken
 from swarmpy.testing.workload_specs import TAINT
+from tests.ingress.counting import CountingIngress
 from tests.operator_sim import sdk_deploy
 from tests.operator_sim.commands import GIT_URL
 from tests.operator_sim.compose import START_INTERVAL_S
@@ -98,7 +98,7 @@ class SimulatedSwarm:
         self._rng = self.cluster.world.rng("requests")
         self._routing_changes: asyncio.Queue[str] = asyncio.Queue()
         for host in self._hosts.values():
-            host.ingress = FakeIngress()
+            host.ingress = CountingIngress()
             for router in (host.ingress, host.data_plane):
                 router.install = functools.partial(self._install, host.name, router.install)
             host.path_prober = FakePathProber(functools.partial(self._probe, host.name))
@@ -211,7 +211,11 @@ class SimulatedSwarm:
         else:
             backend, error = await self._route_backend(node, entry)
         app = self._running.get(backend.task_id) if backend else None
-        return (app.seen.id, "") if app and app.answers(backend.port, self.now()) else ("", error)
+        if not (app and app.answers(backend.port, self.now())):
+            return "", error
+        if not entry.isdecimal():
+            self._hosts[node].ingress.count(backend.task_id, app.status)
+        return (app.seen.id, "") if app.status == 200 else ("", str(app.status))
 
     async def _port_backend(self, node: str, listener: Listener):
         """A held SYN waits in the node's queue. The client repeats a lost one at growing intervals,
@@ -353,6 +357,7 @@ class _App:
         self._container = host.runtime.container(task.id)
         spec = task.spec.containers[0]
         self._variables = spec.environment
+        self.status = int(spec.environment.get("STATUS", "200"))
         self.needs = spec.environment.get("DEPENDS", "")
         self._mounts = [one for one in spec.mounts if one.target.startswith("/mnt/")]
         stack, service = names_of(task.service_name)

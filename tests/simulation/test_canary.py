@@ -6,14 +6,8 @@ from collections import Counter
 import pytest
 
 from swarmpy.core.model.task import is_serving
-from swarmpy.core.routes.reports.stats import merge_reports
-from swarmpy.core.routes.table import IngressTable
 from swarmpy.errors import WrongState
-from swarmpy.ingress.table_diff import diff_tables
-from swarmpy.ingress.worker.report import _services
-from swarmpy.ingress.worker.state import RouteConfig
 from swarmpy.pb import control_pb2 as api
-from swarmpy.pb.http_pb2 import IngressReport
 from swarmpy.pb.objects_pb2 import (
     CANARY_STATE_BLOCKED,
     CANARY_STATE_INCONCLUSIVE,
@@ -28,9 +22,9 @@ from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_ROUTED, PortConfig
 from swarmpy.rpc.grpc_errors import convert_grpc_errors
 from swarmpy.testing.builders import service_spec, task_spec
-from swarmpy.testing.fake_ingress import FakeIngress
 from swarmpy.testing.simulation import Swarm
 from swarmpy.testing.virtual_loop import run
+from tests.ingress.counting import CountingIngress
 from tests.simulation.test_image_pull import serving, web
 from tests.simulation.test_stack_rollback import deploy, outcomes
 
@@ -39,18 +33,7 @@ pytestmark = pytest.mark.slow
 DURATION_S = 20
 
 
-class Router(FakeIngress):
-    def __init__(self):
-        super().__init__()
-        self.config = RouteConfig(seed=1)
-
-    async def install(self, table):
-        self.config.update(diff_tables(self.tables[-1] if self.tables else IngressTable(), table))
-        return await super().install(table)
-
-    async def report(self):
-        return merge_reports([IngressReport(services=_services(self.config.pools(), 0.0))])
-
+class Router(CountingIngress):
     def request(self, image_of):
         """Send a request, and return the image that answers. One named "bad" answers with 500."""
         pool = self.config.routes[0].pool(None)

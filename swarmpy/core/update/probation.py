@@ -123,7 +123,7 @@ class Probation:
         limit_ms, first_ms = self._previous_uptime_ms() / 2, since_ms(found[0])
         calm_ms = max(
             [max(x.status.since_ms, x.status.path_fault_ms) for x in replicas.nodes.values()]
-            + [self._calm_since_ms(one, first_ms) for one in self._neighbors()]
+            + [self.calm_since_ms(one, first_ms) for one in self._neighbors()]
         )
         found = [one for one in found if calm_ms <= one.created_at_ms and ran_ms(one) < limit_ms]
         is_over = found and self._recovered_at_ms(found) <= self._now_ms
@@ -208,7 +208,7 @@ class Probation:
         own_ms = ran_ms(last) if is_terminated(last) else self._now_ms - readiness_since_ms(last)
         return max(before_ms, own_ms)
 
-    def _calm_since_ms(self, neighbor: Neighbor, first_crash_ms: int) -> float:
+    def calm_since_ms(self, neighbor: Neighbor, first_crash_ms: int) -> float:
         """Return since when a neighbor cannot have caused a crash."""
         other = neighbor.replicas
         if neighbor.is_declared:

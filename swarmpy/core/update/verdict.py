@@ -7,7 +7,8 @@
          └──────────────────────────────>  failed ┘
 
 Exit codes, the histories, `status`, the outcome of a stack's revision and the choice of a
-rollback's target all follow from it. probation.py decides which late crashes count.
+rollback's target all follow from it. probation.py decides which late crashes count, and
+response_verdict.py which 5xx responses do.
 """
 
 from __future__ import annotations
@@ -130,9 +131,11 @@ def judge(
         verdict.crashed_after_ms = max(map(ran_ms, probation.crashes))
     steps: tuple[Action, ...] = ()
     is_handled = stored.has_crash_loop or service.rollout.state == ROLLOUT_STATE_PAUSED
-    if not is_handled and (cause := probation.failure):
+    if not is_handled and (cause := stored.response_failure or probation.failure):
         found = Assessment(REVISION_OUTCOME_FAILED, cause)
         verdict.has_crash_loop, steps = True, _failure_action(replicas, cause, now_ms)
+    elif stored.response_failure:  # ready tasks are no recovery
+        found = Assessment(REVISION_OUTCOME_FAILED, stored.response_failure)
     elif stored.outcome == REVISION_OUTCOME_SUCCEEDED:
         found = SUCCEEDED
     else:
@@ -171,7 +174,7 @@ def _first_deadline(replicas: Replicas, verdict: Verdict, started_ms: int, now_m
 
 
 def _failure_action(replicas: Replicas, cause: str, now_ms: int) -> tuple[Action, ...]:
-    """Pause or roll back a version that is in a crash loop, if there is another one to run."""
+    """Pause or roll back a version that has failed its probation, if another one can run."""
     service = replicas.service
     if (
         service.proven_version in {0, service.spec_version}

@@ -40,6 +40,7 @@ class UpstreamStats:
         "in_flight",
         "is_unhealthy",
         "requests",
+        "server_errors",
     )
 
     def __init__(self, upstream_id: str) -> None:
@@ -47,6 +48,7 @@ class UpstreamStats:
         self.in_flight: int = 0
         self.requests: int = 0
         self.failures: int = 0
+        self.server_errors: int = 0
         self.is_unhealthy: bool = False
         """Whether its health check is failing."""
         self.ejected_until: float = 0.0

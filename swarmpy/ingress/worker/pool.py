@@ -151,8 +151,17 @@ class Pool:
 
     def record_response(self, upstream: Upstream, now: float, took_s: float, status: int) -> None:
         self.budget.record_request()
-        if upstream.record_response(now, took_s, is_error=status in GATEWAY_ERRORS):
+        is_error = status >= 500 and self._count_error(upstream, status)
+        if upstream.record_response(now, took_s, is_error=is_error):
             self.picker.try_eject(upstream, now)
+
+    def _count_error(self, upstream: Upstream, status: int) -> bool:
+        """Count a task's 5xx response. Return whether it also counts toward an ejection."""
+        stats = self.counts()
+        stats.task_unavailable += status == 503
+        stats.task_errors += status != 503
+        upstream.server_errors += 1
+        return status in GATEWAY_ERRORS
 
     def record_failure(self, upstream: Upstream, now: float, took_s: float, reason: int) -> None:
         """Record a failure. `reason` is as for `ResponseHandler.on_no_response`."""

@@ -32,6 +32,7 @@ def build_report(router: WorkerState) -> IngressReport:
                 upstream_id=one.id,
                 requests=one.requests,
                 failures=one.failures,
+                server_errors=one.server_errors,
                 in_flight=one.in_flight,
                 latency_s=one.latency_s(now),
                 score=one.cost(now),
@@ -89,6 +90,8 @@ def _service_report(
             status_class: count for status_class, count in enumerate(stats.responses) if count
         },
         local_replies=stats.local_replies,
+        task_errors=stats.task_errors,
+        task_unavailable=stats.task_unavailable,
         durations=stats.durations,
         took_s=stats.took_s,
         retries=retries,

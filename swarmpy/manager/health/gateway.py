@@ -1,4 +1,4 @@
-"""The problem of a service whose requests all get a 502 from the ingress."""
+"""The problems of a service whose requests get a 502 from the ingress, or many other 5xx."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ _EXPLAINING: Final = frozenset({
 def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
     """Return the problem, unless it has another cause. Anyone can send requests: not critical."""
     tasks, nodes = status.replicas.tasks, status.replicas.nodes
-    cause = _CAUSES.get(status.service.gateway_error)
-    if not cause or not status.replicas.ready or status.state in _EXPLAINING:
+    cause, counts = _CAUSES.get(status.service.gateway_error), status.service.error_responses
+    if not (cause or counts.errors) or not status.replicas.ready or status.state in _EXPLAINING:
         return []
     used = [nodes[key] for key in {task.node_id for task in tasks} if key in nodes]
     if (
@@ -38,6 +38,11 @@ def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
         or any(x.description.missing_addresses or has_broken_path(x.id, nodes) for x in used)
     ):
         return []
+    if not cause:
+        kind = "503 from its tasks" if counts.unavailable >= counts.errors else "a 5xx response"
+        cause = f"about {counts.errors / counts.requests:.0%} of its requests get {kind}"
+        remedy = f"see swarmpy service logs {status.service.spec.name}, and the services behind it"
+        return [Problem(SEVERITY_WARNING, "ErrorResponses", cause, remedy)]
     remedy = "route to a port that serves HTTP without TLS (HTTP/2 needs protocol: h2c), and see: "
     remedy += f"swarmpy service logs {status.service.spec.name}"
     return [Problem(SEVERITY_WARNING, "BadGateway", f"every request gets 502: {cause}", remedy)]

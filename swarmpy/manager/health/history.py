@@ -11,6 +11,7 @@ from itertools import zip_longest
 from typing import Final
 
 from swarmpy.core.routes.reports.stats import DURATIONS_S
+from swarmpy.core.update.responses import Window
 from swarmpy.pb.http_pb2 import GatewayError, ServedReport
 from swarmpy.pb.metric_history_pb2 import MetricHistory, MetricSeries
 
@@ -94,6 +95,10 @@ class RequestCounts:
     """The requests to one service between two samples."""
 
     errors: int = 0
+    successes: int = 0
+    task_errors: int = 0
+    task_unavailable: int = 0
+    restarts: int = 0
     local_replies: Counter[int] = field(default_factory=Counter)
     durations: list[int] = field(default_factory=list)
     """Histogram counts, with the buckets of `DURATIONS_S`."""
@@ -107,11 +112,15 @@ class RequestCounts:
         pairs = zip_longest(now.durations, before.durations, fillvalue=0)
         increases = [new - old for new, old in pairs]
         if any(increase < 0 for increase in increases):
+            self.restarts += 1
             return
         totals = zip_longest(self.durations, increases, fillvalue=0)
         self.durations = [total + increase for total, increase in totals]
-        errors = now.answers.get(SERVER_ERROR, 0) - before.answers.get(SERVER_ERROR, 0)
-        self.errors += max(0, errors)
+        answers = Counter(dict(now.answers)) - Counter(dict(before.answers))
+        self.errors += answers[SERVER_ERROR]
+        self.successes += answers[2] + answers[3]
+        self.task_errors += max(0, now.task_errors - before.task_errors)
+        self.task_unavailable += max(0, now.task_unavailable - before.task_unavailable)
         self.local_replies += Counter(dict(now.local_replies)) - Counter(dict(before.local_replies))
 
     def gateway_error(self, stored: int) -> GatewayError.ValueType:
@@ -120,6 +129,17 @@ class RequestCounts:
         has_response = sum(self.durations) > self.local_replies.total()
         is_failing = not has_response and causes.total() >= (1 if stored else GATEWAY_ERRORS_MIN)
         return GatewayError.ValueType(stored or causes.most_common()[0][0] if is_failing else 0)
+
+    def window(self, empty: Window) -> Window:
+        """Return `empty` with these counts."""
+        return empty._replace(
+            requests=sum(self.durations),
+            successes=self.successes,
+            errors=self.task_errors + self.local_replies.total() - self.local_replies[0],
+            all_5xx=self.errors,
+            unavailable=self.task_unavailable,
+            missing_reports=empty.missing_reports + self.restarts,
+        )
 
     def sample(self, seconds: float) -> list[float]:
         """Return the values of `REQUEST_FIELDS`."""

@@ -1,20 +1,27 @@
-"""Fills the metric history on the leader. It is idle while the swarm has no tasks."""
+"""Fills the leader's metric history and response counts. It is idle without tasks."""
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from itertools import product
 from typing import Final
 
+from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import is_running
+from swarmpy.core.update.canary_verdict import SAMPLE_INTERVAL_MS
+from swarmpy.core.update.responses import Window
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.brokers.ingress import IngressBroker
 from swarmpy.manager.brokers.stats import StatsCollector
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.history import History, RequestCounts
+from swarmpy.manager.health.responses import ResponseMonitor
 from swarmpy.manager.queries.selectors import selected_tasks
+from swarmpy.pb.control_pb2 import GetIngressResponse
 from swarmpy.pb.dispatcher_pb2 import TaskUsage
 from swarmpy.pb.http_pb2 import ServedReport
 from swarmpy.pb.objects_pb2 import Task
@@ -24,6 +31,9 @@ from swarmpy.store.view import View
 INTERVAL_S: Final = 30.0
 FIRST_INTERVALS_S: Final = (5.0, 5.0, 5.0, 5.0, 10.0, 10.0, 20.0)
 """A rate needs two samples, so a new leader takes its first ones sooner."""
+UPDATE_FOLLOWED_MS: Final = 120_000
+SAMPLES_AFTER_UPDATE: Final = 7
+"""They cover the time that the last old task usually has to stop."""
 
 
 class MetricSampler:
@@ -34,13 +44,42 @@ class MetricSampler:
         self.history = History()
         self._cpu: dict[str, tuple[int, float]] = {}
         """Task id -> the time and the CPU seconds of its previous sample."""
-        self._served: dict[bool, tuple[float, dict[str, dict[str, ServedReport]]]] = {}
-        """`is_midway` -> the time of that previous round, and its counters by node id and pool."""
+        self._served: dict[str, dict[str, ServedReport]] | None = {}
+        """The latest counters by node id and pool. None if there was no route, so all were 0."""
+        self._served_s = 0.0
+        self._counts: dict[bool, tuple[float, defaultdict[str, RequestCounts]]] = {}
+        """`is_midway` -> the time of that previous round, and the requests since, by service id."""
+        self._collecting = asyncio.Lock()
+        self._responses = ResponseMonitor(ctx)
+
+    async def follow_updates(self) -> None:
+        """Count responses more often during an update, to tell the two versions' apart."""
+        ctx = self._ctx
+
+        def is_updating(view: View) -> bool:
+            rows = view.services.by("responses", "changing") if len(view.routes) else ()
+            recent = (x for x in rows if ctx.now_ms - x.updated_at_ms < UPDATE_FOLLOWED_MS)
+            stacks = {row.stack_id for row in recent if rules_of(row.spec).reverts_failures}
+            return bool(stacks) and any(
+                view.services.get(key).stack_id in stacks
+                for keys in _routed(view).values()
+                for key in filter(view.services.find, keys)
+            )
+
+        while True:
+            await ctx.store.until(is_updating, ("services",))
+            left = SAMPLES_AFTER_UPDATE
+            while left:
+                await self._collect()
+                await ctx.clock.sleep(SAMPLE_INTERVAL_MS / 1000)
+                left = SAMPLES_AFTER_UPDATE if is_updating(ctx.store.view) else left - 1
 
     async def run(self) -> None:
         """Sample until cancelled."""
         store, intervals_s = self._ctx.store, iter(FIRST_INTERVALS_S)
         while True:
+            if not len(store.view.routes):
+                self._served, self._served_s = None, self._ctx.clock.monotonic()
             await store.until(lambda view: len(view.tasks) > 0, ("tasks",))
             half_s = next(intervals_s, INTERVAL_S) / 2
             await self._ctx.clock.sleep(half_s)
@@ -74,26 +113,43 @@ class MetricSampler:
 
     async def _request_samples(self, *, is_midway: bool = False) -> dict[str, Sequence[float]]:
         """Return the request rates and latencies by service id, and store gateway errors."""
-        before_s, before = self._served.pop(is_midway, (0.0, {}))
-        if not len(self._ctx.store.view.routes):
-            await self._store_gateway_errors({})
-            return {}
-        response = await self._ingress.run(services_only=True)
-        view, now_s = self._ctx.store.view, self._ctx.clock.monotonic()
-        seconds, (_, reports) = now_s - before_s, self._served.setdefault(is_midway, (now_s, {}))
-        names = {backend.service for route in view.routes for backend in route.spec.backends}
-        service_ids = {name: _services_behind(view, name) for name in names}
-        counts = {key: RequestCounts() for keys in service_ids.values() for key in keys}
-        for node in response.nodes:
-            pools = reports[node.node_id] = {one.name: one for one in node.report.services}
-            if (previous := before.get(node.node_id)) is not None:
-                for name, served in pools.items():
-                    for service_id in service_ids.get(name.rpartition(":")[0], ()):
-                        counts[service_id].add_increase(previous.get(name), served)
+        service_ids = await self._collect()
+        now_s = self._ctx.clock.monotonic()
+        before_s, counts = self._counts.get(is_midway, (now_s, defaultdict(RequestCounts)))
+        self._counts[is_midway] = now_s, defaultdict(RequestCounts)
         await self._store_gateway_errors(counts)
-        if seconds <= 0 or before.keys().isdisjoint(reports):
-            return {}
-        return {service_id: one.sample(seconds) for service_id, one in counts.items()}
+        return {
+            key: counts[key].sample(now_s - before_s) for key in service_ids if now_s > before_s
+        }
+
+    async def _collect(self) -> set[str]:
+        """Add what the routers have counted since the last call. Return the services covered."""
+        async with self._collecting:
+            ctx, has_routes = self._ctx, len(self._ctx.store.view.routes) > 0
+            response = (
+                await self._ingress.run(services_only=True) if has_routes else GetIngressResponse()
+            )
+            reports = {
+                x.node_id: {one.name: one for one in x.report.services} for x in response.nodes
+            }
+            before = {key: {} for key in reports} if self._served is None else self._served
+            now_s, service_ids = ctx.clock.monotonic(), _routed(ctx.store.view)
+            duration_ms = max(1, round(1000 * (now_s - self._served_s)))
+            self._served, self._served_s = reports if has_routes else None, now_s
+            latest: defaultdict[str, RequestCounts] = defaultdict(RequestCounts)
+            totals = [latest, *(counts for _, counts in self._counts.values())]
+            for node_id in filter(before.__contains__, reports):
+                for name, served in reports[node_id].items():
+                    if served != (previous := before[node_id].get(name)):
+                        for counts, key in product(
+                            totals, service_ids.get(name.rpartition(":")[0], ())
+                        ):
+                            counts[key].add_increase(previous, served)
+            missing = len(response.silent_ids) + len(before.keys() ^ reports.keys())
+            empty = Window(ctx.now_ms, duration_ms, missing_reports=missing)
+            await self._responses.add({key: x.window(empty) for key, x in latest.items()}, empty)
+            is_covered = not before.keys().isdisjoint(reports)
+            return {key for keys in service_ids.values() for key in keys if is_covered}
 
     async def _store_gateway_errors(self, counts: dict[str, RequestCounts]) -> None:
         view, idle = self._ctx.store.view, RequestCounts()
@@ -109,6 +165,12 @@ class MetricSampler:
         if changes:
             with suppress(SwarmPyError):  # the next round tries again
                 await self._ctx.write(decide)
+
+
+def _routed(view: View) -> dict[str, set[str]]:
+    """Return the service ids of each backend of a route."""
+    names = {backend.service for route in view.routes for backend in route.spec.backends}
+    return {name: _services_behind(view, name) for name in names}
 
 
 def _services_behind(view: View, name: str) -> set[str]:

@@ -196,6 +196,8 @@ def _update(config: UpdateConfig | None, extension: dict[str, Any]) -> dict[str,
     if config.progress_deadline_s:
         deadline = {"progress_deadline": duration(config.progress_deadline_s)}
         extension["update"] = {**extension.get("update", {}), **deadline}
+    if config.ignore_responses:
+        extension["update"] = {**extension.get("update", {}), "ignore_responses": True}
     if config.HasField("canary"):
         canary = {"percent": config.canary.percent, "for": duration(config.canary.duration_s)}
         extension["update"] = {**extension.get("update", {}), "canary": canary}

@@ -375,7 +375,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "TopologySpread": "max_skew schedule_anyway",
         "UpdateConfig": (
             "parallelism delay_s monitor_s max_failure_ratio failure_action order max_surge "
-            "max_unavailable progress_deadline_s canary on_delete"
+            "max_unavailable progress_deadline_s canary on_delete ignore_responses"
         ),
         "UpdateServiceRequest": "version spec reason",
         "VolumeSpec": "scope per_node when_deleted when_scaled backup standby",

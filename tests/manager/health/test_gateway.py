@@ -1,4 +1,4 @@
-"""BadGateway: requests that all get a 502 from the ingress, in virtual time."""
+"""The problems BadGateway and ErrorResponses, in virtual time."""
 
 import asyncio
 
@@ -94,8 +94,33 @@ async def test_it_is_stored_once_and_ends_within_a_minute(site, afterwards):
         {"w1": [INVALID] * 5, "w2": [OWN_ERROR]},
     ],
 )
-async def test_timeouts_and_any_response_of_a_task_raise_no_problem(site, traffic):
-    assert not await site.send(120, **traffic)
+async def test_timeouts_and_any_response_of_a_task_are_no_bad_gateway(site, traffic):
+    assert await site.send(120, **traffic) == {"ErrorResponses"}
+
+
+@pytest.mark.parametrize("afterwards", [[OK], []])
+@pytest.mark.parametrize(
+    ("traffic", "facts"),
+    [
+        ([OWN_ERROR] * 4, ("100%", "5xx")),
+        ([OWN_ERROR, OK] * 2, ("50%", "5xx")),
+        ([OWN_ERROR | {"task_unavailable": 1}] * 4, ("100%", "503")),
+    ],
+)
+async def test_a_lasting_share_of_errors_is_stored_once(site, traffic, facts, afterwards):
+    await site.send(60, w1=[OK] * 4)
+    await site.send(50, w1=traffic)
+    [problem], stored = site.problems(), site.store.view.services.get("s1")
+    assert all(fact in problem.cause for fact in facts)
+    await site.send(60, w1=traffic)
+    assert site.store.view.services.get("s1") == stored
+    await site.send(30, w1=afterwards)
+    assert not site.problems()
+
+
+async def test_extra_failing_requests_are_no_problem(site):
+    await site.send(60, w1=[OK] * 4)
+    assert not await site.send(120, w1=[OK] * 4, w2=[OWN_ERROR] * 20)
 
 
 @pytest.mark.parametrize("idle_s", [0, 10, 25])

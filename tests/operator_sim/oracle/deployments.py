@@ -151,6 +151,8 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
     return_s = LATE_RETURN_S if is_late and not command.exit_code else RETURN_S
     if flaw == "rare-crash" or period.ended_s < command.ended_s + return_s:
         return
+    if flaw == "errors" and not _is_serving(history, flawed.host, period.started_s):
+        return  # there were no successful responses to replace
     if (outcome := _outcome(period.last.history)) != "failed":
         message = f"the history calls a deployment with the flaw {flaw} {outcome}"
         yield Violation(2, "false-history", period.ended_s, message, facts | {outcome}, excuse)
@@ -214,7 +216,7 @@ def _fails_late(service: Service) -> bool:
     That is 1 s after a health check has passed, and otherwise 5 s.
     """
     has_passed = service.has_health_check and service.start_s < CRASH_AFTER_S["early-crash"] - 1
-    return service.flaw in {"late-crash", "rare-crash"} or (
+    return service.flaw in {"late-crash", "rare-crash", "errors"} or (
         service.flaw == "early-crash" and has_passed
     )
 

@@ -31,6 +31,7 @@ WAITING = {"TasksPending", "TasksNotReady", "UpdateBlocked", "VolumeUnreachable"
 FLAWS = {
     "": {"SlowStart"},
     "too-big": WAITING,
+    "errors": {"ErrorResponses", "SlowStart"} | FAILING,
     "wrong-port": {"PortNotListening", "SlowStart"} | FAILING,
 }
 """The reasons that name each flaw of a service. The other flaws make its tasks fail."""

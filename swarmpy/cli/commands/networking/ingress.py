@@ -34,6 +34,7 @@ class TaskRate:
     task: str
     requests_per_s: float
     failures_per_s: float
+    server_errors_per_s: float
     report: UpstreamReport
 
     def to_dict(self) -> dict[str, Any]:
@@ -42,6 +43,7 @@ class TaskRate:
             "task": self.task,
             "requests_per_s": round(self.requests_per_s, 3),
             "failures_per_s": round(self.failures_per_s, 3),
+            "server_errors_per_s": round(self.server_errors_per_s, 3),
             **plain(self.report),
         }
 
@@ -62,6 +64,7 @@ def rates(before: GetIngressResponse, now: GetIngressResponse, interval_s: float
                 task=names.get(task_id, task_id),
                 requests_per_s=max(0, report.requests - old.requests) / interval_s,
                 failures_per_s=max(0, report.failures - old.failures) / interval_s,
+                server_errors_per_s=max(0, report.server_errors - old.server_errors) / interval_s,
                 report=report,
             )
         )
@@ -113,6 +116,7 @@ _RATE_COLUMNS: Columns[TaskRate] = {
     "TASK": lambda row: row.task,
     "REQUESTS/S": lambda row: f"{row.requests_per_s:.1f}",
     "FAILURES/S": lambda row: f"{row.failures_per_s:.1f}",
+    "5XX/S": lambda row: f"{row.server_errors_per_s:.1f}",
     "IN FLIGHT": lambda row: str(row.report.in_flight),
     "FIRST BYTE": lambda row: _milliseconds(row.report.latency_s),
     "EJECTED": lambda row: row.report.ejected,

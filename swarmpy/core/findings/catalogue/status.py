@@ -73,6 +73,10 @@ REASONS: Final = {one.code: one for one in (
         "service's requests with 502, and no task responded: the tasks refuse or close "
         "connections, or do not speak plain HTTP on that port. Timeouts and an application's own "
         "5xx do not count.", stage_of="TasksFailing"),
+    Reason("ErrorResponses", "warning", "For 30 s, a quarter or more of a service's requests "
+        "through the ingress got a 5xx response, and more than five did. Extra failing requests "
+        "do not count while successes keep the rate that they had in the last 15 minutes.",
+        stage_of="TasksFailing"),
     Reason("PortNotListening", "warning; critical if it is every task", "A task gets requests, "
         "but [listens](../guides/published-ports.md#when-a-task-gets-traffic) on none of the "
         "ports to which they lead.", stage_of="TasksFailing"),

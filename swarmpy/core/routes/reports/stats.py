@@ -16,13 +16,22 @@ DURATIONS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 1
 class RequestStats:
     """Request statistics of one service since the worker started."""
 
-    __slots__ = ("durations", "local_replies", "responses", "took_s")
+    __slots__ = (
+        "durations",
+        "local_replies",
+        "responses",
+        "task_errors",
+        "task_unavailable",
+        "took_s",
+    )
 
     def __init__(self) -> None:
         self.responses: list[int] = [0] * 10
         """Response counts, indexed by the first digit of the status."""
         self.local_replies: dict[int, int] = {}
         """Counts of the responses that no task sent, by `GatewayError`."""
+        self.task_errors: int = 0
+        self.task_unavailable: int = 0
         self.durations: list[int] = [0] * (len(DURATIONS_S) + 1)
         self.took_s: float = 0.0
         """Sum of all durations."""
@@ -48,6 +57,7 @@ def merge_reports(reports: Iterable[IngressReport]) -> IngressReport:
             )
             total.requests += one.requests
             total.failures += one.failures
+            total.server_errors += one.server_errors
             total.in_flight += one.in_flight
             total.latency_s = max(total.latency_s, one.latency_s)
             total.score = max(total.score, one.score)
@@ -76,5 +86,7 @@ def _add(total: ServedReport, part: ServedReport) -> None:
     longest = zip_longest(total.durations, part.durations, fillvalue=0)
     total.durations[:] = [one + other for one, other in longest]
     total.took_s += part.took_s
+    total.task_errors += part.task_errors
+    total.task_unavailable += part.task_unavailable
     total.retries += part.retries
     total.ejected = max(total.ejected, part.ejected)

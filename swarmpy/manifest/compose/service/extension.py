@@ -227,6 +227,7 @@ def _read_update(update: Reader, config: UpdateConfig) -> None:
     if update.has("max_unavailable"):
         config.max_unavailable.CopyFrom(update.budget("max_unavailable"))
     config.progress_deadline_s = update.duration_s("progress_deadline")
+    config.ignore_responses = update.boolean("ignore_responses")
     if (canary := update.section("canary")) is not None:
         config.canary.percent = canary.integer("percent", CANARY_PERCENT, least=1, most=99)
         config.canary.duration_s = canary.duration_s("for", CANARY_DURATION_S)

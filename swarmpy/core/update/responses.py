@@ -1,0 +1,177 @@
+"""Decides from the ingress's counts whether errors have replaced a service's successful responses.
+
+    previous version │ both versions            │ new version
+    ─── baseline ────┤ began ── exposed ─────── │ settled ─── evidence ───>
+
+A false rollback is worse than a late one, and anyone can add failing requests. So this compares
+rates, not shares: the successes must be gone, and new errors must have taken their place, from the
+start and until now. Any doubt leaves the version running, and `lasting_errors` still reports it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import accumulate, pairwise, takewhile
+from math import sqrt
+from typing import Final, NamedTuple
+
+from swarmpy.core.update.probation import CONFIRM_MS
+
+BASELINE_MS: Final = 300_000
+MIN_RESPONSES: Final = 20
+"""So many successes must be missing, and so many errors must be new."""
+FEW_RESPONSES: Final = 5
+FACTOR: Final = 4
+"""A rate may change by this factor for reasons other than the release."""
+PAUSES: Final = 6
+"""Successes must be gone for this multiple of the longest pause between earlier ones."""
+UNOBSERVED_MAX_MS: Final = 20_000
+PROBLEM_SHARE: Final = 0.25
+PERIOD_MS: Final = 14_000
+"""Just under the time between two regular samples."""
+
+
+class Window(NamedTuple):
+    """The responses for one service between two samples of all routers."""
+
+    end_ms: int = 0
+    duration_ms: int = 0
+    requests: int = 0
+    successes: int = 0
+    """2xx and 3xx."""
+    errors: int = 0
+    """A task's 5xx other than 503, and the 502s for a task that gave no valid response."""
+    all_5xx: int = 0
+    unavailable: int = 0
+    """A task's own 503."""
+    missing_reports: int = 0
+
+    @property
+    def start_ms(self) -> int:
+        return self.end_ms - self.duration_ms
+
+    @property
+    def others(self) -> int:
+        return self.requests - self.successes - self.errors
+
+
+class Replacement(NamedTuple):
+    """The times of a finished update."""
+
+    previous_ms: int
+    """The previous version's tasks have run since then."""
+    began_ms: int
+    exposed_ms: int
+    """A new task has taken the place of an old one, so it gets requests also behind a proxy."""
+    settled_ms: int
+    """No old task responds any more."""
+    replicas: int = 1
+
+
+def total(*windows: Window) -> Window:
+    sums = Window(*map(sum, zip(*windows, strict=True)))
+    return sums._replace(end_ms=windows[-1].end_ms) if windows else sums
+
+
+def replacing_errors(windows: Sequence[Window], update: Replacement) -> Window | None:
+    """Return the new version's responses if they fail it. `windows` are oldest first."""
+    complete = [one for one in windows if not one.missing_reports]
+    before = _baseline(complete, update)
+    after = [one for one in complete if one.start_ms >= update.settled_ms]
+    if not before or not after or after[0].start_ms > update.settled_ms + UNOBSERVED_MAX_MS:
+        return None
+    old, new = total(*before), total(*after)
+    pauses = (b.start_ms - a.end_ms for a, b in pairwise(x for x in before if x.successes))
+    pause_ms = max(pauses, default=0)
+    during = [x for x in complete if old.end_ms < x.end_ms <= after[0].start_ms]
+    if (
+        new.duration_ms < CONFIRM_MS + PAUSES * pause_ms
+        or _had_changed(before, total(*during), pause_ms)
+        or _has_worked(windows, update)
+        or any(_contradicts(old, part, pause_ms) for part in (*accumulate(after, total), after[-1]))
+    ):
+        return None
+    scale = new.duration_ms / old.duration_ms
+    missing, usual = old.successes * scale - new.successes, old.errors * scale
+    added = new.errors - usual
+    # One error can replace many successes, because a failed page loads no images.
+    is_new = added >= min(missing / 2, FACTOR * usual) and added >= 5 * sqrt(usual * (1 + scale))
+    earlier = [*before, *during]
+    successes = total(*earlier).successes
+    if successes < MIN_RESPONSES or sum(bool(one.successes) for one in earlier) < 3:
+        # This may have been a single visit, so the same clients must evidently still be there.
+        peak = max(one.successes / max(one.duration_ms, 1000) for one in earlier)
+        is_new &= successes >= FEW_RESPONSES and missing / 2 <= added <= 2 * peak * new.duration_ms
+    first = total(*(one for one in after if one.start_ms < after[0].start_ms + new.duration_ms / 3))
+    last = total(*(one for one in after if one.end_ms > new.end_ms - new.duration_ms / 3))
+    is_lasting = after[-1].errors and all(
+        third.errors - old.errors * third.duration_ms / old.duration_ms >= added / 6
+        for third in (first, last)
+    )
+    return new if is_new and is_lasting and min(missing, added) >= MIN_RESPONSES else None
+
+
+def _baseline(windows: Sequence[Window], update: Replacement) -> list[Window]:
+    """Return the previous version's recent windows, from its first success."""
+    from_ms = max(update.previous_ms, update.began_ms - BASELINE_MS)
+    found = [one for one in windows if from_ms < one.end_ms <= update.began_ms]
+    first = next((index for index, one in enumerate(found) if one.successes), len(found))
+    return [
+        one._replace(duration_ms=min(one.duration_ms, one.end_ms - update.previous_ms))
+        for one in found[first:]
+    ]
+
+
+def _had_changed(before: Sequence[Window], during: Window, pause_ms: int) -> bool:
+    """Return whether the successes had ended, or the errors had begun, before the update."""
+    for count in range(1, len(before)):
+        head, tail = total(*before[:-count]), total(*before[-count:])
+        scale = tail.duration_ms / head.duration_ms
+        if tail.errors > max(2, FACTOR * head.errors * scale, tail.successes / MIN_RESPONSES):
+            return True
+        if tail.successes:  # a scanner's errors can hide the start of an outage
+            lost = head.successes * scale - tail.successes
+            return not during.successes and min(lost, tail.errors) > max(2, tail.successes / 8)
+        if tail.duration_ms > max(2 * pause_ms, 1000) and head.successes * scale >= FEW_RESPONSES:
+            return True
+    return False
+
+
+def _has_worked(windows: Sequence[Window], update: Replacement) -> bool:
+    """Return whether the first new tasks must have answered requests before any error."""
+    exposed = (one for one in windows if one.start_ms >= update.exposed_ms)
+    calm = total(*takewhile(lambda one: not one.errors, exposed))
+    return calm.successes >= FEW_RESPONSES * (2 * update.replicas - 1)
+
+
+def _contradicts(old: Window, new: Window, pause_ms: int) -> bool:
+    """Return whether the clients got other responses than errors in `new`, or stayed away."""
+    scale = new.duration_ms / old.duration_ms
+    expected, usual = old.successes * scale, old.others * scale
+    # A maintenance page or a new login page may have replaced the successes.
+    answered = new.successes + max(0, new.others - usual - 3 * sqrt(usual * (1 + scale)))
+    if answered >= FEW_RESPONSES and (answered > expected / FACTOR or not new.errors):
+        return True
+    is_long = new.duration_ms > max(2 * pause_ms, PERIOD_MS / 2)
+    return is_long and expected >= MIN_RESPONSES and not new.errors
+
+
+def lasting_errors(windows: Sequence[Window], *, is_reported: bool) -> Window | None:
+    """Return the last two periods if each has a high share of 5xx, and successes have suffered."""
+    share, rest, recent = PROBLEM_SHARE / (2 if is_reported else 1), list(windows), Window()
+    for _ in range(2):
+        period = Window()
+        while rest and period.duration_ms < PERIOD_MS:
+            period = total(rest.pop(), period)
+        if period.all_5xx < max(1, share * period.requests):
+            return None
+        recent = total(period, recent)
+    calm = total(*(one for one in rest if one.successes and one.all_5xx < share * one.requests))
+    expected = calm.successes * recent.duration_ms / max(1, calm.duration_ms)
+    is_extra = recent.successes > (1 - share) * expected > 0
+    return recent if is_reported or (recent.all_5xx > FEW_RESPONSES and not is_extra) else None
+
+
+def has_recovered(windows: Sequence[Window], now_ms: int) -> bool:
+    recent = total(*(one for one in windows if one.end_ms > now_ms - CONFIRM_MS))
+    return recent.successes >= max(FEW_RESPONSES, MIN_RESPONSES * recent.errors)

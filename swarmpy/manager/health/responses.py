@@ -1,0 +1,148 @@
+"""Keeps the recent responses of each service with a route, and stores what follows from them.
+
+The counts are only in the leader's memory, so a new leader fails no release that began before it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from copy import deepcopy
+from functools import partial
+from typing import Final
+
+from swarmpy.core.model.references import networks_of
+from swarmpy.core.orchestrator.depends_on import dependencies_of
+from swarmpy.core.status.crashes import Neighbor
+from swarmpy.core.update.response_verdict import failing_responses, is_judged_by_responses
+from swarmpy.core.update.responses import BASELINE_MS, Window, has_recovered, lasting_errors
+from swarmpy.core.update.verdict import is_open, start_of
+from swarmpy.errors import SwarmPyError
+from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.controllers.verdicts import neighbors_of
+from swarmpy.manager.queries.service_revisions import current_revision, store_verdict
+from swarmpy.manager.queries.service_status import service_lookup
+from swarmpy.pb.objects_pb2 import ResponseCounts, Revision, Service, Verdict
+from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
+
+RETENTION_MS: Final = 3 * BASELINE_MS
+"""A baseline, an update and its probation."""
+
+
+class ResponseMonitor:
+    def __init__(self, ctx: ManagerContext) -> None:
+        self._ctx = ctx
+        self._windows: dict[str, list[Window]] = {}
+        """By service id, oldest first. A service without recent requests has none."""
+
+    async def add(self, latest: Mapping[str, Window], empty: Window) -> None:
+        """Add a window to each service; `empty` is for those that had no requests."""
+        for key in {*self._windows, *latest}:
+            known = self._windows.pop(key, [])
+            kept = [one for one in known if 0 <= empty.end_ms - one.end_ms < RETENTION_MS]
+            if key in latest or any(one.requests for one in kept):
+                self._windows[key] = [*kept, latest.get(key, empty)]
+
+        def decide(tx: Transaction) -> None:
+            for key, counts in list(self._problems(tx.view)):
+                with tx.services.edit(key) as service:
+                    service.error_responses.CopyFrom(counts)
+                    if not counts.errors:
+                        service.ClearField("error_responses")
+            for key, verdict in dict(self._verdicts(tx.view)).items():
+                store_verdict(tx, key, verdict)
+
+        if any(self._problems(self._ctx.store.view)) or any(self._verdicts(self._ctx.store.view)):
+            with suppress(SwarmPyError):  # the next round tries again
+                await self._ctx.write(decide)
+
+    def _problems(self, view: View) -> Iterator[tuple[str, ResponseCounts]]:
+        """Yield the counts to store. They are not written again while the shares are similar."""
+        for key in sorted(
+            {*self._windows, *(x.id for x in view.services.by("responses", "errors"))}
+        ):
+            if (service := view.services.find(key)) is not None:
+                old, windows = service.error_responses, self._windows.get(key, ())
+                found = lasting_errors(windows, is_reported=bool(old.errors)) or Window()
+                new = ResponseCounts(
+                    requests=found.requests, errors=found.all_5xx, unavailable=found.unavailable
+                )
+                changes = (abs(a - b) for a, b in zip(_shares(old), _shares(new), strict=True))
+                if bool(old.errors) != bool(new.errors) or max(changes) > 0.25:
+                    yield key, new
+
+    def _verdicts(self, view: View) -> Iterator[tuple[str, Verdict]]:
+        lookup, now_ms = service_lookup(view), self._ctx.now_ms
+        for revision in view.revisions.by("responses", "failed"):
+            service, verdict = view.services.find(revision.service_id), deepcopy(revision.verdict)
+            if (
+                service is not None
+                and service.revision == revision.number
+                and has_recovered(self._windows.get(verdict.routed_service_id, ()), now_ms)
+                and not lookup.replicas_of(service).has_outdated
+            ):
+                verdict.response_failure = verdict.routed_service_id = ""
+                yield service.id, verdict
+        for key, windows in sorted(self._windows.items()):
+            routed = view.services.find(key) if windows[-1].errors else None
+            if routed is None or routed.spec.update.ignore_responses:
+                continue
+            for service, revision in _suspects(view, routed, now_ms):
+                others = partial(_neighbors, view, routed, service, start_of(revision))
+                replicas = lookup.replicas_of(service)
+                if found := failing_responses(revision, replicas, windows, now_ms, others):
+                    verdict = deepcopy(revision.verdict)
+                    verdict.routed_service_id = key
+                    verdict.response_failure = (
+                        f"since the update of {service.spec.name}, {found.errors} of "
+                        f"{found.requests} requests to {routed.spec.name} got a 5xx response"
+                    )
+                    yield service.id, verdict
+
+
+def _shares(counts: ResponseCounts) -> tuple[float, float]:
+    return counts.errors / (counts.requests or 1), counts.unavailable / (counts.requests or 1)
+
+
+def _reached_by(view: View, routed: Service) -> tuple[list[Service], list[Service]]:
+    """Return a service with its dependencies, and those of its stack that it can reach."""
+    find, networks = service_lookup(view).find, networks_of([routed.spec])
+    declared = filter(None, (find(one.service) for one in dependencies_of(routed, find)))
+    stack = view.services.by("stack_id", routed.stack_id) if routed.stack_id else ()
+    return [routed, *declared], [
+        row
+        for row in stack
+        if networks & networks_of([row.spec])
+        and all(one.service != routed.spec.name for one in row.spec.depends_on)
+    ]
+
+
+def _suspects(view: View, routed: Service, now_ms: int) -> list[tuple[Service, Revision]]:
+    """Return the open revisions that may cause a service's errors. `depends_on` narrows them."""
+
+    def updated(rows: Iterable[Service]) -> list[tuple[Service, Revision]]:
+        # A route in one stack must not roll back another stack.
+        own = (row for row in rows if row.stack_id == routed.stack_id)
+        return [(row, revision) for row in own if (revision := current_revision(view, row))]
+
+    declared, reachable = map(updated, _reached_by(view, routed))
+    starts = {start_of(revision) for _, revision in declared}
+    return [
+        (row, revision)
+        for row, revision in (*declared, *(x for x in reachable if start_of(x[1]) not in starts))
+        if is_judged_by_responses(row)
+        and is_open(revision.verdict, now_ms)
+        and not revision.verdict.response_failure
+    ]
+
+
+def _neighbors(view: View, routed: Service, service: Service, started_ms: int) -> list[Neighbor]:
+    """Return the other services that a request may pass."""
+    lookup, revision = service_lookup(view), current_revision(view, routed) or Revision()
+    is_together = start_of(revision) == started_ms
+    found = [x for row in (routed, service) for x in neighbors_of(view, row, started_ms, lookup)]
+    found += [
+        Neighbor(lookup.replicas_of(routed), is_declared=True, is_deployed_together=is_together)
+    ]
+    return [one for one in found if one.replicas.service.id != service.id]

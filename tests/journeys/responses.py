@@ -1,0 +1,51 @@
+"""Releases that are judged by their responses."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.journeys.client import ERRORS
+from tests.journeys.journey import Edit
+from tests.journeys.sites import SwarmSite
+
+RELEASES = 10
+VERDICT_S = 60
+"""By then, a release whose pages fail has been rolled back."""
+FRAGILE_PAGE: Edit = (
+    "app/web.py",
+    '@app.get("/health")',
+    '@app.get("/page/<n>")\ndef page(n):\n    return {"page": int(n)}\n\n\n@app.get("/health")',
+)
+
+
+def good_releases_with_scanner(site: SwarmSite) -> None:
+    """From the first release on, another client requests missing pages and one that fails."""
+    done, errors = threading.Event(), Counter[str]()
+
+    def scan() -> None:
+        paths = itertools.cycle(("/missing", "/page/x", "/missing.php"))
+        while not done.wait(0.1):
+            try:
+                site.client.call("GET", next(paths))
+            except ERRORS as error:
+                errors[str(error)] += 1
+
+    with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
+        stack.callback(pool.submit(scan).result)
+        stack.callback(done.set)
+        for release in range(1, RELEASES + 1):
+            site.edit("app/settings.py", f"RELEASE = {release}", f"RELEASE = {release + 1}")
+            site.deploy()
+            time.sleep(VERDICT_S if release in {1, RELEASES} else 0)
+            status = json.loads(site.swarmpy("status", "--format", "json").stdout)
+            assert not status["swarm"].get("problems")
+    site.note(f"the scanner got {dict(errors)}")
+    assert errors["500"] > 100
+    history = json.loads(site.swarmpy("stack", "history", "shop", "--format", "json").stdout)
+    assert [row["outcome"] for row in history] == ["succeeded"] * (RELEASES + 1)

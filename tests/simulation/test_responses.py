@@ -1,0 +1,122 @@
+"""A release whose tasks are healthy, but answer with errors."""
+
+import inspect
+
+import pytest
+
+from swarmpy.core.model.task import is_serving
+from swarmpy.pb.types_pb2 import FAILURE_ACTION_ROLLBACK, PUBLISH_MODE_ROUTED
+from swarmpy.testing.simulation import Swarm
+from swarmpy.testing.virtual_loop import run
+from tests.ingress.counting import CountingIngress
+from tests.simulation.test_stack_rollback import deploy
+from tests.simulation.test_verdicts import app, names, on, problems, serving, shop
+
+pytestmark = pytest.mark.slow
+
+
+class Site:
+    """The first service has the route, and `status` is what the image web:2 answers."""
+
+    def __init__(self, swarm):
+        self.swarm, self.status = swarm, 500
+
+    async def release(self, *services, wait_s=20):
+        stack = shop(*services)
+        stack.services[0].endpoint.ports.add(target=80, mode=PUBLISH_MODE_ROUTED)
+        stack.routes.add(name="shop_site").backends.add(service=services[0].name, port=80)
+        stack.networks.add(name="shop_default")
+        for spec in stack.services:
+            on("m1", spec).task.networks.add(network="shop_default")
+        await deploy(self.swarm, stack, wait_s=0)
+        await self.send(wait_s)
+
+    async def send(self, seconds):
+        ingress = self.swarm.hosts["m1"].ingress
+        for _ in range(2 * seconds):
+            await self.swarm.run_for(0.5)
+            if (images := serving(self.swarm)) and (task_id := ingress.answer("shop.example")[1]):
+                ingress.count(task_id, self.status if "web:2" in images else 200)
+
+    def state(self):
+        revisions = sorted(self.swarm.newest_view().stack_revisions, key=lambda row: row.number)
+        return *names([revisions[-1].outcome]), *serving(self.swarm)
+
+    def task_id(self, name):
+        tasks = filter(is_serving, self.swarm.newest_view().tasks)
+        return next(task.id for task in tasks if task.service_name == f"shop_{name}")
+
+
+def simulated(scenario):
+    def test(**parameters):
+        async def main(_rng):
+            swarm = Swarm(1, managers=1, workers=1)
+            for host in swarm.hosts.values():
+                host.ingress = CountingIngress()
+            async with swarm:
+                await scenario(Site(swarm), **parameters)
+
+        run(main, 1)
+
+    test.__signature__ = inspect.Signature([*inspect.signature(scenario).parameters.values()][1:])
+    return test
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [({"action": FAILURE_ACTION_ROLLBACK}, "RolledBack"), ({"data": True}, "RolloutPaused")],
+)
+@simulated
+async def test_the_previous_version_returns_each_time(site, options, reason):
+    await site.release(app(1, **options))
+    for _ in range(2):
+        await site.release(app(2, **options), wait_s=10)
+        assert site.state() == ("succeeded", "web:2")
+        await site.send(100)
+        assert (site.state(), problems(site.swarm)) == (("failed", "web:1"), [reason])
+
+
+@pytest.mark.parametrize("is_declared", [True, False])
+@simulated
+async def test_a_service_behind_an_unchanged_proxy_fails(site, is_declared):
+    proxy = app(1, name="nginx")
+    if is_declared:
+        proxy.depends_on.add(service="shop_web")
+    await site.release(proxy, app(1), app(1, name="worker"))
+    await site.release(proxy, app(2), app(2, name="worker"), wait_s=60)
+    assert site.state() == ("failed", "web:1")
+    assert serving(site.swarm, "worker") == ["worker:2" if is_declared else "worker:1"]
+
+
+@simulated
+async def test_a_version_that_changed_its_data_keeps_running_and_can_recover(site):
+    await site.release(app(1, data=True))
+    await site.release(app(2, data=True))
+    task_id = site.task_id("web")
+    site.swarm.hosts["m1"].runtime.files_at(task_id, "/data")["db"] = b"converted"
+    await site.send(90)
+    assert site.state() == ("failed", "web:2")
+    site.status = 200
+    await site.send(60)
+    assert (site.state(), problems(site.swarm)) == (("succeeded", "web:2"), [])
+    assert site.task_id("web") == task_id
+
+
+@pytest.mark.parametrize("cause", ["dependency", "node", "maintenance", "later", "key"])
+@simulated
+async def test_errors_with_another_cause_are_only_a_problem(site, cause):
+    new, database = app(2), app(1, name="db")
+    new.update.ignore_responses = cause == "key"
+    site.status = {"maintenance": 503, "later": 200}.get(cause, 500)
+    await site.release(app(1), database)
+    await site.release(new, database, wait_s=10)
+    if cause == "dependency":
+        site.swarm.hosts["m1"].runtime.kill(site.task_id("db"))
+    elif cause == "node":
+        await site.swarm.crash("w1")
+    elif cause == "later":
+        site.status = 500
+    await site.send(100)
+    assert site.state() == ("succeeded", "web:2")
+    [web] = site.swarm.newest_view().services.by("name", "shop_web")
+    assert web.error_responses.errors == web.error_responses.requests > 0
