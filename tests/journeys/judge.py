@@ -47,6 +47,8 @@ class Outcome:
     release: int = 1
     config: int = 1
     has_worker: bool = True
+    worker_release: int = 0
+    """Set if it differs from `release`."""
 
 
 @dataclass(frozen=True)
@@ -166,7 +168,7 @@ def check_sample(sample: Sample, expected: Outcome) -> Findings:
     if (configs := {page.config for page in sample.pages}) != {expected.config}:
         yield Violation.WRONG_CONFIG, f"nginx has configuration {configs}, not {expected.config}"
     workers = {sample.orders.rows.get(request.order) for request in sample.requests} - {None}
-    if workers != ({expected.release} if expected.has_worker else set()):
+    if workers != ({expected.worker_release or expected.release} if expected.has_worker else set()):
         yield Violation.WRONG_WORKER, f"releases that process new orders: {workers or 'none'}"
 
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import re
 import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.journeys.client import ERRORS
+from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import Edit
 from tests.journeys.sites import SwarmSite
 
@@ -22,6 +24,24 @@ FRAGILE_PAGE: Edit = (
     '@app.get("/health")',
     '@app.get("/page/<n>")\ndef page(n):\n    return {"page": int(n)}\n\n\n@app.get("/health")',
 )
+BROKEN_HOOK: Edit = (
+    "app/web.py",
+    '@app.get("/health")',
+    '@app.before_request\ndef log_in():\n    request.path == "/health" or request.usr\n\n\n'
+    '@app.get("/health")',
+)
+
+
+def write_and_fail(site: SwarmSite) -> None:
+    """Each order stores its upload before it fails, so only a person may roll the release back."""
+    bad_release(NEXT_RELEASE, ("app/web.py", "pool.connection", "pool.conection"), code=None)(site)
+    site.expect_status("shop_web")
+    time.sleep(10)  # the node compares the files
+    output = site.swarmpy("status", "--format", "json", code=4).stdout
+    found = re.search(r"shop_web stays down.*/uploads/.*?run: swarmpy ([\w ]+)", output)
+    assert found, output
+    assert not site.client.sample().serves
+    site.swarmpy(*found[1].split())
 
 
 def good_releases_with_scanner(site: SwarmSite) -> None:

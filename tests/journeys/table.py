@@ -92,11 +92,20 @@ JOURNEYS = [
     Journey(
         "all-pages-500",
         # Any exit code is right, because the errors may be noticed only during probation.
-        bad_release(NEXT_RELEASE, ("app/web.py", "pool.connection", "pool.conection"), code=None),
+        bad_release(NEXT_RELEASE, responses.BROKEN_HOOK, code=None),
         Promise.DEPLOYMENTS | Promise.STATUS,
-        swarmpy=RECOVERS,
+        # After a migration and a successful deployment, only the failing service returns.
+        swarmpy=Outcome(Availability.RECOVERS, worker_release=2),
         compose=DOWN,
         cause="shop_web",
+        edits=[ROUTE],
+    ),
+    Journey(
+        "all-pages-500-after-writing",
+        responses.write_and_fail,
+        Promise.DATA | Promise.STATUS,
+        swarmpy=Outcome(Availability.RECOVERS, worker_release=2),
+        compose=None,
         edits=[ROUTE],
     ),
     Journey(

@@ -470,11 +470,13 @@ def test_an_update_may_have_budgets(load: Load) -> None:
     spec = only(
         load(
             "services:\n  web:\n    image: hello:1\n    x-swarmpy:\n      revisions_kept: 3\n"
-            "      update: {max_surge: 25%, max_unavailable: 0, progress_deadline: 5m}\n"
+            "      update: {max_surge: 25%, max_unavailable: 0, progress_deadline: 5m,\n"
+            "        ignore_responses: true}\n"
         )
     )
     update = spec.update
     assert (update.max_surge.ratio, update.max_unavailable.count) == (0.25, 0)
+    assert update.ignore_responses
     assert (update.progress_deadline_s, update.HasField("parallelism")) == (300, False)
     assert spec.revisions_kept == 3
     with pytest.raises(InvalidManifest, match="max_surge: found '125%'"):
