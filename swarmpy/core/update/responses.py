@@ -102,12 +102,10 @@ def replacing_errors(windows: Sequence[Window], update: Replacement) -> Window |
         # This may have been a single visit, so the same clients must evidently still be there.
         peak = max(one.successes / max(one.duration_ms, 1000) for one in earlier)
         is_new &= successes >= FEW_RESPONSES and missing / 2 <= added <= 2 * peak * new.duration_ms
-    first = total(*(one for one in after if one.start_ms < after[0].start_ms + new.duration_ms / 3))
+    first = total(*(x for x in after if x.start_ms < after[0].start_ms + PERIOD_MS + 2 * pause_ms))
     last = total(*(one for one in after if one.end_ms > new.end_ms - new.duration_ms / 3))
-    is_lasting = after[-1].errors and all(
-        third.errors - old.errors * third.duration_ms / old.duration_ms >= added / 6
-        for third in (first, last)
-    )
+    added_last = last.errors - old.errors * last.duration_ms / old.duration_ms
+    is_lasting = first.errors and after[-1].errors and added_last >= added / 6
     return new if is_new and is_lasting and min(missing, added) >= MIN_RESPONSES else None
 
 
