@@ -10,6 +10,7 @@ import pytest
 from swarmpy.cli.commands.networking import ingress
 from swarmpy.cli.flags.acme_dns import AcmeDnsFlags
 from swarmpy.errors import InvalidInput
+from swarmpy.pb.control_pb2 import GetIngressResponse
 from swarmpy.pb.http_pb2 import IngressReport
 from swarmpy.pb.specs_pb2 import AcmeDnsSettings
 from swarmpy.testing.fake_ingress import FakeIngress
@@ -102,6 +103,15 @@ def test_top_shows_rates_over_all_routers(
     assert "shop_web.1" in run("ingress", "top").stdout
     (row,) = json.loads(run("ingress", "top", "--format", "json").stdout)
     assert (row["task"], row["requests_per_s"]) == ("shop_web.1", 2000)
+
+
+def test_top_shows_the_rate_of_5xx_responses():
+    def sample(count):
+        node = {"report": {"upstreams": [{"upstream_id": "t1:80", "server_errors": count}]}}
+        return GetIngressResponse(nodes=[node, node])
+
+    [row] = ingress.rates(sample(1), sample(7), 2)
+    assert row.to_dict()["server_errors_per_s"] == 6
 
 
 EAB = ("ingress", "acme", "--directory", "https://127.0.0.1:1/acme", "--eab-key-id", "kid")
