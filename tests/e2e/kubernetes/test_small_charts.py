@@ -31,7 +31,7 @@ def swarm():
 def kubectl(swarm, tmp_path_factory):
     config = write_kubeconfig(swarm, tmp_path_factory.mktemp("kubectl"))
     kubectl = RealClient(tool("SWARMPY_TEST_KUBECTL"), config)
-    flags = "--image=busybox", "--image-pull-policy=IfNotPresent", "--port=80", "--expose"
+    flags = "--image=swarmpy/hello:1", "--port=80", "--expose"
     kubectl("run", "web", *flags, "--", "sh", "-c", SERVER)
     kubectl("wait", "pod/web", "--for=condition=Ready", "--timeout=120s")
     return kubectl
