@@ -1,10 +1,11 @@
-"""A release that migrates a SQLite file and then crashes."""
+"""Releases that change the format of their data."""
 
 from __future__ import annotations
 
 import re
 import time
 
+from tests.journeys.events import NEXT_RELEASE
 from tests.journeys.journey import Edit
 from tests.journeys.sites import SwarmSite
 
@@ -28,3 +29,22 @@ def migrate_and_crash(site: SwarmSite) -> None:
     time.sleep(15)
     assert not site.client.sample().serves
     site.swarmpy(*found[1].split())
+
+
+INHERITED_CHECK: Edit = (
+    "app/Dockerfile",
+    "COPY . .",
+    "COPY . .\nHEALTHCHECK --interval=1s --retries=1 CMD [ ! -e /tmp/migrating ]",
+)
+
+
+def deploy_web_before_its_migration(site: SwarmSite) -> None:
+    """Follow the remedy in the plan. The migration then fails its image's health check."""
+    site.edit(*NEXT_RELEASE)
+    slow = 'import time; open("/tmp/migrating", "w"); time.sleep(5)'
+    site.edit("app/migrate.py", "from settings", f"{slow}\nfrom settings")
+    file = str(site.project / "compose.yaml")
+    plan = site.swarmpy("stack", "plan", "-c", file, "--service", "web", "shop", code=2)
+    found = re.search(r"to run it first: swarmpy ([-\w ]+)", plan.stdout + plan.stderr)
+    assert found, plan
+    site.swarmpy(*found[1].split(), "--service", "worker", "-c", file)

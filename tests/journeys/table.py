@@ -90,6 +90,14 @@ JOURNEYS = [
         edits=conversions.SQLITE,
     ),
     Journey(
+        "selected-service-with-migration",
+        conversions.deploy_web_before_its_migration,
+        Promise.DEPLOYMENTS | Promise.PLANS,
+        swarmpy=Outcome(Availability.UNINTERRUPTED, release=2),
+        compose=None,
+        edits=[conversions.INHERITED_CHECK],
+    ),
+    Journey(
         "all-pages-500",
         # Any exit code is right, because the errors may be noticed only during probation.
         bad_release(NEXT_RELEASE, responses.BROKEN_HOOK, code=None),

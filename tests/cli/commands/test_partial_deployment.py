@@ -201,3 +201,18 @@ def test_a_corrected_migration_releases_the_service_that_waited(ok, swarm, flags
         assert newest(swarm).outcome != REVISION_OUTCOME_FAILED
         swarm.run_for(0.5)
     assert newest(swarm).outcome == REVISION_OUTCOME_SUCCEEDED
+
+
+def test_a_skipped_migration_is_announced_only_if_it_has_changed(ok):
+    settings = (
+        'volumes: ["./db.conf:/db.conf:ro"], configs: [own], labels: {fake.exit_after_s: "1"}'
+    )
+    job = f'  migrate: {{image: "migrate:1", restart: "no", {settings}}}\n'
+    awaited = ("[db]", "{migrate: {condition: service_completed_successfully}}")
+    ok("stack deploy", (WORKER, WORKER + job), awaited)
+    command = "stack deploy --service migrate --service web shop"
+    assert command not in ok("stack deploy --service web", ("web:1", "web:2"))
+    assert command in ok("stack deploy --service web", ("own:1", "own:2"))
+    assert command in ok("stack deploy --service web", ("own:2", "own:1"), ("ate:1", "ate:2"))
+    assert "--service" not in ok("stack deploy --service worker")
+    assert command not in ok(command)

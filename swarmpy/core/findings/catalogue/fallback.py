@@ -9,6 +9,6 @@ STAYS_DOWN = warning(
 )
 MIGRATION_SKIPPED = risk(
     "MigrationSkipped",
-    "{object} awaits the migration {migration}, which has changed and is not deployed",
+    "the selected services await {objects}, which has changed and does not run",
     "to run it first: swarmpy stack deploy {options} {stack}",
 )

@@ -158,6 +158,9 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     preview = preview_data(tx, spec, intent.survey)
     if request.services:
         partial_deployment.check(tx.view, intent.file, spec, request.services, preview)
+        partial_deployment.warn_of_skipped_migrations(
+            tx.view, stack.id, intent.file, request.services, digests
+        )
     updated = {one.name for _, one in planned.update_services}
     for finding in (*(binds.findings_for(updated) if binds else ()), *preview.findings()):
         warn(finding)

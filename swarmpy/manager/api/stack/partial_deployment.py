@@ -5,11 +5,13 @@ The revision still describes the whole stack: the selected services, and the oth
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import replace
 from itertools import product
 
+from swarmpy.core.container.images import digests_for, images_of
+from swarmpy.core.findings.catalogue.fallback import MIGRATION_SKIPPED
 from swarmpy.core.findings.catalogue.rollout import EARLIER_FAILURE_REMAINS, SHARED_FILE_CHANGES
 from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.model.file_versions import family_of
@@ -32,7 +34,7 @@ from swarmpy.manager.storage.preview import Preview
 from swarmpy.pb.control_pb2 import DeployStackRequest, SetStoppedRequest, StackChange
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, Service, StackRevision, Volume
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -136,6 +138,54 @@ def _dependencies(view: View, stack_id: str, part: StackSpec) -> dict[str, Servi
     names = [row.spec.name for row in workloads_in(view, stack_id) if row.spec.name in needed]
     rows = targets(view, SetStoppedRequest(stack=part.name, services=names)) if names else []
     return {x.spec.name: x for x in rows if isinstance(x, Service) and x.spec.name not in own}
+
+
+def warn_of_skipped_migrations(
+    view: View, stack_id: str, file: StackSpec, names: Sequence[str], digests: Mapping[str, str]
+) -> None:
+    """Name the changed migrations that these services await, also indirectly."""
+    part, declared = selected(file, names), workloads_of(file)
+    own, deployed = workloads_of(part), whole_stack(view, part)
+    rows = {row.spec.name: row for row in view.services.by("stack_id", stack_id)}
+    images = {image for spec in own.values() for image in images_of(spec.task)}
+    # Only the selected images were built or looked up. One that had the same content changes too.
+    outdated = {
+        digest
+        for row in rows.values()
+        for revision in view.revisions.by("service_id", row.id)
+        for image, digest in revision.image_digests.items()
+        if image in images and image in digests
+    } - set(digests.values())
+    needed, skipped = list(own), list[str]()
+    for name in needed:
+        for one in declared[name].depends_on:
+            if (other := one.service) in own or other in skipped or other not in declared:
+                continue
+            needed += [] if other in needed else [other]
+            if one.condition == DEPENDENCY_CONDITION_COMPLETED and (
+                _program(file, other) != _program(deployed, other)
+                or outdated.intersection(digests_for(rows[other]).values())
+            ):
+                skipped.append(other)
+    if skipped:
+        short = (name.removeprefix(f"{file.name}_") for name in (*skipped, *own))
+        options = " ".join(f"--service {name}" for name in short)
+        warn(MIGRATION_SKIPPED(*skipped, options=options, stack=file.name))
+
+
+def _program(stack: StackSpec, name: str) -> list[object]:
+    """Return what a service runs, without the settings that a deployment fills in."""
+    spec, configs = workloads_of(stack).get(name), {one.name: one.data for one in stack.configs}
+    return [
+        (
+            one.image,
+            one.command,
+            one.args,
+            one.environment,
+            [configs.get(x.name) for x in one.configs],
+        )
+        for one in (spec.task.containers if spec else ())
+    ]
 
 
 def with_stopped_dependencies(
