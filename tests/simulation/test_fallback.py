@@ -5,11 +5,12 @@ import asyncio
 import pytest
 
 from swarmpy.core.model.task import is_live
+from swarmpy.core.status.fallback import assess
 from swarmpy.errors import Unhealthy
 from swarmpy.pb.objects_pb2 import DATA_CHECK_PENDING
 from swarmpy.rpc import call_warnings
 from tests.client.test_wait import simulated
-from tests.simulation.test_verdicts import app, deploy, serving
+from tests.simulation.test_verdicts import app, deploy, serving, shop
 
 pytestmark = pytest.mark.slow
 
@@ -68,9 +69,13 @@ async def test_changed_data_keeps_the_service_down_until_a_rollback(client, swar
     [text] = await fail(client, swarm, app(2, data=True, life_s=0.1))
     assert "/data/row" in text
     assert text.endswith("swarmpy service rollback shop_web")
-    await swarm.run_for(600)  # the retries change nothing, and replace the history
     await fail(client, swarm, app(3, data=True, refuse_start="not found"))
     assert serving(swarm) == []
+    for replicas in (0, 1):  # this deletes the task that wrote
+        await client.scale("shop_web", replicas)
+        await swarm.run_for(10)
+    view = swarm.newest_view()
+    assert assess(view.services.resolve("shop_web"), view.tasks, {}).obstacle.files == ["/data/row"]
     await client.wait_done(await client.rollback("shop_web"))
     assert serving(swarm) == ["web:1"]
 
@@ -105,3 +110,17 @@ async def test_a_good_deployment_compares_nothing(client, swarm):
         await deploy(client, app(version, data=True))
     checks = {task.spec_version: task.status.data_check for task in swarm.newest_view().tasks}
     assert checks == {1: 0, 2: DATA_CHECK_PENDING, 3: DATA_CHECK_PENDING}
+
+
+@simulated
+async def test_a_restarted_daemon_does_not_know_the_changes(client, swarm):
+    await deploy(client, app(1, data=True))
+    await client.deploy(shop(never_ready()))
+    await swarm.run_for(5)
+    [node] = (name for name, host in swarm.hosts.items() if host.running())
+    await swarm.stop(node)
+    swarm.restart(node)
+    await swarm.run_for(40)
+    [task] = filter(is_live, swarm.newest_view().tasks)
+    assert task.spec_version == 2
+    assert "restarted" in task.status.data_changes.error

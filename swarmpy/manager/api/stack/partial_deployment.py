@@ -35,6 +35,7 @@ from swarmpy.pb.control_pb2 import DeployStackRequest, SetStoppedRequest, StackC
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_FAILED, Service, StackRevision, Volume
 from swarmpy.pb.specs_pb2 import DEPENDENCY_CONDITION_COMPLETED, StackSpec
+from swarmpy.pb.types_pb2 import PULL_POLICY_NEVER
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -178,7 +179,7 @@ def _program(stack: StackSpec, name: str) -> list[object]:
     spec, configs = workloads_of(stack).get(name), {one.name: one.data for one in stack.configs}
     return [
         (
-            one.image,
+            one.image.partition("@")[0] if one.pull_policy == PULL_POLICY_NEVER else one.image,
             one.command,
             one.args,
             one.environment,
