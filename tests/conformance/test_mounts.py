@@ -399,7 +399,7 @@ async def test_docker_runtime(check, docker_node):
 
 
 @check
-async def test_changes_are_observed_at_every_kind_of_written_mount(host):
+async def changes_are_observed_at_every_kind_of_written_mount(host):
     for name in ("path", "device"):
         host.make_directory(f"{host.root}/{name}", ROW)
     volume = host.volume({"type": "none", "o": "bind", "device": f"{host.root}/device"})

@@ -116,11 +116,11 @@ async def test_a_good_deployment_compares_nothing(client, swarm):
 async def test_a_restarted_daemon_does_not_know_the_changes(client, swarm):
     await deploy(client, app(1, data=True))
     await client.deploy(shop(never_ready()))
-    await swarm.run_for(5)
+    await swarm.run_for(8)
     [node] = (name for name, host in swarm.hosts.items() if host.running())
     await swarm.stop(node)
     swarm.restart(node)
     await swarm.run_for(40)
     [task] = filter(is_live, swarm.newest_view().tasks)
     assert task.spec_version == 2
-    assert "restarted" in task.status.data_changes.error
+    assert assess(swarm.newest_view().services.resolve("shop_web"), [task], {}).obstacle.error

@@ -18,7 +18,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeAlias
 
+from swarmpy.core.findings.catalogue.fallback import STAYS_DOWN
 from swarmpy.core.findings.causes import coded
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.model.actions import (
     Action,
     AssignTask,
@@ -234,7 +236,11 @@ def handover_steps(
             state.stopped = state.replaced and not handover.fallback.is_allowed
             yield from handover.fallback.requests
         known = service.retirement.obstacle
-        state.obstacle = known if _NO_NODE in known else _describe_failure(service.spec.name, state)
+        state.obstacle = (
+            known
+            if _NO_NODE in known
+            else _describe_failure(service.spec.name, revision.spec.name, state)
+        )
     elif revision.outcome == REVISION_OUTCOME_IN_PROGRESS:
         _make_way(handover, state, place)
     if state != service.retirement:
@@ -248,11 +254,12 @@ def handover_steps(
         yield SetDesiredState(task.id, TASK_STATE_SHUTDOWN)
 
 
-def _describe_failure(name: str, state: Retirement) -> str:
+def _describe_failure(name: str, stack: str, state: Retirement) -> str:
     cause = f"the deployment that removes {name} has failed"
     if state.HasField("data_changes"):
         files = describe_changes(state.data_changes)
-        return f"{cause}; it stays stopped, because its successor may have changed {files}"
+        finding = STAYS_DOWN(name, changes=files, command=f"swarmpy stack rollback {stack}")
+        return f"{cause}; {sentence(finding)} [{finding.code}]"
     return (
         f"{cause}; it stays stopped for its successor" if state.stopped else f"{cause}, so it stays"
     )

@@ -118,6 +118,12 @@ def _lacks_previous(replicas: Replicas) -> bool:
     return bool(has_previous) and is_paused and not any(map(is_serving, old))
 
 
+def _keeps_failing(replicas: Replicas) -> bool:
+    """Return whether a service is down, or up only between two crashes."""
+    has_crashes = all(task.previous.failures > 1 for task in replicas.tasks if is_serving(task))
+    return not replicas.ready or replicas.service.rollout.has_crash_loop or has_crashes
+
+
 def is_undecided(replicas: Replicas) -> bool:
     """Return whether it is too early after a failure to tell whether a service stays down."""
     service, tasks = replicas.service, replicas.all_tasks
@@ -126,7 +132,7 @@ def is_undecided(replicas: Replicas) -> bool:
     if not _lacks_previous(replicas):
         return False
     if assess(service, tasks, replicas.nodes).obstacle:
-        return bool(replicas.ready)  # between two crashes
+        return not _keeps_failing(replicas)
     return may_still_write(service, tasks)
 
 
@@ -137,7 +143,7 @@ def stays_down(replicas: Replicas) -> Finding | None:
     if service.retirement.HasField("data_changes"):
         stack = next((task.stack_name for task in replicas.all_tasks), "")
         changes, command = service.retirement.data_changes, f"swarmpy stack rollback {stack}"
-    elif _lacks_previous(replicas) and not replicas.ready:
+    elif _lacks_previous(replicas) and _keeps_failing(replicas):
         changes = assess(service, replicas.all_tasks, replicas.nodes).obstacle
     return STAYS_DOWN(name, changes=describe_changes(changes), command=command) if changes else None
 
