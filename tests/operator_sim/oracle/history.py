@@ -181,7 +181,9 @@ class History:
         for status in self.run.statuses if commit or is_late else ():
             if period.started_s < status.started_s < period.ended_s:
                 causes = (one["cause"] for one in problems_of(status) or ())
-                yield from (Line(status.ended_s, f"warning: {cause}") for cause in causes)
+                yield from (
+                    Line(status.ended_s, f"warning: {x[: x.rfind(']') + 1]}") for x in causes
+                )
 
     def _replaced_s(self, period: Period, *, by_revision: bool) -> float:
         """Return when a step's findings end: with the next revision, or with the stack.
