@@ -20,7 +20,6 @@ from swarmpy.core.model.service import (
     update_pause_reason,
 )
 from swarmpy.core.model.task import is_terminated
-from swarmpy.core.status.fallback import pause_message
 from swarmpy.core.status.replicas import Replica, Replicas, ReplicaState, failing_task_id
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_FAILED,
@@ -201,6 +200,8 @@ def progress_of(
             service.id, service.spec.name, live, 0, (), ROLLOUT_STATE_NONE, "", undone=False,
             blocked="", failing="", done=not (live or replicas.tasks), is_job=False,
         )  # fmt: skip
+    from swarmpy.core.status.fallback import pause_message  # noqa: PLC0415  not for listings
+
     return ServiceProgress(
         service_id=service.id,
         name=service.spec.name,

@@ -18,7 +18,6 @@ from swarmpy.client.streams import Changes, StreamCalls
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.standby import conversion_failure, conversion_progress
 from swarmpy.core.model.task import is_live
-from swarmpy.core.status.fallback import is_undecided, stays_down
 from swarmpy.core.status.replicas import Replicas, failing_task_id
 from swarmpy.errors import (
     CannotBePlaced,
@@ -157,6 +156,8 @@ class WaitCalls(StreamCalls, ServiceCalls, StackCalls):
         try:
             yield
         except (Unhealthy, RolledBack, CannotBePlaced):
+            from swarmpy.core.status.fallback import is_undecided, stays_down  # noqa: PLC0415
+
             cache, services = ObjectCache(), []
             tables = ("services", "tasks", "nodes")
             watch = self.watch(tables, service=target.service, stack=target.stack)

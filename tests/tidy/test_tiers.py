@@ -30,6 +30,7 @@ NEUTRAL_OPTIONS = (
 )
 """The options that select no tests."""
 IN_JOURNEYS = {"backups", "compose", "data"}
+EMULATED = {"platforms"}
 TIERS = tiers(first_seed=5000)
 
 
@@ -111,7 +112,7 @@ def test_each_area_has_a_feature_test_that_exists():
         file, name = test.split("::")
         assert f"def {name}(" in (ROOT / file).read_text()
     areas = {path.parent.name for path in ROOT.glob("tests/e2e/*/test_*.py")}
-    assert areas - {test.split("/")[2] for test in FEATURES} <= IN_JOURNEYS
+    assert areas - {test.split("/")[2] for test in FEATURES} <= IN_JOURNEYS | EMULATED
 
 
 @pytest.mark.parametrize("simulation", SIMULATIONS)

@@ -56,7 +56,7 @@ def shared_hosts(tx: Transaction, spec: StackSpec, stack_id: str, now_ms: int) -
     won, lost = _shadowing(tx, stack_id, now_ms) if hosts_by_stack else ({}, {})
     for owner, hosts in sorted(hosts_by_stack.items()):
         names = ", ".join("any host" if host == ANY_HOST else host for host in sorted(hosts))
-        urls = ", ".join(lost.get(owner) or won.get(owner, ()))
+        urls = ", ".join(lost.get(owner) or won.get(owner, []))
         effect = "a request that both match goes to only one of them"
         effect = f"this stack gets the requests for {urls}" if urls else effect
         kind = traffic.ROUTE_GETS_NO_REQUESTS if owner in lost else traffic.HOST_SHARED
