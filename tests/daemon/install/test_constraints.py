@@ -24,7 +24,7 @@ RUNTIME, BUILD = ROOT / "swarmpy/constraints.txt", ROOT / "swarmpy/build-constra
 INSTALLED = {canonicalize_name(found.name): found for found in metadata.distributions()}
 HOSTS = [
     {"python_version": python, "python_full_version": f"{python}.0", "platform_machine": machine}
-    for python in ("3.11", "3.12", "3.13", "3.14")
+    for python in (f"3.{minor}" for minor in range(11, 18))
     for machine in ("x86_64", "aarch64")
 ]
 
@@ -84,7 +84,7 @@ def test_the_pins_satisfy_the_requirements_of_clients(system, machine):
 
 def test_the_bounds_for_macs_do_not_hold_back_the_hosts():
     """Each bound exists because there is a newer version, which may have security fixes."""
-    bounds = [Requirement(line) for line in DEPENDENCIES if "'darwin'" in line]
+    bounds = [Requirement(line) for line in DEPENDENCIES if "== 'darwin'" in line]
     pins = read_pins(RUNTIME, {"sys_platform": "linux"})
     assert bounds
     assert [str(bound) for bound in bounds if pins[bound.name] in bound.specifier] == []
