@@ -20,7 +20,8 @@ def server_certificates(view: View) -> Iterator[ServerCertificate]:
     requested = list(_requested(view))
     yield from requested
     # A temporary certificate must not hide a trusted one that another route has for its host.
-    covered = {host.lower() for one in requested if not one.tls_alpn_token for host in one.hosts}
+    for_visitors = (one for one in requested if not (one.tls_alpn_token or one.http_proof))
+    covered = {host.lower() for one in for_visitors for host in one.hosts}
     for host in hosts_for_cluster_ca(served_routes(view), view.certificates):
         if covered.isdisjoint({host, f"*.{host.partition('.')[2]}"}):
             yield from (_served(row) for row in view.certificates.by("host", host) if not row.acme)

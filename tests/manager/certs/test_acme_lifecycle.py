@@ -10,7 +10,7 @@ from swarmpy.manager.certs.acme_certificates import AcmeIssuer
 from swarmpy.manager.certs.host_certificates import HostCertificateIssuer
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.pb.control_pb2 import GetClusterRequest, UpdateClusterRequest
-from swarmpy.pb.http_pb2 import RouteTls
+from swarmpy.pb.http_pb2 import RouteTls, ServerCertificate
 from swarmpy.pb.objects_pb2 import Certificate, Node
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings, ClusterSpec, NodeSpec
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
@@ -214,6 +214,11 @@ async def test_the_cluster_ca_serves_a_host_until_its_first_order_is_done(swarm)
     await swarm.route(ACME)
     [temporary] = [row.chain_pem for row in swarm.rows if not row.acme]
     assert swarm.served == [temporary]
+    for proof in ({"tls_alpn_token": "token"}, {"http_proof": "token.key"}):
+        async with swarm.ctx.store.update() as tx:
+            with tx.certificates.edit(next(row.id for row in swarm.rows if row.acme)) as row:
+                row.challenge.CopyFrom(ServerCertificate(hosts=[row.host], **proof))
+        assert temporary in swarm.served
     swarm.error = None
     await swarm.run(61)
     [issued] = swarm.rows
