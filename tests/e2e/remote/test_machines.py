@@ -140,6 +140,7 @@ def site(make_hosts):
         assert [line for line in lines if "SWMPY-" in line] == []
         select.select([], [], [], 0.5)
     output += "".join(map(finish, additions))
+    assert output.count("probe: a container can ") == 3 * 4, output
     output += finish(laptop.start("stack", "deploy", "-c", "shop/compose.yaml", "shop"))
     return Site(laptop, hosts, output)
 
