@@ -224,3 +224,15 @@ async def test_a_revision_that_was_rolled_back_must_be_named(client, swarm):
     assert [x.number for x in await client.stack_revisions("shop") if x.rolled_back] == [2, 3, 4]
     await client.wait_done(await client.return_stack("shop", 3))
     assert (serving(swarm), (await client.last_good_revision("shop")).number) == (["web:3"], 5)
+
+
+@simulated
+async def test_no_service_returns_to_data_that_another_one_has_converted(client, swarm):
+    def services(version):
+        api = needing(app(version, name="api", data=True), "web")
+        return on("m1", app(version, data=True)), on("m1", api)
+
+    writes(swarm)
+    await release(client, *services(1), worker(1))
+    assert "shop_api (it must match shop_web)" in await fail(client, *services(2), bad_worker())
+    assert versions(swarm) + serving(swarm, "api") == ["web:2", "worker:1", "api:2"]

@@ -37,6 +37,7 @@ from swarmpy.core.orchestrator.replacement import start_previous
 from swarmpy.core.stack.outcome import StackState
 from swarmpy.core.stack.retirement import claims_of, takes_unserved_port
 from swarmpy.core.status.fallback import assess, describe_changes, may_still_write
+from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source
 from swarmpy.pb.objects_pb2 import (
     FAILURE_KIND_PAUSED,
@@ -177,13 +178,15 @@ class Rollback:
         if service.spec.HasField("revisions_kept") and not service.spec.revisions_kept:
             return "it could not come back with revisions_kept: 0"
         leaves_network = networks_of([service.spec]) - networks_of([target])
-        for entry, row in self._changed if leaves_network else self._dependents(service):
-            is_updated = row.proven_version and not runs_to_completion(row)
-            if (
-                entry.kept_because
-                and is_updated
-                and any(map(is_serving, self._state.tasks[row.id]))
-            ):
+        dependents = {entry.name for entry, _ in self._dependents(service)}
+        is_trusted = service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
+        data = set() if is_trusted else written_keys(target.task, self._find)
+        for entry, row in self._changed:
+            if not (entry.kept_because and row.proven_version) or runs_to_completion(row):
+                continue
+            is_caller = leaves_network or entry.name in dependents
+            shares_data = shared_source(data, written_keys(row.spec.task, self._find))
+            if shares_data or (is_caller and any(map(is_serving, self._state.tasks[row.id]))):
                 return f"it must match {entry.name}"
         return ""
 
@@ -197,10 +200,8 @@ class Rollback:
         if not runs_to_completion(service):
             data = assess(service, tasks, self._state.nodes)
             is_healthy = not cause and any(map(is_serving, self._new_tasks(service)))
-            if is_healthy and any(self._is_busy(*one) for one in self._dependents(service)):
-                return
             yield from data.requests
-            if data.is_pending:
+            if data.is_pending or (is_healthy and self._must_wait(service)):
                 return
             entry.was_healthy |= not cause and bool(self._new_tasks(service))
             is_trusted = service.spec.update.failure_action == FAILURE_ACTION_ROLLBACK
@@ -211,6 +212,13 @@ class Rollback:
             verdict.outcome, verdict.message = REVISION_OUTCOME_FAILED, cause
             yield SetVerdict(service.id, verdict)
         yield from self._restore(service, service.proven_revision, cause)
+
+    def _must_wait(self, service: Service) -> bool:
+        """A healthy service follows its dependents, once it is known which services must stay."""
+        left = (row for entry, row in self._changed if self._is_left(entry, row))
+        return any(self._is_busy(*one) for one in self._dependents(service)) or any(
+            assess(row, self._state.tasks[row.id], self._state.nodes).is_pending for row in left
+        )
 
     def _stop_writers(
         self, entry: ChangedService, service: Service, cause: str
