@@ -1,15 +1,20 @@
 """After a failed update, the previous version returns unless its data may have been converted."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from swarmpy.core.model.task import is_live
+from swarmpy.core.status import fallback
 from swarmpy.core.status.fallback import assess
 from swarmpy.errors import Unhealthy
 from swarmpy.pb.objects_pb2 import DATA_CHECK_PENDING
 from swarmpy.rpc import call_warnings
 from tests.client.test_wait import simulated
+from tests.operator_sim.oracle import check
+from tests.operator_sim.scenario import File, Mount, Scenario, Service, Step, with_versions
+from tests.operator_sim.simulated import simulate
 from tests.simulation.test_verdicts import app, deploy, serving, shop
 
 pytestmark = pytest.mark.slow
@@ -19,9 +24,9 @@ def writes(swarm, *, run=1, name="row", after_s=0):
     """Let web:1 create /data/row, and one run of web:2 write a file."""
     runs = []
 
-    def install(runtime, check):
+    def install(runtime, check_start):
         def on_start(task):
-            check(task)
+            check_start(task)
             files = runtime.files_at(task.id, "/data") if task.spec.containers[0].mounts else {}
             files.setdefault("row", b"1")
             if task.spec.containers[0].image == "web:2":
@@ -124,3 +129,11 @@ async def test_a_restarted_daemon_does_not_know_the_changes(client, swarm):
     [task] = filter(is_live, swarm.newest_view().tasks)
     assert task.spec_version == 2
     assert assess(swarm.newest_view().services.resolve("shop_web"), [task], {}).obstacle.error
+
+
+def test_the_operator_notices_an_old_version_on_converted_data(monkeypatch):
+    monkeypatch.setattr(fallback, "_writes_data", lambda _task: False)
+    good = Service("web", published=8080, mounts=(Mount("/mnt/data", "data"),))
+    steps = (Step("deploy", file=File((one,))) for one in (good, replace(good, flaw="crash")))
+    run = simulate(with_versions(Scenario(tuple(steps))))
+    assert "old-version-on-converted-data" in {one.kind for one in check(run)}
