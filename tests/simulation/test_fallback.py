@@ -137,3 +137,14 @@ def test_the_operator_notices_an_old_version_on_converted_data(monkeypatch):
     steps = (Step("deploy", file=File((one,))) for one in (good, replace(good, flaw="crash")))
     run = simulate(with_versions(Scenario(tuple(steps))))
     assert "old-version-on-converted-data" in {one.kind for one in check(run)}
+
+
+def test_a_deployment_that_fails_after_its_update_reports_the_outage():
+    mounts = (Mount("/mnt/data", "data"),)
+    good = Service("web", published=8080, has_health_check=True, mounts=mounts)
+    versions = (good, replace(good, flaw="early-crash"))
+    slow = Service("db", start_s=8, has_health_check=True)  # it keeps the deployment open
+    files = (File(versions[:1]), File((versions[1], slow)))
+    steps = (Step("deploy", file=file, wait_s=1) for file in files)
+    run = simulate(with_versions(Scenario(tuple(steps))))
+    assert "[StaysDown]" in run.results[1].command.stderr

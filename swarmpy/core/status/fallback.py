@@ -114,8 +114,10 @@ def _lacks_previous(replicas: Replicas) -> bool:
     service = replicas.service
     has_previous = service.proven_version and not follows_kubernetes_rules(service.spec.task)
     old = (task for task in replicas.tasks if task.spec_version <= service.proven_version)
-    is_paused = service.rollout.state == ROLLOUT_STATE_PAUSED
-    return bool(has_previous) and is_paused and not any(map(is_serving, old))
+    has_failed = service.rollout.state == ROLLOUT_STATE_PAUSED or any(
+        task.HasField("data_watch") and task.previous.failures > 1 for task in replicas.tasks
+    )  # crashes can fail a deployment before probation pauses its update
+    return bool(has_previous) and has_failed and not any(map(is_serving, old))
 
 
 def _keeps_failing(replicas: Replicas) -> bool:
@@ -133,7 +135,7 @@ def is_undecided(replicas: Replicas) -> bool:
         return False
     if assess(service, tasks, replicas.nodes).obstacle:
         return not _keeps_failing(replicas)
-    return may_still_write(service, tasks)
+    return service.rollout.state == ROLLOUT_STATE_PAUSED and may_still_write(service, tasks)
 
 
 def stays_down(replicas: Replicas) -> Finding | None:
