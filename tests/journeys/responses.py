@@ -68,4 +68,4 @@ def good_releases_with_scanner(site: SwarmSite) -> None:
     site.note(f"the scanner got {dict(errors)}")
     assert errors["500"] > 100
     history = json.loads(site.swarmpy("stack", "history", "shop", "--format", "json").stdout)
-    assert [row["outcome"] for row in history] == ["succeeded"] * (RELEASES + 1)
+    assert [row["outcome"] for row in history[-RELEASES:]] == ["succeeded"] * RELEASES

@@ -155,19 +155,21 @@ def _contradicts(old: Window, new: Window, pause_ms: int) -> bool:
 
 
 def lasting_errors(windows: Sequence[Window], *, is_reported: bool) -> Window | None:
-    """Return the last two periods if each has a high share of 5xx, and successes have suffered."""
-    share, rest, recent = PROBLEM_SHARE / (2 if is_reported else 1), list(windows), Window()
+    """Return the last period if two in a row have a high share of 5xx, and fewer successes."""
+    share, rest, periods = PROBLEM_SHARE / (2 if is_reported else 1), list(windows), []
     for _ in range(2):
         period = Window()
         while rest and period.duration_ms < PERIOD_MS:
             period = total(rest.pop(), period)
         if period.all_5xx < max(1, share * period.requests):
             return None
-        recent = total(period, recent)
+        periods.append(period)
+    recent = total(*periods)
     calm = total(*(one for one in rest if one.successes and one.all_5xx < share * one.requests))
     expected = calm.successes * recent.duration_ms / max(1, calm.duration_ms)
     is_extra = recent.successes > (1 - share) * expected > 0
-    return recent if is_reported or (recent.all_5xx > FEW_RESPONSES and not is_extra) else None
+    is_new = recent.all_5xx > FEW_RESPONSES and not is_extra
+    return periods[0] if is_reported or is_new else None
 
 
 def has_recovered(windows: Sequence[Window], now_ms: int) -> bool:
