@@ -88,7 +88,7 @@ def replacing_errors(windows: Sequence[Window], update: Replacement) -> Window |
         new.duration_ms < CONFIRM_MS + PAUSES * pause_ms
         or _had_changed(before, total(*during), pause_ms)
         or _has_worked(windows, update)
-        or any(_contradicts(old, part, pause_ms) for part in (*accumulate(after, total), after[-1]))
+        or any(_contradicts(old, part, pause_ms) for part in (*accumulate(after, total), *after))
     ):
         return None
     scale = new.duration_ms / old.duration_ms

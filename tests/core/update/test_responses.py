@@ -107,7 +107,7 @@ def bad_release(rng):
 
 
 def test_random_traffic_fails_no_good_release():
-    seeds = (*range(200), 1198, 1214, 1507, 1796, 1946, 5438)  # these are close calls
+    seeds = (*range(200), 1198, 1214, 1507, 1796, 1946, 5438, 14784, 15821)  # with close calls
     assert [seed for seed in seeds if fails_at_s(good_release(random.Random(seed)))] == []
 
 
