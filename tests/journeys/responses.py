@@ -38,7 +38,7 @@ def write_and_fail(site: SwarmSite) -> None:
     site.expect_status("shop_web")
     time.sleep(10)  # the node compares the files
     output = site.swarmpy("status", "--format", "json", code=4).stdout
-    found = re.search(r"shop_web stays down.*/uploads/.*?run: swarmpy ([\w ]+)", output)
+    found = re.search(r"(?s)/uploads/.*\[StaysDown\].*?swarmpy (\w+ rollback \w+)", output)
     assert found, output
     assert not site.client.sample().serves
     site.swarmpy(*found[1].split())
