@@ -22,7 +22,7 @@ NO_BACKUP = "BackupServiceAmbiguous PerNodeUnprotected BackupStopped"
 DOWN = {"NodeDown", "ManagerUnreachable", "QuorumAtRisk", "NodesUnconfirmed"}
 OUTAGES = {
     **dict.fromkeys(("power-cut", "stop", "unplug", "lose"), DOWN),
-    "engine": {"EngineUnavailable"},
+    "engine": {"EngineUnavailable", "NodeDown"},  # a node without its engine soon counts as down
     "flush": {"OutboundNatLost"},
 }
 """The reasons that name each fault of a node."""
@@ -30,7 +30,7 @@ FAILING = {"TasksFailing", "RolloutPaused", "RolledBack", "JobFailed"}
 WAITING = {"TasksPending", "TasksNotReady", "UpdateBlocked", "VolumeUnreachable", "VolumeMissing"}
 FLAWS = {
     "": {"SlowStart"},
-    "too-big": WAITING,
+    "too-big": {"RolloutPaused", "VolumeMoveFailed"},
     "errors": {"ErrorResponses", "SlowStart"} | FAILING,
     "wrong-port": {"PortNotListening", "SlowStart"} | FAILING,
 }
@@ -74,6 +74,7 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             causes = [
                 (f"{STACK}_{x.name}", FLAWS.get(state.flaw(x), FAILING)) for state, x in serving
             ]
+            causes += [(x, FAILING) for x, _ in causes if _has_failing_tasks(history, x, at_s)]
             causes += [(name, WAITING) for name, _ in causes]  # a task may not get to its flaw
             causes += [
                 (node, OUTAGES.get(x.kind, DOWN | {"PathBroken"}))
@@ -93,6 +94,13 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     f"requests to {entry} have failed for a minute, and status does not say why"
                 )
                 yield Violation(4, "silent-failure", at_s, message, facts)
+
+
+def _has_failing_tasks(history: History, name: str, at_s: float) -> bool:
+    """They may be of an earlier version, or lack a path although the file has no flaw."""
+    recent = (one for one in history.run.tasks if at_s - 2 * WITHIN_S < one.ended_s < at_s)
+    has_crashed = any(f"{x.stack}_{x.service}" == name and x.exit_code == 1 for x in recent)
+    return has_crashed or bool(history.excusing_code(Excuse((name,), "BindSourceMissing"), at_s))
 
 
 def _failed_nodes(history: History, status: Command) -> Iterator[Violation]:
@@ -191,6 +199,11 @@ def _needs_a_person(history: History, at_s: float, problem: dict) -> bool:
     reason, services = problem["reason"], state.file.active
     if reason == "DivergedCopy":
         return bool(history.run.faults)
+    if reason == "DataLeftBehind":
+        service = problem["name"].partition(".")[0]
+        nodes = {one.node for one in history.run.tasks if f"{one.stack}_{one.service}" == service}
+        note = Excuse((service,), "AnonymousVolume", is_said_once=True)
+        return len(nodes) > 1 and bool(history.excusing_code(note, at_s))
     if reason == "RouteProblem":
         files = (file for stack, file in history.run.scenario.files if stack == OTHER_STACK)
         hosts = {one.host for file in files for one in file.services}
