@@ -224,4 +224,6 @@ configs open{} - The stack's configs: &content
     decrypt: boolean - Decrypts content that sops encrypted. The default for a secret is true.
 secrets open{} - The stack's secrets: *content
 x-swarmpy closed - SwarmPy's settings for this stack:
+  colocate: boolean - Whether the services prefer one node. The default for a new stack is true.
+  share_paths_with: text[] - The stacks whose host paths this one also writes to on purpose.
   silence: text[] - The codes of warnings and notes that are not reported.

@@ -3547,6 +3547,9 @@ class Stack(_message.Message):
     REMOVING_FIELD_NUMBER: _builtins.int
     LABELS_FIELD_NUMBER: _builtins.int
     DROPPED_FIELD_NUMBER: _builtins.int
+    COLOCATE_FIELD_NUMBER: _builtins.int
+    COLOCATE_BY_DEFAULT_FIELD_NUMBER: _builtins.int
+    DATA_NODE_IDS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3554,6 +3557,10 @@ class Stack(_message.Message):
     name: _builtins.str
     source: _builtins.str
     removing: _builtins.bool
+    colocate: _builtins.bool
+    """its services prefer one node"""
+    colocate_by_default: _builtins.bool
+    """0.5 or later deployed its first service from a Compose file"""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """matched by the namespace selectors of network policies"""
@@ -3561,6 +3568,10 @@ class Stack(_message.Message):
     @_builtins.property
     def dropped(self) -> Global___DroppedObjects:
         """unset if only releases up to 0.3 have deployed the stack"""
+
+    @_builtins.property
+    def data_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Where its last deployment found data. It is read until the volumes record their nodes."""
 
     def __init__(
         self,
@@ -3574,10 +3585,13 @@ class Stack(_message.Message):
         removing: _builtins.bool = ...,
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         dropped: Global___DroppedObjects | None = ...,
+        colocate: _builtins.bool = ...,
+        colocate_by_default: _builtins.bool = ...,
+        data_node_ids: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["dropped", b"dropped"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "dropped", b"dropped", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

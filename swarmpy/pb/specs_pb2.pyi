@@ -2107,9 +2107,13 @@ class StackSpec(_message.Message):
     ROLES_FIELD_NUMBER: _builtins.int
     ROLE_BINDINGS_FIELD_NUMBER: _builtins.int
     SILENCE_FIELD_NUMBER: _builtins.int
+    COLOCATE_FIELD_NUMBER: _builtins.int
+    SHARE_PATHS_WITH_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     source: _builtins.str
     """the manifest's text, kept for display"""
+    colocate: _builtins.bool
+    """its services prefer one node; unset: Stack.colocate_by_default"""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceSpec]: ...
     @_builtins.property
@@ -2142,6 +2146,10 @@ class StackSpec(_message.Message):
     def silence(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the codes of warnings and notes that are not reported"""
 
+    @_builtins.property
+    def share_paths_with(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the stacks whose host paths it may also write to"""
+
     def __init__(
         self,
         *,
@@ -2161,12 +2169,16 @@ class StackSpec(_message.Message):
         roles: _abc.Iterable[_access_pb2.RoleSpec] | None = ...,
         role_bindings: _abc.Iterable[_access_pb2.RoleBindingSpec] | None = ...,
         silence: _abc.Iterable[_builtins.str] | None = ...,
+        colocate: _builtins.bool | None = ...,
+        share_paths_with: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "colocate", b"colocate"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accounts", b"accounts", "configs", b"configs", "cron_jobs", b"cron_jobs", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_colocate", b"_colocate", "accounts", b"accounts", "colocate", b"colocate", "configs", b"configs", "cron_jobs", b"cron_jobs", "labels", b"labels", "load_balancers", b"load_balancers", "name", b"name", "network_policies", b"network_policies", "networks", b"networks", "role_bindings", b"role_bindings", "roles", b"roles", "routes", b"routes", "secrets", b"secrets", "services", b"services", "share_paths_with", b"share_paths_with", "silence", b"silence", "source", b"source", "volumes", b"volumes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__colocate: _TypeAlias = _typing.Literal["colocate"]  # noqa: Y015
+    _WhichOneofArgType__colocate: _TypeAlias = _typing.Literal["_colocate", b"_colocate"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__colocate) -> _WhichOneofReturnType__colocate | None: ...
 
 Global___StackSpec: _TypeAlias = StackSpec  # noqa: Y015
 

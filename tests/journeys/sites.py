@@ -197,6 +197,7 @@ class SwarmSite(Site):
         super().__init__(hosts, directory, client)
         self.cluster = Cluster(list(hosts))
         self._roles = roles
+        self.joins_first = False
         self._environment["DOCKER_CONFIG"] = buildx_config(directory)
         self._state_dir = self.cluster.state_dir(self.host)
         self._environment["SWARMPY_HOST"] = f"unix://{self._state_dir}/swarmpy.sock"
@@ -274,7 +275,19 @@ class SwarmSite(Site):
 
     def _first_deployment(self) -> None:
         self._add_node(self.host, "init")
+        if self.joins_first:
+            self._join_others()
+            # Otherwise the random node ids would decide which host gets the stack.
+            constraint = f"--constraint=node.hostname!={self.host.name}"
+            options = ("--name=other", "--no-resolve-image", "--entrypoint=python", constraint)
+            self.swarmpy(
+                "service", "create", *options, "--", "localhost:5000/python:3", "-mhttp.server"
+            )
         super()._first_deployment()
+        if not self.joins_first:
+            self._join_others()
+
+    def _join_others(self) -> None:
         for host, role in zip(self.other_hosts, self._roles, strict=True):
             token = self._run("token", "create", "--role", role, "--quiet").stdout.strip()
             self._add_node(host, "join", f"{self.advertised[self.host]}:2377", "--token", token)

@@ -6,6 +6,7 @@ from tests.journeys import (
     conversions,
     events,
     failover,
+    one_host,
     responses,
     restarts,
     small_faults,
@@ -285,6 +286,23 @@ JOURNEYS = [
         cause="NodeDown",
         edits=[failover.APP_ON_FIRST_HOST],
         other_nodes=["manager", "manager"],
+    ),
+    Journey(
+        "unused-host-lost",
+        one_host.lose_unused_host,
+        Promise.SERVING,
+        swarmpy=UNINTERRUPTED,
+        compose=UNINTERRUPTED,
+        cause="NodeDown",
+        prepare=one_host.join_first,
+        other_nodes=["worker"],
+    ),
+    Journey(
+        "back-to-compose",
+        one_host.move_out_in_and_out,
+        Promise.DATA,
+        swarmpy=RECOVERS,
+        compose=None,
     ),
     # Restarts
     Journey(

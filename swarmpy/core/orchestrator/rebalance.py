@@ -6,7 +6,8 @@ node. Balanced means that the counts differ by at most one, so a completed plan 
 the next one to move.
 
 These tasks never move: those of binpacked services or services being updated, those with a
-required affinity or with volumes, and those that their service mode ties to a node.
+required affinity or with volumes, and those that their service mode ties to a node. The only
+task of a colocated service moves only to the node of its stack.
 """
 
 from __future__ import annotations
@@ -20,9 +21,10 @@ from swarmpy.core.model.actions import AssignTask
 from swarmpy.core.model.node import is_schedulable
 from swarmpy.core.model.service import REPLICATED, SETTLED_ROLLOUT_STATES, mode_of
 from swarmpy.core.model.task import is_live, is_serving, occupies_slot
+from swarmpy.core.scheduler.colocation import Colocation
 from swarmpy.core.scheduler.constraint import value_of
 from swarmpy.core.scheduler.context import SchedulingContext
-from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos
+from swarmpy.core.scheduler.node_info import NodeInfo, build_node_infos, host_ports
 from swarmpy.core.scheduler.place import has_required_affinity, place
 from swarmpy.core.storage.model import keeps_data_on_node
 from swarmpy.pb.objects_pb2 import Node, Service, Task
@@ -47,6 +49,7 @@ def plan_rebalance(
     if any(_is_being_evicted(task) for task in all_tasks):
         return
     node_infos = build_node_infos(nodes, all_tasks, now_ms)
+    colocation = Colocation(context.stacks, node_infos)
     by_service: dict[str, list[Task]] = {}
     for task in all_tasks:
         if is_serving(task) and task.node_id in node_infos:
@@ -55,8 +58,14 @@ def plan_rebalance(
         by_service.items(), key=lambda pair: (-_max_per_node(pair[1]), pair[0])
     ):
         service = context.services.get(service_id)
-        if service is not None and _is_spread(service, context):
+        if service is None or not _is_spread(service, context):
+            continue
+        stack, task = colocation.stack_of(service_id), own[0]
+        if stack is None or service_id not in stack.singles:
             yield from _balance_service(own, node_infos, context)
+        elif not (_is_tied(task) or task.loopback_ports or host_ports(task.ports)):
+            for node_id in set(stack.preferred(service_id)[:1]) - {task.node_id}:
+                yield from filter(None, [_move(task, node_infos, context, only_to=node_id)])
 
 
 def _is_being_evicted(task: Task) -> bool:
@@ -104,18 +113,22 @@ def _crowding(task: Task, node_infos: Mapping[str, NodeInfo]) -> tuple[int, ...]
 
 
 def _move(
-    task: Task, node_infos: Mapping[str, NodeInfo], context: SchedulingContext
+    task: Task, node_infos: Mapping[str, NodeInfo], context: SchedulingContext, only_to: str = ""
 ) -> Move | None:
     """Return a better node for the task, if any, and update the node infos as if it had moved."""
     source = node_infos[task.node_id]
     source.remove(task)
-    placed = next(place([_as_pending(task)], node_infos, context), None)
+    pending = _as_pending(task)
+    if only_to:  # its replacement has neither
+        pending.predecessor_node_id, pending.image_node_ids[:] = "", []
+    placed = next(place([pending], node_infos, context), None)
     if isinstance(placed, AssignTask):
         target = node_infos[placed.node_id]
         if (
             is_schedulable(source.node)
             and target is not source
-            and _improves_balance(task, source, target, node_infos)
+            and only_to in {"", target.id}
+            and (only_to or _improves_balance(task, source, target, node_infos))
         ):
             return Move(task, target.id)
         target.remove(_as_pending(task))

@@ -7,7 +7,7 @@ gets a one-sentence description of what it is doing or waiting for.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from swarmpy.core.model.events import (
     format_ms_as_seconds,
@@ -40,6 +40,8 @@ from swarmpy.core.model.task import (
 from swarmpy.core.network.ports import closed_ports
 from swarmpy.core.orchestrator.depends_on import describe_dependency, unmet_dependencies
 from swarmpy.core.orchestrator.stop_first import is_held_indefinitely, may_be_running
+from swarmpy.core.scheduler.colocation import Colocation
+from swarmpy.core.scheduler.context import StackLookup
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import (
     FILTERS,
@@ -187,6 +189,7 @@ class ExplainInput:
     services: Sequence[Service]
     tasks: Sequence[Task]
     now_ms: int
+    stacks: StackLookup = field(default_factory=StackLookup)
 
 
 def explain_task(task: Task, state: ExplainInput) -> Explanation:
@@ -295,6 +298,7 @@ class _ClusterView:
     def __init__(self, state: ExplainInput) -> None:
         self.state = state
         self.node_infos = build_node_infos(state.nodes, state.tasks, state.now_ms)
+        self.colocation = Colocation(state.stacks, self.node_infos)
         services = {service.id: service for service in state.services}
         self._domains = TopologyIndex(self.node_infos.values(), services)
 
@@ -311,11 +315,25 @@ class _ClusterView:
         return requirements.with_topology(self._domains, feasible)
 
 
+def _colocation_note(task: Task, view: _ClusterView) -> str:
+    stack, key = view.colocation.stack_of(task.service_id), task.service_id
+    if not (stack and key in stack.singles and view.is_up(task) and stack.preferred(key)):
+        return ""
+    info = view.node_infos[stack.preferred(key)[0]]
+    if info.id == task.node_id:
+        return "; its stack prefers this node (to spread it: x-swarmpy.colocate: false)"
+    needs = view.requirements_of(task)
+    failed = (one for one in applicable_filters(FILTERS, needs) if not one.passes(needs, info))
+    reason = next((one.explain(needs, info) for one in failed), info.node.status.memory_pressure)
+    reason = f"{task.bound_by} keeps it here" if task.bound_by else reason
+    return f"; its stack prefers {info.name} ({reason or 'see swarmpy rebalance'})"
+
+
 def _explain(task: Task, view: _ClusterView) -> TaskExplanation:
     state = view.state
     if not is_pending(task):
         text = describe_task_state(task, view.node_infos, state.tasks, state.now_ms)
-        return TaskExplanation(task=task, summary=text)
+        return TaskExplanation(task=task, summary=text + _colocation_note(task, view))
     requirements = view.requirements_of(task)
     filters = applicable_filters(FILTERS, requirements)
     nodes = [info for info in view.node_infos.values() if task.node_id in {"", info.node.id}]

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
@@ -23,6 +24,7 @@ from swarmpy.core.model.node import can_restart_tasks, is_active
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.loopback import node_conflict
+from swarmpy.core.scheduler.colocation import ColocatedStack, Colocation
 from swarmpy.core.scheduler.context import EMPTY_CONTEXT, SchedulingContext
 from swarmpy.core.scheduler.filters.base import TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import (
@@ -201,6 +203,7 @@ class _SchedulingPass:
         self._strategy = context.strategy
         self._feasibility = feasibility
         self._domains = TopologyIndex(node_infos.values(), context.services)
+        self._colocation = Colocation(context.stacks, node_infos)
         self._layouts: dict[tuple[str, ...], Layout] = {}
         self._reasons: dict[TaskRequirements, str] = {}
         """The pending reasons of the requirements that have failed since the last assignment."""
@@ -225,18 +228,48 @@ class _SchedulingPass:
             if not group:
                 return
         filters = applicable_filters(USAGE_FILTERS, requirements)
-
-        def has_capacity(info: NodeInfo) -> bool:
-            return pass_all(filters, requirements, info)
-
+        has_capacity = partial(pass_all, filters, requirements)
         first, feasible = group[0], self._feasibility.feasible_nodes(requirements)
         footprint = footprint_of(first)
-        for node_ids in self._candidates(first, feasible):
+
+        def tree_of(node_ids: frozenset[str]) -> Branch:
             rank = Ranking(first, self._strategy, requirements.topology)
             rules = SelectionRules(rank, node_ids, has_capacity)
-            tree = Branch(rules, self._layout(first.spec.placement.spread))
+            return Branch(rules, self._layout(first.spec.placement.spread))
+
+        if stack := self._colocation.stack_of(first.service_id):
+            near = self._near_stack(first, stack, feasible, tree_of)
+            info = next(
+                (x for x in near if has_capacity(x) or _awaits_predecessor(x, first, requirements)),
+                None,
+            )
+            if info and has_capacity(info):
+                stack.add(first.service_id, info.id)
+                yield self._assign(group.popleft(), footprint, info, requirements)
+            elif info:
+                self._on_unschedulable((group.popleft(),), Obstacle.CAPACITY)
+        for node_ids in self._candidates(first, feasible) if group else ():
+            tree = tree_of(node_ids)
             while group and (info := tree.take()) is not None:
                 yield self._assign(group.popleft(), footprint, info, requirements)
+
+    def _near_stack(
+        self,
+        task: Task,
+        stack: ColocatedStack,
+        feasible: frozenset[str],
+        tree_of: Callable[[frozenset[str]], Branch],
+    ) -> Iterator[NodeInfo]:
+        """Yield the nodes of a task's stack that it may use, and then the best new one."""
+        allowed = next(filter(None, self._candidates(task, feasible)), feasible)
+        for key in (preferred := stack.preferred(task.service_id)):
+            if key in allowed and stack.accepts(task, self._node_infos[key]):
+                yield self._node_infos[key]
+        if task.service_id in stack.singles or not preferred:
+            others = allowed.difference(preferred) if preferred else allowed
+            info = tree_of(stack.suitable(others, task.service_id)).take()
+            if info and stack.accepts(task, info):
+                yield info
 
     def _candidates(self, task: Task, feasible: frozenset[str]) -> Iterator[frozenset[str]]:
         """Yield sets of feasible nodes to try in turn."""

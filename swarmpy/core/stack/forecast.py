@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count, islice
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
@@ -39,8 +39,8 @@ from swarmpy.core.update.image_pull import as_stopping
 from swarmpy.core.update.strategies import keep_host_ports, starts_first
 from swarmpy.pb.control_pb2 import TaskForecast
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
-from swarmpy.pb.types_pb2 import TASK_STATE_PENDING
+from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task, Volume
+from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_PENDING
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +57,8 @@ class ClusterSnapshot:
     users_of: Callable[[Volume], Iterable[Service]] = lambda _volume: ()
     name_volumes: Callable[[Task], None] = lambda _task: None
     """Gives a new task the anonymous volumes of its slot."""
+    stack: Stack = field(default_factory=Stack)
+    """The stack whose bind directories are planned."""
 
 
 def forecast(
@@ -138,6 +140,11 @@ def _placements(
         row = cluster.find_volume(name)
         return row and pinned.get(row.spec.name, row)
 
+    def tasks_of(service_id: str) -> Iterable[Task]:
+        return assigned.get(service_id) or cluster.context.stacks.tasks_of(service_id)
+
+    assigned: dict[str, list[Task]] = {}
+    stacks = replace(cluster.context.stacks, tasks_of=tasks_of, find_volume=find)
     waiting = {task.id: task for task in created}
     found: dict[str, VolumeAffinity] = {}
     while waiting:
@@ -152,16 +159,18 @@ def _placements(
             found[task_id].apply_to(task)
             del waiting[task_id]
         before = len(pinned)
-        for placed in place(ready.values(), node_infos, cluster.context):
+        for placed in place(ready.values(), node_infos, replace(cluster.context, stacks=stacks)):
             yield placed
             if isinstance(placed, AssignTask):
-                for use in volume_uses(ready[placed.task_id], find):
+                task = ready[placed.task_id]
+                stub = Task(node_id=placed.node_id, status={"state": TASK_STATE_ASSIGNED})
+                assigned.setdefault(task.service_id, [stub])
+                for use in volume_uses(task, find):
                     if use.awaits_first_task:
                         pinned[use.declared.spec.name] = _bound_to(use.declared, placed.node_id)
         if len(pinned) == before:
             break
-    for task_id in waiting:
-        yield SetPendingReason(task_id, found[task_id].conflict)
+    yield from (SetPendingReason(key, found[key].conflict) for key in waiting)
 
 
 def _bound_to(volume: Volume, node_id: str) -> Volume:

@@ -43,6 +43,7 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
         "routes": {route.name for route in routes},
     }
     part = StackSpec(name=spec.name, source=spec.source, labels=spec.labels, silence=spec.silence)
+    _copy_placement(spec, part)
     for table in _TABLES:
         by_name = {item.name: item for item in getattr(spec, table)}
         kept = wanted.get(table, chosen)
@@ -50,10 +51,17 @@ def selected(spec: StackSpec, names: Iterable[str]) -> StackSpec:
     return part
 
 
+def _copy_placement(source: StackSpec, target: StackSpec) -> None:
+    target.share_paths_with[:], target.colocate = source.share_paths_with, source.colocate
+    if not source.HasField("colocate"):
+        target.ClearField("colocate")
+
+
 def merged(base: StackSpec, part: StackSpec) -> StackSpec:
     """Return `base` with the objects of a part, which replace those of the same name."""
     spec = deepcopy(base)
     spec.name, spec.source, spec.silence[:] = part.name, part.source, part.silence
+    _copy_placement(part, spec)
     for table in _TABLES:
         by_name = {item.name: item for one in (base, part) for item in getattr(one, table)}
         del getattr(spec, table)[:]

@@ -26,6 +26,7 @@ from swarmpy.core.model.volumes import (
     engine_name,
     has_separate_copies,
     is_bound,
+    is_derived,
     is_per_node,
     mount_sources,
 )
@@ -203,6 +204,21 @@ def _left_by_compose(volumes: Sequence[ComposeVolume], stack: str) -> str:
         f"with the ID in parentheses: docker run --rm -v ID:/from -v {stack}_NAME:/to busybox "
         "cp -a /from/. /to"
     )
+
+
+def kept_volume_notes(
+    stack: str, rows: Iterable[Volume], nodes: Mapping[str, Node]
+) -> Iterator[Finding]:
+    """Say where a removed stack's named volumes are, unless Compose finds them in any case."""
+    for row in rows:
+        name, actual = row.spec.name, engine_name(row)
+        if row.removing or is_derived(row) or row.HasField("claim") or not row.node_ids:
+            continue
+        if actual != name or len(nodes) > 1 or row.HasField("move"):
+            key, where = name.removeprefix(f"{stack}_"), _names(nodes, row.node_ids)
+            yield storage.VOLUME_KEPT(name, nodes=where, key=key, name=actual)
+        if is_subvolume(row):
+            yield storage.VOLUME_KEPT_IN_POOL(name, name=actual)
 
 
 def _silent_nodes(key: str, facts: Collection[str], nodes: Mapping[str, Node]) -> Iterator[Finding]:

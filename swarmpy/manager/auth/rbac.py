@@ -304,7 +304,7 @@ def _for_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
     if not view.stacks.by("name", spec.name):
         yield AccessQuestion(verb="create", resource="namespaces", name=spec.name)
     for field, value in spec.ListFields():
-        if field.name in {"name", "source", "labels", "silence"}:
+        if field.name in {"name", "source", "labels", "silence", "colocate", "share_paths_with"}:
             continue
         for item in value:
             row = Service(spec=item) if field.name == "services" else None

@@ -41,7 +41,7 @@ from swarmpy.core.storage.standby.quota import is_unlimited
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
 from swarmpy.manager.health.causes import mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
-from swarmpy.manager.health.gateway import gateway_problems
+from swarmpy.manager.health.gateway import gateway_problems, own_proxy_problems
 from swarmpy.manager.health.offline import unstored_secrets_note
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.manager.queries.route_status import certificate_problems, problems_of_route
@@ -214,6 +214,7 @@ class _Summary:
             if not self._may_read(resource_of(service), service):
                 continue
             gateway = gateway_problems(status, self._snapshot.now_ms)
+            gateway += own_proxy_problems(status, self._view)
             problems = (*status.problems, *gateway, *undone_migration(self._view, service))
             self._add_for_row(problems, "service", service)
             totals.tasks_pending += len(replicas.pending)

@@ -2,19 +2,47 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from swarmpy.core.cluster.dashboard import dashboard_route, port_of
 from swarmpy.core.model.labels import first_label
+from swarmpy.core.model.service import rules_of
 from swarmpy.core.network.balancer import has_labels
 from swarmpy.core.network.reserved_ports import ReservedPorts
-from swarmpy.core.scheduler.context import SchedulingContext
-from swarmpy.pb.objects_pb2 import Cluster, LoadBalancer, Route, Task
-from swarmpy.pb.specs_pb2 import ClusterSpec
+from swarmpy.core.routes.own_proxy import proxy_kind
+from swarmpy.core.scheduler.context import SchedulingContext, StackLookup
+from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.pb.objects_pb2 import Cluster, LoadBalancer, Route, Stack, Task
+from swarmpy.pb.specs_pb2 import ClusterSpec, StackSpec
 from swarmpy.store.view import View
 
 
 def scheduling_context(view: View) -> SchedulingContext:
     """Return the scheduler's context: the default placement strategy and all services."""
-    return SchedulingContext(cluster_settings(view).strategy, view.services.by_id())
+    return SchedulingContext(
+        cluster_settings(view).strategy, view.services.by_id(), stack_lookup(view)
+    )
+
+
+def stack_lookup(view: View) -> StackLookup:
+    rows = view.services
+    return StackLookup(
+        view.stacks.find,
+        rows.find,
+        partial(rows.by, "stack_id"),
+        partial(view.tasks.by, "service_id"),
+        volume_finder(view),
+        lambda service: rows if proxy_kind(service) else rows.by("has_bind_mount", "yes"),
+    )
+
+
+def planned_colocation(view: View, spec: StackSpec) -> Stack:
+    """Return a stack's settings for colocation after a deployment, with its id if it exists."""
+    old = next(iter(view.stacks.by("name", spec.name)), Stack(id=spec.name))
+    services = view.services.by("stack_id", old.id)
+    default = old.colocate_by_default or all(rules_of(x.spec).is_kubernetes for x in services)
+    colocate = spec.colocate if spec.HasField("colocate") else default
+    return Stack(id=old.id, colocate=colocate, colocate_by_default=default)
 
 
 def cluster_settings(view: View) -> ClusterSpec:

@@ -29,7 +29,7 @@ from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.queries.selectors import scheduling_context
+from swarmpy.manager.queries.selectors import planned_colocation, scheduling_context
 from swarmpy.manager.queries.stack_revisions import history
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.binds_pb2 import BindSource, PathState
@@ -108,6 +108,7 @@ async def inspect_and_plan(
         scheduling_context(view),
         ctx.now_ms,
         find_volume,
+        stack=planned_colocation(view, spec),
     )
     return plan_binds(spec, described, state, cluster)
 

@@ -28,6 +28,7 @@ from swarmpy.core.storage.anonymous import assign_volumes
 from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.core.storage.host_paths import locate_paths, path_uses
 from swarmpy.core.storage.model import data_of, written_keys
+from swarmpy.core.storage.other_stacks import shared_paths
 from swarmpy.core.storage.protection import is_protected, unprotected
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes import binding
@@ -36,6 +37,7 @@ from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.core.storage.volumes.relocation import delays_update, joins
 from swarmpy.errors import WrongState
 from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.manager.storage.binds import may_use_host_paths
 from swarmpy.manager.storage.locator import binding_state, path_state, ties_host_paths, workload
 from swarmpy.manager.storage.users import (
     as_service,
@@ -78,6 +80,7 @@ class Preview:
     ) -> None:
         """`written` are the rows that the deployment changes, if they are known yet."""
         self._view, self._stack, self._survey = view, spec.name, survey
+        self._spec = spec
         self._stack_ids = {row.id for row in view.stacks.by("name", spec.name)}
         planned = (*(Service(spec=one) for one in spec.services),
                    *(as_service(CronJob(spec=one)) for one in spec.cron_jobs))  # fmt: skip
@@ -194,7 +197,11 @@ class Preview:
         """Only data that a workload gets for the first time has been surveyed."""
         written = (written_keys(row.spec.task, self.find) for row in self._after.values())
         keys = set[str]().union(*written)
-        return notes.outside_writers(keys, self._stack, self._survey, self._view.nodes.by_id())
+        yield from notes.outside_writers(keys, self._stack, self._survey, self._view.nodes.by_id())
+        if self._paths and may_use_host_paths(self._view, self._stack):
+            tasks = (row.spec.task for row in self._before.values())
+            before = {key for task in tasks for key in written_keys(task, self._stored)}
+            yield from shared_paths(self._spec, self._path_state, self._paths, before)
 
     def findings(self) -> Iterator[Finding]:
         """Yield what the deployment means for data. Lasting conditions are demoted."""

@@ -20,6 +20,7 @@ from swarmpy.core.findings.catalogue import compose as codes
 from swarmpy.core.findings.finding import Kind
 from swarmpy.core.model.requests import has_gpus
 from swarmpy.core.network.overlay import gateway_of
+from swarmpy.core.routes.own_proxy import watches
 from swarmpy.core.scheduler.affinity import affinity_terms
 from swarmpy.core.scheduler.constraint import HOSTNAME
 from swarmpy.manifest.compose.files import DeclaredFile
@@ -382,7 +383,11 @@ def _nested_engine(service: Service, _project: Project) -> Iterator[Finding]:
 
 def _docker_socket(service: Service, project: Project) -> Iterator[Finding]:
     sources = (mount.source for mount in service.container.mounts)
-    if any(map(is_engine_socket, sources)) and not project.is_for_swarm:
+    if not any(map(is_engine_socket, sources)):
+        return
+    proxy = objects_pb2.Service(spec=service.spec)
+    sites = (objects_pb2.Service(spec=one.spec) for one in project.services.values())
+    if not project.is_for_swarm or any(watches(proxy, site) for site in sites):
         yield service.finding("volumes", codes.DOCKER_SOCKET)
 
 

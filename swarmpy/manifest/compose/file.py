@@ -196,6 +196,8 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         configs=_file_specs(ConfigSpec, declarations.configs),
         secrets=_file_specs(SecretSpec, declarations.secrets),
         routes=routes,
+        colocate=extension.boolean("colocate") if extension and extension.has("colocate") else None,
+        share_paths_with=extension.texts("share_paths_with") if extension else (),
         silence=_read_silence(extension) if extension else (),
     )
 

@@ -70,7 +70,11 @@ def export_stack_document(stack: StackSpec) -> tuple[dict[str, Any], list[str]]:
                 missing.append(f"{section}.{name} (external, and its key {key} is taken)")
             elif (section, key) != ("networks", "default"):
                 own[section][key] = {"external": True, **({} if key == name else {"name": name})}
-    extension = {"x-swarmpy": {"silence": list(stack.silence)}} if stack.silence else {}
+    settings = non_empty(
+        {key: list(getattr(stack, key)) for key in ("silence", "share_paths_with")}
+    )
+    settings |= {"colocate": stack.colocate} if stack.HasField("colocate") else {}
+    extension = {"x-swarmpy": settings} if settings else {}
     return {"name": stack.name, **extension, "services": services, **non_empty(own)}, missing
 
 

@@ -69,6 +69,8 @@ REASONS: Final = {one.code: one for one in (
         "minutes.", stage_of="TasksFailing"),
     Reason("SlowStart", "warning", "A service that takes requests has had no ready replica for "
         "40 s. It is neither a notification nor a metric."),
+    Reason("ProxyOnOtherNode", "warning", "A service runs apart from [the proxy that reads its "
+        "labels](../guides/placement.md#your-own-proxy) through the Docker socket."),
     Reason("BadGateway", "warning", "Within 30 s, the ingress answered three or more of a "
         "service's requests with 502, and no task responded: the tasks refuse or close "
         "connections, or do not speak plain HTTP on that port. Timeouts and an application's own "

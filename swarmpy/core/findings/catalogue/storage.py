@@ -131,6 +131,18 @@ PATH_NOT_BOUND = risk(
     "{object} can start on another node and find other data in {path}, because {reason_text}",
     "constrain it to one node",
 )
+PATH_OF_OTHER_STACK = note("PathOfOtherStack", "{objects} and stack {stack} share {path}")
+VOLUME_KEPT = note(
+    "VolumeKept",
+    "volume {object} stays on {nodes}",
+    "for Docker Compose there, declare it under volumes as {key}: {{external: true, name: {name}}}",
+)
+VOLUME_KEPT_IN_POOL = note(
+    "VolumeKeptInPool",
+    "volume {object} is in a storage pool that only SwarmPy mounts after a reboot",
+    "to leave SwarmPy, use a copy instead: docker run --rm -v {name}:/from -v {name}-copy:/to "
+    "busybox cp -a /from/. /to",
+)
 ANONYMOUS_VOLUME_KEPT = note(
     "AnonymousVolumeKept", "anonymous volume {objects} stays on {node}, unless it is empty"
 )

@@ -83,10 +83,10 @@ class TaskRequirements:
             reserved.memory_bytes,
             reserved.disk_bytes,
             tuple(sorted(reserved.generic.items())),
-            (*placement.constraints, *task.volume_constraints),
-            frozenset(platform_key(p.os, p.architecture) for p in placement.platforms),
+            (*placement.constraints[:], *task.volume_constraints[:]),
+            frozenset(platform_key(p.os, p.architecture) for p in placement.platforms[:]),
             placement.max_replicas_per_node,
-            host_ports(task.ports),
+            host_ports(task.ports[:]),
             toleration_rules(placement),
             affinity_terms(placement),
             skew_rules(placement),
@@ -95,7 +95,7 @@ class TaskRequirements:
             task.pod_security,
             capabilities_for(task.spec, task.pod_security),
             _unlocated(task),
-            tuple(task.image_platforms),
+            tuple(task.image_platforms[:]),
             task.needs_snapshots,
             task.needs_policies,
         )
@@ -129,8 +129,9 @@ class Filter(ABC):
 
 def _unlocated(task: Task) -> tuple[BindLocation, ...]:
     """Where a host path is recorded is newer than the nodes on which a deployment found it."""
+    if not (locations := bind_locations(task.spec)):
+        return ()
     paths = [re.sub(r"@\d+$", "", name) for name in task.bound_by.split(", ") if name[:1] == "/"]
-    locations = bind_locations(task.spec)
     return tuple(one for one in locations if not any(overlaps(one.source, path) for path in paths))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 from pathlib import PurePosixPath
 
@@ -49,13 +50,21 @@ class NodeChooser:
 
     def choose(self, name: str, node_ids: Collection[str]) -> str:
         """Return the node that the scheduler picks among these, or "" if none can run a task."""
-        spec = self._workloads[name]
-        task = new_task(Service(id=name, spec=spec, ports=spec.endpoint.ports), slot=1)
+        stack, context = self._cluster.stack, self._cluster.context
+        ids = {row.spec.name: row.id for row in context.stacks.services_of(stack.id)}
+        rows = {
+            key: Service(id=ids.get(key, key), stack_id=stack.id, spec=x, ports=x.endpoint.ports)
+            for key, x in self._workloads.items()
+        }
+        stacks = context.stacks.planned(stack, rows.values(), self._cluster.find_volume)
+        task = new_task(rows[name], slot=1)
         task.id, task.status.state = name, TASK_STATE_PENDING
         task.spec.placement.ClearField("affinity")  # the other services may not run yet
         task.volume_constraints.append(f"node.id in ({', '.join(sorted(node_ids))})")
         task.preferred_node_ids.extend(self._current_nodes.get(name, ()))
-        placed = place([task], self._node_infos, self._cluster.context) if node_ids else ()
+        placed = (
+            place([task], self._node_infos, replace(context, stacks=stacks)) if node_ids else ()
+        )
         return "".join(one.node_id for one in placed if isinstance(one, AssignTask))
 
     @cached_property

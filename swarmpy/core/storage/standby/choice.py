@@ -203,11 +203,13 @@ class _Nodes:
     def _replacements(self) -> Iterator[Node]:
         """Yield the suitable nodes. One that has a pool may need only the changes."""
         standbys = Counter(map(receiver_id, self.state.volumes))
+        of_stack = Counter(map(receiver_id, self.placement.colocated))
 
-        def rank(node: Node) -> tuple[int, bool, int, tuple[bool, int, str]]:
+        def rank(node: Node) -> tuple[int | str, ...]:
             has_pool = any(node.id in volume.standby.pool_node_ids for volume in self.volumes)
             failing_since_ms = self.history.failing_since_ms.get(node.id, 0)
-            return failing_since_ms, not has_pool, standbys[node.id], self.placement.rank(node)
+            load = standbys[node.id], *self.placement.rank(node)
+            return failing_since_ms, -of_stack[node.id], not has_pool, *load
 
         return (node for node in sorted(self._others(), key=rank) if self._error(node) is None)
 

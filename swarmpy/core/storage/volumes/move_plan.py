@@ -8,7 +8,7 @@ job would create.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass
@@ -39,6 +39,7 @@ from swarmpy.core.model.volumes import (
     volumes_empty_elsewhere,
 )
 from swarmpy.core.orchestrator.task_factory import new_task, successor
+from swarmpy.core.scheduler.colocation import ColocatedStack, Colocation
 from swarmpy.core.scheduler.context import SchedulingContext
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements
 from swarmpy.core.scheduler.filters.pipeline import FILTERS, NODE_FILTERS, applicable_filters
@@ -103,7 +104,7 @@ def plan_move(
     force: bool = False,
     is_takeover: bool = False,
 ) -> MovePlan:
-    """Return the move of a volume to the least loaded of `targets` that can run its tasks.
+    """Return the move of a volume to the best of `targets` that can run its tasks.
 
     Its standby node comes first, and makes the move a planned failover. With `is_takeover`, the
     target is checked as in `GroupPlacement.check_takeover`.
@@ -131,12 +132,13 @@ def plan_move(
         check_available(member)
     _check_users(group, state, force=force)
     infos = _node_infos(group, state)
+    rank = _ranking(_stack_of(group, infos, state), infos, source.id)
     errors: list[SwarmPyError] = []
 
     def is_standby(node: Node) -> bool:
         return any(has_standby_on(member, node.id) for member in group.volumes)
 
-    for target in sorted(targets, key=lambda node: (not is_standby(node), _rank(infos[node.id]))):
+    for target in sorted(targets, key=lambda node: (not is_standby(node), rank(node))):
         try:
             for member in filter(is_subvolume, group.volumes):
                 check_can_store(member, target, state)
@@ -174,10 +176,10 @@ class GroupPlacement:
         self._infos = _node_infos(self._group, state)
         self._state = state
         self.volumes = self._group.volumes
-
-    def rank(self, node: Node) -> tuple[bool, int, str]:
-        """Return a sort key that puts the least loaded node first."""
-        return _rank(self._infos[node.id])
+        stack = _stack_of(self._group, self._infos, state)
+        self.rank = _ranking(stack, self._infos, owner_id(volume))
+        self.colocated = [row for _, row in stack.data] if stack else []
+        """The volumes of its stack, if that prefers one node."""
 
     def check_users(self) -> None:
         """Raise WrongState if one of the tasks can never change its node."""
@@ -404,8 +406,29 @@ def _node_infos(
     return build_node_infos(nodes or state.nodes.values(), others, state.now_ms)
 
 
-def _rank(info: NodeInfo) -> tuple[bool, int, str]:
-    return (not is_schedulable(info.node), info.tasks, info.name)
+def _stack_of(
+    group: _Group, infos: Mapping[str, NodeInfo], state: ClusterState
+) -> ColocatedStack | None:
+    colocation = Colocation(state.context.stacks, infos)
+    return next(filter(None, (colocation.stack_of(x.service_id) for x in group.templates)), None)
+
+
+def _ranking(
+    stack: ColocatedStack | None, infos: Mapping[str, NodeInfo], source_id: str
+) -> Callable[[Node], tuple[int | str, ...]]:
+    """Return a sort key: the stack's nodes, those that suit all of it, then the least loaded."""
+    usable = frozenset(key for key, x in infos.items() if is_schedulable(x.node))
+    near, suitable = (
+        (stack.node_ids, stack.suitable(usable - {source_id})) if stack else ([], usable)
+    )
+
+    def rank(node: Node) -> tuple[int | str, ...]:
+        key, info = node.id, infos[node.id]
+        position = near.index(key) if key in near and not node.status.memory_pressure else len(near)
+        tie = key if stack else info.name  # the scheduler compares ids
+        return key not in usable, position, key not in suitable, info.tasks, tie
+
+    return rank
 
 
 def _check_placement(

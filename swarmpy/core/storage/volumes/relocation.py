@@ -35,6 +35,7 @@ from swarmpy.core.model.volumes import (
     volume_uses,
 )
 from swarmpy.core.orchestrator.eviction import eviction_reason, is_eligible_node
+from swarmpy.core.scheduler.colocation import Colocation
 from swarmpy.core.scheduler.taint import blocking_taints, taint_eviction, toleration_rules
 from swarmpy.core.storage.volumes.move import begin
 from swarmpy.core.storage.volumes.move_plan import (
@@ -53,6 +54,7 @@ from swarmpy.pb.volume_move_pb2 import MOVE_KIND_CONVERSION, MOVE_PHASE_CANCELLE
 
 RETRY_MS: Final = 300_000
 """The pause after a move has failed or was cancelled. An attempt can stop the tasks briefly."""
+SCHEDULER_WAIT_MS: Final = 5000
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +107,8 @@ def _attempt(
     new_id: Callable[[], str],
 ) -> Relocation:
     """Begin a move, or return why that is not possible now."""
+    if _awaits_scheduler(causes, state):
+        return Relocation(requeue_at_ms=state.now_ms + SCHEDULER_WAIT_MS)
     retry_at_ms = _retry_at_ms(volume)
     if state.now_ms < retry_at_ms:
         error = f"{volume.move.error}; it is tried again after {RETRY_MS // 60_000} minutes"
@@ -116,6 +120,14 @@ def _attempt(
     except SwarmPyError as error:
         return Relocation(errors=_errors(causes, node, f"{error.message} ({error.remedy})", state))
     return Relocation(begin(plan, new_id(), state)[1])
+
+
+def _awaits_scheduler(service_ids: Iterable[str], state: ClusterState) -> bool:
+    """Return whether the scheduler may be choosing the next node of their stack right now."""
+    stacks = filter(None, map(Colocation(state.context.stacks, {}).stack_of, service_ids))
+    tasks = (task for stack in stacks for key in stack.members for task in state.tasks_of(key))
+    new = (task for task in tasks if abs(state.now_ms - task.created_at_ms) < SCHEDULER_WAIT_MS)
+    return any(occupies_slot(task) and not (task.node_id or task.pending_reason) for task in new)
 
 
 def delays_update(service: Service, volume: Volume, node: Node | None) -> bool:

@@ -31,6 +31,7 @@ from swarmpy.manager.api.stack.stack_preview import (
     may_change_order,
     plan_storage,
     preview_data,
+    record_colocation,
     requested,
 )
 from swarmpy.manager.api.stack.stack_warnings import (
@@ -164,8 +165,9 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     updated = {one.name for _, one in planned.update_services}
     for finding in (*(binds.findings_for(updated) if binds else ()), *preview.findings()):
         warn(finding)
+    stack = record_colocation(tx, stack.id, spec, preview)
     is_needed = request.dry_run or may_change_order(planned)
-    forecasts = forecast_tasks(tx, planned, preview, ctx.now_ms) if is_needed else []
+    forecasts = forecast_tasks(tx, stack, planned, preview, ctx.now_ms) if is_needed else []
     return DeployStackResponse(
         stack=stack,
         changes=planned.changes,

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from copy import deepcopy
+from dataclasses import replace
 
 from swarmpy.core.auth.pod_security import may_inspect
 from swarmpy.core.container.images import validate_digests
 from swarmpy.core.findings.catalogue.traffic import STOPS_FIRST
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.volumes import mount_sources
+from swarmpy.core.scheduler.colocation import located_data
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.port_forecast import PortState
@@ -22,7 +24,12 @@ from swarmpy.manager.api.stack.partial_deployment import whole_stack
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries import stack_revisions
-from swarmpy.manager.queries.selectors import reserved_ports, scheduling_context, served_routes
+from swarmpy.manager.queries.selectors import (
+    planned_colocation,
+    reserved_ports,
+    scheduling_context,
+    served_routes,
+)
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.binds import (
     deployed_sources,
@@ -37,7 +44,7 @@ from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     TaskForecast,
 )
-from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.objects_pb2 import Service, Stack
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import PUBLISH_MODE_HOST, UPDATE_ORDER_START_FIRST
 from swarmpy.rpc.call_warnings import warn
@@ -118,7 +125,7 @@ def may_change_order(planned: StackPlan) -> bool:
 
 
 def forecast_tasks(
-    tx: Transaction, planned: StackPlan, preview: Preview, now_ms: int
+    tx: Transaction, stack: Stack, planned: StackPlan, preview: Preview, now_ms: int
 ) -> list[TaskForecast]:
     """Predict the effect on tasks of a plan that is written to `tx`."""
     ids = [row.id for row in planned.create_services]
@@ -129,11 +136,13 @@ def forecast_tasks(
         if old and phase(old).is_stopped > phase(new).is_stopped
     ]
     rows = [tx.services.find(row_id) for row_id in dict.fromkeys((*ids, *planned.remove_services))]
-    view = tx.view
+    view, context = tx.view, scheduling_context(tx.view)
+    own = (*view.services.by("stack_id", stack.id), *filter(None, rows))
+    stacks = context.stacks.planned(stack, own, preview.find_for_forecast)
     swarm = ClusterSnapshot(
         list(view.nodes),
         list(view.tasks),
-        scheduling_context(view),
+        replace(context, stacks=stacks),
         now_ms,
         preview.find_for_forecast,
         users_of=preview.users_of,
@@ -161,3 +170,15 @@ def preview_data(tx: Transaction, spec: StackSpec, survey: Survey) -> Preview:
         with tx.volumes.edit(row.id) as volume:
             volume.CopyFrom(row)
     return preview
+
+
+def record_colocation(tx: Transaction, stack_id: str, spec: StackSpec, preview: Preview) -> Stack:
+    """Store whether the stack's services prefer one node, and where their data was found."""
+    planned = planned_colocation(tx.view, spec)
+    rows = (row for one in spec.services for row in located_data(Service(spec=one), preview.find))
+    node_ids = [row.node_ids[0] for row in rows] if planned.colocate else []
+    with tx.stacks.edit(stack_id) as stack:
+        stack.colocate, stack.colocate_by_default = planned.colocate, planned.colocate_by_default
+        if any(tx.services.written()):  # an unchanged deployment writes nothing
+            stack.data_node_ids[:] = node_ids
+    return stack

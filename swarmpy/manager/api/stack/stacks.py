@@ -7,6 +7,7 @@ from collections.abc import Callable
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.model.service import phase
 from swarmpy.core.status.service import ServiceLookup
+from swarmpy.core.storage.notes import kept_volume_notes
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.api.stack.deployment import ApiCall, Origin, deploy
 from swarmpy.manager.api.stack.older_clients import for_older_clients
@@ -109,7 +110,9 @@ class Stacks:
             removed = (row.id for _, row in tx.services.written() if row.removing)
             directories = record_directories(tx, found.name, None, removed)
             binds = removal_notes(tx.view, directories)
-            volumes = [] if request.volumes else kept_notes(tx.view, found.name)
+            rows = tx.view.volumes.by("stack_id", found.id)
+            named = kept_volume_notes(found.name, rows, tx.view.nodes.by_id())
+            volumes = [] if request.volumes else [*named, *kept_notes(tx.view, found.name)]
             return RemoveStackResponse(
                 namespace_kept=is_kept,
                 bind_notes=map(sentence, binds),

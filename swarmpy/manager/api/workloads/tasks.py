@@ -19,6 +19,7 @@ from swarmpy.manager.brokers.stats import usage_rates
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.queries.selectors import stack_lookup
 from swarmpy.pb.control_pb2 import (
     ExplainRequest,
     Explanation,
@@ -48,6 +49,7 @@ class Explain:
             nodes=list(view.nodes),
             services=list(view.services),
             tasks=list(view.tasks),
+            stacks=stack_lookup(view),
             now_ms=self._ctx.now_ms,
         )
         if isinstance(target, Service):
