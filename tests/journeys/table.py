@@ -303,6 +303,7 @@ JOURNEYS = [
         Promise.DATA,
         swarmpy=RECOVERS,
         compose=None,
+        cause="StandbyMissing",  # the kept volume has no second node
     ),
     # Restarts
     Journey(
