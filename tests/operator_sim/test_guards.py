@@ -10,7 +10,7 @@ from swarmpy.core.storage import affinity, anonymous, host_paths, notes
 from swarmpy.core.storage.leases import decision
 from swarmpy.core.storage.volumes import binding
 from swarmpy.core.update import probation
-from swarmpy.manager.api.stack import stack_changes, stack_preview, stacks
+from swarmpy.manager.api.stack import deployment, stack_changes, stack_preview
 from swarmpy.manager.controllers import allocator
 from swarmpy.manager.dispatcher import balancers
 from swarmpy.manager.git import attempt
@@ -61,8 +61,8 @@ GUARDS = {
     "nodes have problems": (4, summary, "node_problems", lambda _: ()),
     "a plan lists its tasks": (5, stack_preview, "forecast", lambda *_: []),
     "a stack removes only its own services": (
-        5, stacks, "_take_ownership",
-        lambda tx, stack, *specs: stacks.deployment_pruning(tx.view, stack.id, *specs),
+        5, deployment, "_take_ownership",
+        lambda tx, stack, *specs: deployment.deployment_pruning(tx.view, stack.id, *specs),
     ),
 }  # fmt: skip
 
