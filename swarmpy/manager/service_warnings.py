@@ -12,7 +12,7 @@ from swarmpy.core.model.task import is_serving
 from swarmpy.core.model.volumes import is_per_node, path_key
 from swarmpy.core.network.hold import hold_time_s
 from swarmpy.core.scheduler.constraint import matches
-from swarmpy.core.storage.model import Location, data_of
+from swarmpy.core.storage.model import Location, data_of, written_keys
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.manager.auth.admission import RPC
@@ -65,6 +65,8 @@ def _unheld_traffic(service: Service, serving: Sequence[Task]) -> Iterator[Findi
     has_gap = len(serving) == 1 and not starts_first(service.spec.update, 1)
     if service.spec.endpoint.mode == ENDPOINT_MODE_DNS:
         yield traffic.DIRECT_CLIENTS_NOT_HELD(name)
+    if has_gap and written_keys(service.spec.task):
+        yield traffic.CONNECTIONS_CLOSED(name)
     task, ports = serving[0], service.ports
     if any(x.mode == PUBLISH_MODE_HOST or (has_gap and x.protocol != PROTOCOL_TCP) for x in ports):
         yield traffic.PORTS_NOT_HELD(name)

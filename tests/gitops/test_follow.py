@@ -440,3 +440,22 @@ async def test_manifests_are_held_for_other_data_and_unset_variables(team):
     assert stored("ConfigMap") == []
     await team.run("kubectl scale -n shop deployment/db --replicas 0")
     assert "differs from Git" in await team.run("stack ls")
+
+
+@simulated()
+async def test_a_failed_commit_ends_with_what_serves(team):
+    team.push("Add web", WEB % 1)
+    await team.run(FOLLOW)
+    bad = team.push("Break it", WEB % "crash")
+    await team.run("stack follow shop --now --detach")
+    for flags in ("--now", f"--approve {bad}"):
+        assert "previous version of shop_web" in await team.run(f"stack follow shop {flags}", 4)
+        assert team.images() == ["web:1"]
+
+
+@simulated()
+async def test_an_export_keeps_an_explicit_pause(team):
+    pause = "deploy: {update_config: {failure_action: pause}}"
+    team.push("Add web", f"services: {{web: {{image: 'web:1', {pause}}}, db: {{image: db}}}}")
+    await team.run(FOLLOW)
+    assert (await team.run("stack export shop")).count("failure_action: pause") == 1

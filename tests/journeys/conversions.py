@@ -7,7 +7,7 @@ import time
 
 from tests.journeys.events import NEXT_RELEASE
 from tests.journeys.journey import Edit
-from tests.journeys.sites import SwarmSite
+from tests.journeys.sites import Site, SwarmSite
 
 CREATE = 'notes.execute("create table if not exists notes (text)")'
 MIGRATE = 'notes.execute("alter table notes rename text to body"); raise SystemExit(3)'
@@ -29,6 +29,20 @@ def migrate_and_crash(site: SwarmSite) -> None:
     time.sleep(15)
     assert not site.client.sample().serves
     site.swarmpy(*found[1].split())
+
+
+def bad_worker(site: Site) -> None:
+    """The new web may store an upload before the worker fails. It then stays, with that reason."""
+    site.edit(*NEXT_RELEASE)
+    site.edit("app/worker.py", "import time", "imprt time")
+    if isinstance(site, SwarmSite):
+        file = str(site.project / "compose.yaml")
+        output = site.swarmpy("stack", "deploy", "-c", file, "shop", code=4).stderr
+        for files in re.findall(r"shop_web \(it may have changed its data: ([^)]*)", output):
+            site.record.blocking_uploads += re.findall(r"/uploads/([\w-]+)", files)
+    else:
+        site.deploy()
+    time.sleep(10)
 
 
 INHERITED_CHECK: Edit = (

@@ -12,7 +12,15 @@ from pathlib import Path
 
 from tests.e2e import hosts
 from tests.journeys.client import SITE_NAME, Client
-from tests.journeys.judge import Availability, Outcome, Sample, Violation, check_sample, judge
+from tests.journeys.judge import (
+    Availability,
+    Outcome,
+    Sample,
+    Violation,
+    adjusted,
+    check_sample,
+    judge,
+)
 from tests.journeys.sites import INGRESS_PORT, PUBLISHED_PORT, ComposeSite, Site, SwarmSite
 
 RECOVERY_S = 90
@@ -109,7 +117,7 @@ def _run_on(site: Site, journey: Journey, expected: Outcome, engine_data: Path) 
         ended_s = time.monotonic()
         if journey.cause is not None:
             site.expect_status(journey.cause)
-        final = _wait_for(site, expected, ended_s)
+        final = _wait_for(site, adjusted(expected, site.record, site.client.requests), ended_s)
         if final.serves and journey.cause is None:
             site.expect_status(None)
 

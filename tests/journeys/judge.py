@@ -134,13 +134,24 @@ class Record:
     statuses: list[Status] = field(default_factory=list)
     restores: list[tuple[float, float]] = field(default_factory=list)
     """The periods from the start of a backup to the end of its restore."""
+    blocking_uploads: list[str] = field(default_factory=list)
+    """The orders whose files a failed deployment named as its reason to keep the new web."""
+
+
+def adjusted(expected: Outcome, record: Record, requests: Sequence[Request]) -> Outcome:
+    """Web keeps the next release only if that has stored an upload which the deployment named."""
+    new = expected.release + 1
+    stored = {one.order for one in requests if one.page and one.page.release == new}
+    if stored.isdisjoint(record.blocking_uploads):
+        return expected
+    return replace(expected, release=new, worker_release=expected.release)
 
 
 def judge(
     record: Record, expected: Outcome, compose: tuple[Record, Outcome] | None = None
 ) -> dict[Violation, str]:
     """Return SwarmPy's violations with their facts. It must be as available as Compose."""
-    found = {}
+    found, expected = {}, adjusted(expected, record, record.requests)
     if compose is not None:
         reference, stated = compose
         if broken := dict(_check_reference(reference, stated)):

@@ -65,7 +65,7 @@ JOURNEYS = [
     ),
     Journey(
         "bad-worker",
-        bad_release(NEXT_RELEASE, ("app/worker.py", "import time", "imprt time")),
+        conversions.bad_worker,
         Promise.DEPLOYMENTS,
         swarmpy=RECOVERS,
         compose=Outcome(Availability.RECOVERS, release=2, has_worker=False),

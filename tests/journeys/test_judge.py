@@ -11,9 +11,11 @@ import pytest
 
 from tests.journeys.journey import Promise
 from tests.journeys.judge import (
+    Availability,
     Command,
     KnownFailure,
     Orders,
+    Outcome,
     Page,
     Plan,
     Record,
@@ -158,3 +160,11 @@ def test_a_passing_row_in_ci_covers_each_promise(promise):
 
 def test_rows_have_distinct_names():
     assert len({row.name for row in JOURNEYS}) == len(JOURNEYS)
+
+
+@pytest.mark.parametrize(("named", "is_kept"), [([], False), (["old"], False), (["new"], True)])
+def test_web_keeps_its_release_only_for_a_named_upload_of_that_release(named, is_kept):
+    requests = [Request(0, 1, Page(1, 1, ""), "old"), Request(1, 2, Page(2, 1, ""), "new")]
+    final = Sample(requests[1:], Orders({"old": 1, "new": 1}, {"old": "old", "new": "new"}))
+    found = judge(Record(requests, final, blocking_uploads=named), Outcome(Availability.RECOVERS))
+    assert list(found) == ([] if is_kept else [Violation.WRONG_RELEASE])

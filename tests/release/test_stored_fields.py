@@ -37,6 +37,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "DeployStackRequest.fail_on": "the client first checks has_findings in a plan",
     "DeployStackRequest.reads_findings": "it sends trailers and notes, which the client prints",
     "ClusterSpec.store_secrets": "under such a leader, no node stores secrets",
+    "StackSpec.pausing": "only `stack export` reads it",
+    "StackRevision.removed": "removed services do not return, as in that release",
     "StackRevision.failure": "it is read only while the outcome is failed, and has a default",
     "StackRevision.rollback": "each service follows its failure action, and the client says so",
     "StackRevision.rolled_back": "the client chooses the target of a rollback",

@@ -128,3 +128,11 @@ async def test_reattaching_a_volume_names_its_migrations(client, swarm):
     [node_id] = swarm.newest_view().volumes.resolve("shop_data").node_ids
     [text] = await warnings_of(client.reattach_volume("shop_data", node_id))
     assert "if the chosen copy is older than the migration shop_migrate" in text
+
+
+@simulated
+async def test_the_restart_of_a_database_is_a_verbose_note(client, swarm):
+    await deploy(client, app(1), app(1, name="db", data=True))
+    plan = await client.plan_stack(shop(app(2), app(2, name="db", data=True)))
+    [note] = (one for one in plan.findings if one.code == "ConnectionsClosed")
+    assert (note.objects, note.verbose) == (["shop_db"], True)

@@ -3,6 +3,7 @@
 import pytest
 
 from swarmpy.errors import CannotBePlaced, NotFound, Unhealthy
+from swarmpy.manager.dispatcher import balancers
 from tests.client.test_wait import simulated
 from tests.simulation.test_fallback import writes
 from tests.simulation.test_verdicts import (
@@ -74,8 +75,11 @@ async def test_the_changed_services_return_with_dependents_first(client, swarm):
 
 @simulated
 async def test_a_new_leader_finishes_the_rollback(client, swarm):
-    await release(client, app(1, data=True), worker(1))
-    await client.deploy(shop(app(2, data=True, stop_s=5), bad_worker()), rollback_on_failure=True)
+    """The data is on w1, because a node whose daemon restarts cannot compare it."""
+    await release(client, on("w1", app(1, data=True)), worker(1))
+    await client.deploy(
+        shop(on("w1", app(2, data=True, stop_s=5)), bad_worker()), rollback_on_failure=True
+    )
     await swarm.until(lambda: len(runs(swarm, "web:1")) > 1, 60, "the rollback begins")
     await swarm.stop("m1")
     swarm.restart("m1")
@@ -236,3 +240,68 @@ async def test_no_service_returns_to_data_that_another_one_has_converted(client,
     await release(client, *services(1), worker(1))
     assert "shop_api (it must match shop_web)" in await fail(client, *services(2), bad_worker())
     assert versions(swarm) + serving(swarm, "api") == ["web:2", "worker:1", "api:2"]
+
+
+def published(spec):
+    spec.endpoint.ports.add(target=80, published=8080)
+    return spec
+
+
+@pytest.mark.parametrize("data", ["none", "unchanged", "changed"])
+@simulated
+async def test_a_renamed_service_returns_if_its_successor_fails_probation(client, swarm, data):
+    writes(swarm, run=int(data == "changed"))
+    old, new = app(1, name="old", data=data != "none"), app(2, life_s=20, data=data != "none")
+    await release(client, published(old), needing(worker(1), "old"))
+    await release(client, published(new), needing(worker(2), "web"))
+    await swarm.run_for(5)
+    assert not swarm.newest_view().services.by("name", "shop_old")
+    assert not (await client.stack_revisions("shop"))[-1].HasField("removed")
+    await swarm.run_for(120)
+    [row] = swarm.newest_view().services.by("name", "shop_old")
+    if data == "changed":
+        assert (len(runs(swarm, "old:1")), row.retirement.data_changes.files) == (0, ["/data/row"])
+    else:
+        assert serving(swarm, "old") + serving(swarm, "worker") == ["old:1", "worker:1"]
+    await release(client, old, needing(worker(1), "old"))
+    await swarm.run_for(5)
+    assert (serving(swarm, "old"), serving(swarm), problems(swarm)) == (["old:1"], [], [])
+
+
+@pytest.mark.parametrize("taken", ["port", "data"])
+@simulated
+async def test_a_removed_service_does_not_return_to_what_another_one_uses(client, swarm, taken):
+    await release(client, published(app(1, name="old", data=True)))
+    await release(client, app(2, life_s=20))
+    await swarm.run_for(5)
+    other = app(1, name="other", data=taken == "data")
+    await client.create_service(published(other) if taken == "port" else other)
+    await swarm.run_for(90)
+    assert not swarm.newest_view().services.by("name", "shop_old")
+    assert "stack rollback" in (await client.stack_revisions("shop"))[-1].outcome_message
+
+
+@simulated
+async def test_the_name_of_a_renamed_service_leads_to_its_successor(client, swarm, monkeypatch):
+    sent, compute = {}, balancers.compute_endpoints
+
+    def record(view, key, nodes):
+        sent[key] = compute(view, key, nodes)
+        return sent[key]
+
+    monkeypatch.setattr(balancers, "compute_endpoints", record)
+
+    def stack(version, name):
+        spec = shop(app(version, start_s=30), app(1, name=name, data=True, start_s=6))
+        spec.networks.add(name="shop_default")
+        for one in spec.services:
+            on("m1", one).task.networks.add(network="shop_default")
+        return spec
+
+    await client.wait_done(await client.deploy(stack(1, "db")))
+    [old] = swarm.newest_view().services.by("name", "shop_db")
+    await client.deploy(stack(2, "pg"))
+    await swarm.run_for(3)
+    assert sent[old.id].hold_s
+    await swarm.run_for(10)
+    assert [x.task_id for x in sent[old.id].members] == [runs(swarm, "pg:1")[0].id]

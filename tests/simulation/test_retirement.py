@@ -92,6 +92,16 @@ def test_the_old_entries_serve_after_a_failed_deployment(base, change):
         assert answers(run, entry, run.results[1].ended_s - 5) == {"web v1"}
 
 
+@pytest.mark.long
+def test_the_old_entries_serve_after_a_failed_probation():
+    old = replace(WEB, **WITH_DATA)
+    new = replace(old, flaw="late-crash", only_reads=True, **RENAMED)
+    run = operate(deploy(old), deploy(new, wait_s=130))
+    assert run.results[1].command.exit_code == 0
+    for entry in old.entries:
+        assert answers(run, entry, run.results[1].ended_s - 20) == {"web v1"}
+
+
 def test_the_old_entries_close_when_a_later_deployment_succeeds():
     new = replace(WEB, published=8180, host="new.example")
     run = operate(deploy(WEB), deploy(replace(new, flaw="crash")), deploy(new))

@@ -18,6 +18,7 @@ from swarmpy.pb.types_pb2 import (
     FAILURE_ACTION_PAUSE,
     FAILURE_ACTION_ROLLBACK,
     MOUNT_TYPE_VOLUME,
+    PUBLISH_MODE_HOST,
     RESTART_CONDITION_NONE,
     RESTART_CONDITION_ON_FAILURE,
     UPDATE_ORDER_START_FIRST,
@@ -499,7 +500,8 @@ async def test_a_proxy_is_not_switched_to_a_new_backend_that_has_merely_started(
 @simulated
 async def test_what_fails_requests_between_services_is_announced(client, swarm, change):
     def stack(database, network):
-        user, db = app(1), app(1, name=database, data=True)
+        user, db = app(1), app(1, name=database)
+        db.endpoint.ports.add(target=80, published=8080, mode=PUBLISH_MODE_HOST)
         user.depends_on.add(service=db.name)
         for spec in (user, db):
             spec.task.networks.add(network=network)

@@ -47,6 +47,7 @@ from swarmpy.pb.git_pb2 import (
     GitSource,
     GitSourceSpec,
 )
+from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_IN_PROGRESS
 
 app = group_app("")
 
@@ -279,13 +280,21 @@ def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlag
 def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> None:
     commit = source.commits[-1]
     for _ in range(int(timeout_s / OUTCOME_POLL_S) + 1):
+        # Read first, so that the commit has the summary of a rollback that has ended.
+        revisions = client.stack_revisions(source.name) if commit.revision else ()
+        is_open = any(
+            row.rollback.is_running or row.outcome == REVISION_OUTCOME_IN_PROGRESS
+            for row in revisions
+            if row.number == commit.revision
+        )
         source = _source(client, source.name)
         commit = next(
             (x for x in source.commits if x.deployed_at_ms == commit.deployed_at_ms), commit
         )
-        if commit.state != COMMIT_STATE_IN_PROGRESS:
+        if commit.state != COMMIT_STATE_IN_PROGRESS and not is_open:
             break
-        if any(phase(row).is_stopped for row in client.services(stack=source.name).services):
+        rows = client.services(stack=source.name).services
+        if commit.state == COMMIT_STATE_IN_PROGRESS and any(phase(x).is_stopped for x in rows):
             render.echo(
                 f"{title(commit)} is deployed, and gets its outcome after: "
                 f"swarmpy stack start {source.name}"

@@ -30,7 +30,7 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.events import port_name, service_event
 from swarmpy.core.model.node import is_down
-from swarmpy.core.model.service import desired_replicas
+from swarmpy.core.model.service import desired_replicas, runs_to_completion
 from swarmpy.core.model.task import (
     has_node,
     is_live,
@@ -91,6 +91,14 @@ def needed_claim(
     needs.update(data_keys(spec, find))
     needs.update(f"port {port_name(port.protocol, port.published)}" for port in ports)
     return shared_source(retirement.claims, needs - {""})
+
+
+def renamed_to(old: Service, stack: Iterable[Service], find: VolumeLookup) -> Service | None:
+    """Return the only successor that writes a retiring service's data, if there is one."""
+    state = old.retirement
+    rows = (row for row in stack if row.id in state.successors and not runs_to_completion(row))
+    found = [row for row in rows if shared_source(state.claims, written_keys(row.spec.task, find))]
+    return found[0] if len(found) == 1 else None
 
 
 def stays_during_rollout(service: Service) -> bool:

@@ -170,8 +170,10 @@ class Rollback:
 
     def _danger(self, service: Service, target: ServiceSpec) -> str:
         """Return why the rollback of a healthy service could enlarge the failure, or ""."""
+        failed = self._state.services.get(self._revision.failure.service, Service())
         if self._status.only_failed or any(
-            phase(row).is_displaced or takes_unserved_port(service, row)
+            (phase(row).is_displaced and failed.id not in row.retirement.successors)
+            or takes_unserved_port(service, row)
             for row in self._state.services.values()
         ):
             return "the deployment has migrated or removed what the previous version may need"
@@ -282,6 +284,9 @@ class Rollback:
             because = entry.kept_because and f" ({entry.kept_because})"
             if entry.kept_because or not is_done:
                 groups.setdefault(text, []).append(entry.name + because)
+        for name, row in self._state.services.items():
+            if phase(row).is_retiring and phase(row).wants_tasks:
+                groups.setdefault("the previous version", []).append(name)
         for name in self._status.cron_jobs:
             groups.setdefault("the new version", []).append(f"{name} (a cron job)")
         parts = (f"{text} of {', '.join(names)}" for text, names in sorted(groups.items())[::-1])

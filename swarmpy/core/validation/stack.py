@@ -45,7 +45,9 @@ SOURCE_MAX_BYTES = 2 << 20
 """The manifest text that is stored with a stack. A deployment writes up to three copies."""
 OBJECTS_MAX = 20_000
 """Objects in a stack. With the limits above, its deployment fits into one Raft entry."""
-_NOT_OBJECTS = frozenset({"name", "source", "labels", "silence", "colocate", "share_paths_with"})
+_NOT_OBJECTS = frozenset(
+    {"name", "source", "labels", "silence", "pausing", "colocate", "share_paths_with"}
+)
 BATCH_MAX = 1000
 """Maximum configs or secrets in one call. A larger batch blocks the leader for longer."""
 
@@ -212,7 +214,9 @@ def _check_size(spec: StackSpec, errors: ErrorList) -> None:
     # Object by object, because measuring serializes, and one long call would stall other threads.
     specs_bytes = sum(item.ByteSize() for items in lists for item in items) - data_bytes
     specs_bytes += StackSpec(labels=spec.labels, silence=spec.silence).ByteSize()
-    specs_bytes += StackSpec(share_paths_with=spec.share_paths_with).ByteSize()
+    specs_bytes += StackSpec(
+        share_paths_with=spec.share_paths_with, pausing=spec.pausing
+    ).ByteSize()
     for amount, unit, limit in (
         (data_bytes, "bytes in configs and secrets", STACK_MAX_BYTES),
         (specs_bytes, "bytes of specs", SPECS_MAX_BYTES),

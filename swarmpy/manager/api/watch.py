@@ -281,6 +281,7 @@ class WatchFilter:
         if table == "stack_revisions":
             change = WatchChange(stack_revision=row)
             change.stack_revision.ClearField("spec")
+            change.stack_revision.ClearField("removed")
             return change
         if table == "secrets":
             row = without_data(row)

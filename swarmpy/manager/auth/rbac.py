@@ -303,8 +303,9 @@ def _is_implied(network: NetworkSpec, request: ApplyObjectsRequest) -> bool:
 def _for_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
     if not view.stacks.by("name", spec.name):
         yield AccessQuestion(verb="create", resource="namespaces", name=spec.name)
+    settings = {"name", "source", "labels", "silence", "pausing", "colocate", "share_paths_with"}
     for field, value in spec.ListFields():
-        if field.name in {"name", "source", "labels", "silence", "colocate", "share_paths_with"}:
+        if field.name in settings:
             continue
         for item in value:
             row = Service(spec=item) if field.name == "services" else None

@@ -67,7 +67,6 @@ from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import data_kind, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
 from swarmpy.core.routes.traefik_drain import traefik_drain_s
-from swarmpy.core.stack.outcome import set_outcome
 from swarmpy.core.storage.affinity import empty_copy_warning
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.hold import replacement_of
@@ -79,6 +78,7 @@ from swarmpy.manager.controllers.task_preparation import (
     set_service_variables,
 )
 from swarmpy.manager.queries.deleted_files import deleted_file_reason
+from swarmpy.manager.queries.removed_services import store_outcome
 from swarmpy.manager.queries.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
@@ -97,7 +97,7 @@ from swarmpy.store.transaction import Transaction
 R = TypeVar("R", Service, Event)
 
 
-def apply_actions(  # noqa: C901  # one case per group of actions
+def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
     tx: Transaction, actions: Iterable[Action], ids: IdSource, now_ms: int
 ) -> None:
     """Write every action to `tx`, which takes ownership of the objects that the actions carry."""
@@ -125,6 +125,8 @@ def apply_actions(  # noqa: C901  # one case per group of actions
                 _edit_volume(tx, action)
             case SetRetirement() | CloseRetiringPorts() | SetPreviousBackends():
                 _edit_retiring(tx, action)
+            case SetRevisionOutcome():
+                store_outcome(tx, action, ids)
             case DeleteTask() | DeleteRow():
                 _delete(tx, action)
             case (
@@ -134,7 +136,6 @@ def apply_actions(  # noqa: C901  # one case per group of actions
                 | ReleaseVolume()
                 | RemoveVolume()
                 | SetVolumeNodes()
-                | SetRevisionOutcome()
                 | SetVerdict()
                 | SetMaintenance()
             ):
@@ -310,7 +311,6 @@ def _edit_other(
         | ReleaseVolume
         | RemoveVolume
         | SetVolumeNodes
-        | SetRevisionOutcome
         | SetVerdict
         | SetMaintenance
     ),
@@ -341,9 +341,6 @@ def _edit_other(
             tx.nodes.check(node_id)
             with tx.volumes.edit(volume_id) as volume:
                 _set_volume_nodes(volume, action)
-        case SetRevisionOutcome():
-            with tx.stack_revisions.edit(action.revision_id) as revision:
-                set_outcome(revision, action)
         case SetVerdict(service_id, verdict):
             store_verdict(tx, service_id, verdict)
         case SetMaintenance(node_id, is_open):

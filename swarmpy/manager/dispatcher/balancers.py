@@ -25,10 +25,11 @@ from swarmpy.core.network.lost_tasks import has_ended_silently, lost_tasks
 from swarmpy.core.network.manual_endpoints import add_manual_backends
 from swarmpy.core.network.task_names import are_peers, has_started_unready
 from swarmpy.core.network.task_ports import any_encrypted
-from swarmpy.core.stack.retirement import takes_unserved_port
+from swarmpy.core.stack.retirement import renamed_to, takes_unserved_port
 from swarmpy.manager.dispatcher.network_policies import NetworkPolicyCache
 from swarmpy.manager.queries.manual_endpoints import balancers_of, manual_backends, manual_endpoints
 from swarmpy.manager.queries.selectors import selected_tasks
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
 from swarmpy.pb.objects_pb2 import LoadBalancer, Network, Node, Service, Task
 from swarmpy.store.view import View
@@ -112,7 +113,11 @@ class Balancers:
         for _, _, old, new in changes_of(commits, "services"):
             named.update(key for row in (old, new) if row for key in row.retirement.successors)
         named.update(self._handing_over, self._manual_ids(view, commits, tasks))
-        return {*named, *_routing_to(view, filter(None, tasks), self._without_tasks)}
+        named.update(_routing_to(view, filter(None, tasks), self._without_tasks))
+        for key in view.services.distinct("retiring_in"):
+            rows = view.services.by("retiring_in", key)
+            named.update(x.id for x in rows if not named.isdisjoint(x.retirement.successors))
+        return named
 
     def _manual_ids(
         self, view: View, commits: Collection[Commit], tasks: Iterable[Task | None]
@@ -193,6 +198,11 @@ def compute_endpoints(
         balancer = service_endpoints(row, tasks, nodes, find_network, name)
         if _awaits_peers(balancer):
             balancer.peer_ids.extend(_peer_ids(view, row, name))
+        siblings = view.services.by("stack_id", row.stack_id) if phase(row).is_displaced else ()
+        if siblings and (new := renamed_to(row, siblings, volume_finder(view))):
+            # Callers that have not been updated yet reach the successor by the old name and VIP.
+            selected = list(view.tasks.by("service_id", new.id))
+            balancer.members.extend(service_endpoints(new, selected, nodes).members)
     else:
         return None
     balancer.lost_tasks.extend(lost_tasks(selected, nodes))

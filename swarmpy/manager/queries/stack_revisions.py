@@ -56,7 +56,7 @@ def revisions_of(view: View, stack_id: str) -> list[StackRevision]:
 
 
 def history(view: View, stack_id: str) -> list[StackRevision]:
-    """Return copies of `revisions_of`, with the failures that older releases did not record."""
+    """Return copies of `revisions_of`, with the failures of older releases and no `removed`."""
     services = [
         (service, view.revisions.by("service_id", service.id))
         for service in view.services.by("stack_id", stack_id)
@@ -65,6 +65,7 @@ def history(view: View, stack_id: str) -> list[StackRevision]:
     for row in revisions_of(view, stack_id):
         copy = StackRevision()
         copy.CopyFrom(row)
+        copy.ClearField("removed")
         if row.outcome == REVISION_OUTCOME_UNKNOWN:
             verdict = infer_outcome(row, services)
             copy.outcome, copy.outcome_message = verdict.outcome, verdict.message

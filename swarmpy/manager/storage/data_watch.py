@@ -51,10 +51,13 @@ def keep_changes(tx: Transaction, task: Task) -> None:
 
 
 def _unproven_service(view: View, task: Task) -> Service | None:
-    """Return a task's service if an earlier version, or a retiring service, could replace it."""
+    """Return a task's service if an earlier version, or a dropped service, could replace it."""
     service = view.services.find(task.service_id)
     if service is None or follows_kubernetes_rules(task.spec):
         return None
     is_update = 0 < service.proven_version < task.spec_version and not runs_once(service)
     retiring = view.services.by("retiring_in", service.stack_id)
-    return service if is_update or (retiring and service not in retiring) else None
+    revisions = view.stack_revisions.by("stack_id", service.stack_id)
+    removed = (row for one in revisions for row in one.removed.services)
+    is_successor = any(service.id in row.retirement.successors for row in removed)
+    return service if is_update or is_successor or (retiring and service not in retiring) else None

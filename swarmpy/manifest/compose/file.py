@@ -198,6 +198,7 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         routes=routes,
         colocate=extension.boolean("colocate") if extension and extension.has("colocate") else None,
         share_paths_with=extension.texts("share_paths_with") if extension else (),
+        pausing=sorted(context.pausing),
         silence=_read_silence(extension) if extension else (),
     )
 

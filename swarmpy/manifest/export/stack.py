@@ -51,6 +51,7 @@ def export_stack_document(stack: StackSpec) -> tuple[dict[str, Any], list[str]]:
     for cron_job in stack.cron_jobs:
         services[short(cron_job.name)], unsupported = export_cron_job(cron_job, short)
         missing += unsupported
+    _add_pauses(services.get(short(name), {}) for name in stack.pausing)
     missing += export_routes(stack, services, short)
     own = {
         "networks": {short(item.name): _network(item) for item in stack.networks},
@@ -76,6 +77,12 @@ def export_stack_document(stack: StackSpec) -> tuple[dict[str, Any], list[str]]:
     settings |= {"colocate": stack.colocate} if stack.HasField("colocate") else {}
     extension = {"x-swarmpy": settings} if settings else {}
     return {"name": stack.name, **extension, "services": services, **non_empty(own)}, missing
+
+
+def _add_pauses(services: Iterable[dict[str, Any]]) -> None:
+    for keys in services:
+        update = keys.setdefault("deploy", {}).setdefault("update_config", {})
+        update.setdefault("failure_action", "pause")
 
 
 def dump_compose(document: dict[str, Any]) -> str:

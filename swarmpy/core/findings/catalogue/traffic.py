@@ -25,6 +25,11 @@ START_EXCEEDS_HOLD = warning(
     "s, longer than they are held",
     "raise x-swarmpy.hold",
 )
+CONNECTIONS_CLOSED = note(
+    "ConnectionsClosed",
+    "the restart of {objects} closes open connections, so clients must reconnect",
+    verbose=True,
+)
 HOST_SHARED = warning(
     "HostShared",
     "{owner} also serves {hosts_text}; {effect_text}",

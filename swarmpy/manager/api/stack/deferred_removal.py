@@ -20,7 +20,7 @@ from swarmpy.core.model.service import desired_replicas, is_job, runs_to_complet
 from swarmpy.core.model.task import is_live, may_have_started
 from swarmpy.core.network.endpoints import is_cluster_wide
 from swarmpy.core.stack.plan import StackPlan
-from swarmpy.core.stack.retirement import claims_of, needed_claim
+from swarmpy.core.stack.retirement import claims_of, needed_claim, renamed_to
 from swarmpy.core.stack.route_succession import match_set, previous_backends, remainder
 from swarmpy.core.storage.model import written_keys
 from swarmpy.core.storage.writers import shared_source, written_by
@@ -175,7 +175,7 @@ class Deferral:
                 kept.append(port)
         return kept
 
-    def _retire(self, old: Service, declared: Iterable[Service]) -> None:
+    def _retire(self, old: Service, declared: Sequence[Service]) -> None:
         state = Retirement()
         state.CopyFrom(old.retirement if old.HasField("retirement") else self._new_state(old))
         state.successors.clear()
@@ -186,10 +186,12 @@ class Deferral:
                 state.successors[new.id] = new.spec_version
                 if not state.stopped:
                     warn(self._handover_warning(old, state, new, claim))
-                    self._warn_of_callers(old, new)
         with self._tx.services.edit(old.id) as service:
             service.retirement.SetInParent()
             service.retirement.CopyFrom(state)
+        if not (state.stopped or renamed_to(service, declared, self._find)):
+            for new in (row for row in declared if row.id in state.successors):
+                self._warn_of_callers(old, new)
 
     def _new_state(self, old: Service) -> Retirement:
         claims = claims_of(old.spec.task, old.ports, self._find)
