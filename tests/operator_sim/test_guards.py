@@ -52,7 +52,7 @@ GUARDS = {
     "traffic is held": (2, balancers, "hold_s", lambda *_: 0.0),
     "the previous version returns": (2, replacement, "previous_version", lambda *_: None),
     "a crash loop fails its revision": (2, probation, "has_crashed", lambda _: False),
-    "a lost dependency excuses crashes": (2, probation.Probation, "_calm_since_ms", lambda *_: 0),
+    "a lost dependency excuses crashes": (2, probation.Probation, "calm_since_ms", lambda *_: 0),
     "retention follows keep": (
         3, retention, "expired_ids", lambda snapshots, _: [one.id for one in snapshots[:-1]],
     ),
