@@ -14,7 +14,7 @@ from swarmpy.core.storage.writers import MountConflict
 from swarmpy.interfaces.overlay import Bridge
 from swarmpy.interfaces.volume_data import VolumeData
 from swarmpy.interfaces.volume_snapshots import VolumeSnapshots
-from swarmpy.pb.binds_pb2 import NewPath, PathState
+from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import (
     AnonymousVolumeReport,
     ExecInput,
@@ -185,6 +185,9 @@ class Runtime(Protocol):
             OSError: it cannot be created.
             WrongState: this runtime has no access to the paths of bind mounts.
         """
+
+    async def deliver(self, request: Delivery) -> DeliveryReport:
+        """Make or preview a project's edits in a bind directory. Raises as `create_path`."""
 
     async def remove_image(self, image_id: str) -> None:
         """Remove an image that this node pulled, never by force. Does nothing if it is gone.

@@ -209,3 +209,116 @@ class NewPath(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NewPath: _TypeAlias = NewPath  # noqa: Y015
+
+@_typing.final
+class Delivery(_message.Message):
+    """The files that a directory in a stack's own directory should have. Without `content` or
+    `restores_original`, the node only compares.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class FilesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PATH_FIELD_NUMBER: _builtins.int
+    FILES_FIELD_NUMBER: _builtins.int
+    CONTENT_FIELD_NUMBER: _builtins.int
+    RESTORES_ORIGINAL_FIELD_NUMBER: _builtins.int
+    EXCLUDED_FIELD_NUMBER: _builtins.int
+    HAS_CACHE_FIELD_NUMBER: _builtins.int
+    SEED_DIGESTS_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    restores_original: _builtins.bool
+    """deliver the files that it had before its first edit"""
+    has_cache: _builtins.bool
+    """as in ProjectFiles"""
+    @_builtins.property
+    def files(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """to compare: relative path -> fingerprint"""
+
+    @_builtins.property
+    def content(self) -> Global___FileTree: ...
+    @_builtins.property
+    def excluded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """as in ProjectFiles"""
+
+    @_builtins.property
+    def seed_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """BindDirectory.local_digest, for a directory without a record"""
+
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        files: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        content: Global___FileTree | None = ...,
+        restores_original: _builtins.bool = ...,
+        excluded: _abc.Iterable[_builtins.str] | None = ...,
+        has_cache: _builtins.bool = ...,
+        seed_digests: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "excluded", b"excluded", "files", b"files", "has_cache", b"has_cache", "path", b"path", "restores_original", b"restores_original", "seed_digests", b"seed_digests"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Delivery: _TypeAlias = Delivery  # noqa: Y015
+
+@_typing.final
+class DeliveryReport(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HAS_RECORD_FIELD_NUMBER: _builtins.int
+    IS_DATA_FIELD_NUMBER: _builtins.int
+    HAS_CHANGES_FIELD_NUMBER: _builtins.int
+    BLOCKED_FIELD_NUMBER: _builtins.int
+    WRITTEN_FIELD_NUMBER: _builtins.int
+    has_record: _builtins.bool
+    """the node knows what was delivered"""
+    is_data: _builtins.bool
+    """nothing is delivered, because something else may have written to it"""
+    has_changes: _builtins.bool
+    """some edits can be made"""
+    @_builtins.property
+    def blocked(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the first of the edited paths that stay as they are"""
+
+    @_builtins.property
+    def written(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the first of the paths that something else has written"""
+
+    def __init__(
+        self,
+        *,
+        has_record: _builtins.bool = ...,
+        is_data: _builtins.bool = ...,
+        has_changes: _builtins.bool = ...,
+        blocked: _abc.Iterable[_builtins.str] | None = ...,
+        written: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "has_changes", b"has_changes", "has_record", b"has_record", "is_data", b"is_data", "written", b"written"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DeliveryReport: _TypeAlias = DeliveryReport  # noqa: Y015

@@ -38,6 +38,8 @@ class _DataPolicyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_DataPolicy
     """every node sees the same files"""
     DATA_POLICY_DISPOSABLE: _DataPolicy.ValueType  # 3
     """a task may start without it"""
+    DATA_POLICY_PROJECT: _DataPolicy.ValueType  # 1310
+    """the project's files, beside which tasks write only a cache"""
 
 class DataPolicy(_DataPolicy, metaclass=_DataPolicyEnumTypeWrapper): ...
 
@@ -48,6 +50,8 @@ DATA_POLICY_SHARED: DataPolicy.ValueType  # 2
 """every node sees the same files"""
 DATA_POLICY_DISPOSABLE: DataPolicy.ValueType  # 3
 """a task may start without it"""
+DATA_POLICY_PROJECT: DataPolicy.ValueType  # 1310
+"""the project's files, beside which tasks write only a cache"""
 Global___DataPolicy: _TypeAlias = DataPolicy  # noqa: Y015
 
 class _ContainerRestart:

@@ -252,6 +252,7 @@ class StorageRequest(_message.Message):
     REMOVE_IMAGE_IDS_FIELD_NUMBER: _builtins.int
     INSPECT_PATHS_FIELD_NUMBER: _builtins.int
     CREATE_PATHS_FIELD_NUMBER: _builtins.int
+    COMPARE_FILES_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
     LIST_POOLS_FIELD_NUMBER: _builtins.int
     REMOVE_POOL_FIELD_NUMBER: _builtins.int
@@ -270,6 +271,8 @@ class StorageRequest(_message.Message):
     @_builtins.property
     def create_paths(self) -> _containers.RepeatedCompositeFieldContainer[_binds_pb2.NewPath]: ...
     @_builtins.property
+    def compare_files(self) -> _containers.RepeatedCompositeFieldContainer[_binds_pb2.Delivery]: ...
+    @_builtins.property
     def survey(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """host paths, and names of engine volumes"""
 
@@ -286,13 +289,14 @@ class StorageRequest(_message.Message):
         remove_image_ids: _abc.Iterable[_builtins.str] | None = ...,
         inspect_paths: _abc.Iterable[_builtins.str] | None = ...,
         create_paths: _abc.Iterable[_binds_pb2.NewPath] | None = ...,
+        compare_files: _abc.Iterable[_binds_pb2.Delivery] | None = ...,
         survey: _abc.Iterable[_builtins.str] | None = ...,
         list_pools: _builtins.bool = ...,
         remove_pool: Global___StoredPool | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["remove_pool", b"remove_pool"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_files", b"compare_files", "create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -423,6 +427,27 @@ class StorageReport(_message.Message):
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     @_typing.final
+    class ComparedFilesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        @_builtins.property
+        def value(self) -> _binds_pb2.DeliveryReport: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _binds_pb2.DeliveryReport | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
     class SurveyEntry(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -450,6 +475,7 @@ class StorageReport(_message.Message):
     ERRORS_FIELD_NUMBER: _builtins.int
     INCOMPLETE_FIELD_NUMBER: _builtins.int
     PATHS_FIELD_NUMBER: _builtins.int
+    COMPARED_FILES_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
     POOLS_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
@@ -470,6 +496,10 @@ class StorageReport(_message.Message):
         """for inspect_paths"""
 
     @_builtins.property
+    def compared_files(self) -> _containers.MessageMap[_builtins.int, _binds_pb2.DeliveryReport]:
+        """by index; one that is omitted is unknown"""
+
+    @_builtins.property
     def survey(self) -> _containers.MessageMap[_builtins.str, Global___DataFacts]:
         """one that is omitted is unknown"""
 
@@ -485,12 +515,13 @@ class StorageReport(_message.Message):
         errors: _abc.Iterable[_builtins.str] | None = ...,
         incomplete: _builtins.bool = ...,
         paths: _abc.Mapping[_builtins.str, _binds_pb2.PathState.ValueType] | None = ...,
+        compared_files: _abc.Mapping[_builtins.int, _binds_pb2.DeliveryReport] | None = ...,
         survey: _abc.Mapping[_builtins.str, Global___DataFacts] | None = ...,
         pools: _abc.Iterable[Global___StoredPool] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compared_files", b"compared_files", "errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -602,6 +602,7 @@ class Mount(_message.Message):
     NODE_IDS_FIELD_NUMBER: _builtins.int
     TMPFS_OPTIONS_FIELD_NUMBER: _builtins.int
     SELINUX_FIELD_NUMBER: _builtins.int
+    PROJECT_FIELD_NUMBER: _builtins.int
     type: Global___MountType.ValueType
     source: _builtins.str
     """volume name or host path; empty for tmpfs"""
@@ -631,6 +632,10 @@ class Mount(_message.Message):
     def tmpfs_options(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """tmpfs only: mount options besides the size, the mode and ro, such as "exec" or "uid=1000" """
 
+    @_builtins.property
+    def project(self) -> Global___ProjectFiles:
+        """bind only; set by a stack's deployment"""
+
     def __init__(
         self,
         *,
@@ -648,14 +653,49 @@ class Mount(_message.Message):
         node_ids: _abc.Iterable[_builtins.str] | None = ...,
         tmpfs_options: _abc.Iterable[_builtins.str] | None = ...,
         selinux: _builtins.str = ...,
+        project: Global___ProjectFiles | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["project", b"project"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create", b"create", "in_memory", b"in_memory", "no_copy", b"no_copy", "node_ids", b"node_ids", "propagation", b"propagation", "read_only", b"read_only", "selinux", b"selinux", "source", b"source", "sub_path", b"sub_path", "target", b"target", "tmpfs_bytes", b"tmpfs_bytes", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create", b"create", "in_memory", b"in_memory", "no_copy", b"no_copy", "node_ids", b"node_ids", "project", b"project", "propagation", b"propagation", "read_only", b"read_only", "selinux", b"selinux", "source", b"source", "sub_path", b"sub_path", "target", b"target", "tmpfs_bytes", b"tmpfs_bytes", "tmpfs_mode", b"tmpfs_mode", "tmpfs_options", b"tmpfs_options", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Mount: _TypeAlias = Mount  # noqa: Y015
+
+@_typing.final
+class ProjectFiles(_message.Message):
+    """The project's files that the node writes to a bind directory before it starts the task."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SECRET_FIELD_NUMBER: _builtins.int
+    EXCLUDED_FIELD_NUMBER: _builtins.int
+    HAS_CACHE_FIELD_NUMBER: _builtins.int
+    has_cache: _builtins.bool
+    """what tasks write does not stop the other files from following"""
+    @_builtins.property
+    def secret(self) -> Global___FileReference:
+        """holds a FileTree; unset: the directory no longer follows the project"""
+
+    @_builtins.property
+    def excluded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """relative paths that are neither compared nor written"""
+
+    def __init__(
+        self,
+        *,
+        secret: Global___FileReference | None = ...,
+        excluded: _abc.Iterable[_builtins.str] | None = ...,
+        has_cache: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded", b"excluded", "has_cache", b"has_cache", "secret", b"secret"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProjectFiles: _TypeAlias = ProjectFiles  # noqa: Y015
 
 @_typing.final
 class FileReference(_message.Message):

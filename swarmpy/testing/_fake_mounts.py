@@ -11,8 +11,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapp
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
+from swarmpy.core.model.binds import delivered_mounts
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.storage.binds.delivery import DIRECTORY, decide, listing
 from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
 from swarmpy.core.storage.binds.tree import PLACEHOLDERS, check_tree
 from swarmpy.core.storage.model import written_targets
@@ -23,6 +25,10 @@ from swarmpy.pb.binds_pb2 import (
     PATH_STATE_MISSING,
     PATH_STATE_PRESENT,
     PATH_STATE_UNKNOWN,
+    Delivery,
+    DeliveryReport,
+    FileTree,
+    FileTreeEntry,
     NewPath,
     PathState,
 )
@@ -49,6 +55,8 @@ class HostPaths:
         self._runtime = runtime
         self._created: set[str] = set()
         """Paths that are in both `directories` and `paths`. Deleting either entry deletes both."""
+        self._delivered: dict[str, dict[str, str]] = {}
+        self._originals: dict[str, FileTree] = {}
         self.network_paths: set[str] = set()
         """The mount points of network file systems."""
         self._assumed: set[str] = set()
@@ -97,9 +105,26 @@ class HostPaths:
         self._runtime.directories[path], self._runtime.paths[path] = files, PATH_STATE_EMPTY
         self._created.add(path)
         self._assumed.discard(path)
+        self._delivered[path], self._originals[path] = listing(entries), new.content
         for entry in entries[1:]:
             if entry.directory and not any(_is_within(name, entry.path) for name in files):
                 self._runtime.directories[f"{path}/{entry.path}"] = {}
+
+    def deliver(self, request: Delivery) -> DeliveryReport:
+        path, known = request.path, self._delivered.get(request.path, {})
+        tree = self._originals.get(path) if request.restores_original else request.content
+        entries, files = {one.path: one for one in (tree or FileTree()).entries}, self.files(path)
+        request.files.update(listing(entries.values()))
+        found = {name: one for name, one in known.items() if one.startswith(DIRECTORY)}
+        found |= listing(FileTreeEntry(path=name, data=data) for name, data in files.items())
+        changes, report = decide(request, self._delivered.get(path), found)
+        for name in changes if entries else ():
+            files.pop(name, None)
+            known.pop(name, None)
+            if entry := entries.get(name):
+                known[name] = request.files[name]
+                files.update({} if entry.directory else {name: entry.data})
+        return report
 
     def files(self, path: str) -> Files:
         """Return the files at a path. Those of a missing path are empty and not stored."""
@@ -197,13 +222,15 @@ class ContainerStorage:
 class MemoryBaseline:
     """Implements `DataBaseline`."""
 
-    def __init__(self, mounts: list[tuple[str, Files]]) -> None:
+    def __init__(self, mounts: list[tuple[str, Files]], exempt: Callable[[], set[str]]) -> None:
+        self._exempt, self._exempt_before = exempt, exempt()
         self._mounts = [(target, dict(files), files) for target, files in mounts]
 
     async def compare(self, shared_targets: Collection[str]) -> DataChanges:
         changed = [
             f"{target}/{name}"
             for target, before, now in self._mounts
+            if target not in self._exempt_before & self._exempt()
             for name in sorted(before if target in shared_targets else {*before, *now})
             if before.get(name) != now.get(name)
         ]
@@ -319,7 +346,13 @@ class FakeMounts:
             for target in sorted(written_targets(fake.task.spec, self._containers[fake].anonymous))
             if (files := self.files_at(fake, target)) is not None
         ]
-        return MemoryBaseline(mounts)
+        own = {
+            x.target: Delivery(path=x.source, has_cache=x.project.has_cache)
+            for fake in fakes
+            for x in delivered_mounts(fake.task.spec)
+        }
+        compare = self.host_paths.deliver
+        return MemoryBaseline(mounts, lambda: {x for x in own if not compare(own[x]).is_data})
 
     def sources(self, fake: FakeContainer) -> set[str]:
         """Return the engine names of a container's volumes, and its host paths."""

@@ -31,7 +31,7 @@ from swarmpy.core.storage.writers import MountConflict, is_same_slot, shared_sou
 from swarmpy.errors import EngineUnavailable, ImageMissing, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
 from swarmpy.interfaces.runtime import DataBaseline
-from swarmpy.pb.binds_pb2 import NewPath, PathState
+from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import (
     AnonymousVolumeReport,
     ExecInput,
@@ -227,6 +227,9 @@ class FakeRuntime:
 
     async def create_path(self, new: NewPath) -> None:
         self._mounts.host_paths.create(new)
+
+    async def deliver(self, request: Delivery) -> DeliveryReport:
+        return self._mounts.host_paths.deliver(request)
 
     async def remove_image(self, image_id: str) -> None:
         self._check_available()

@@ -199,6 +199,7 @@ MOUNT_TYPES_OF = {
     "selinux": ("bind",),
     "create": ("bind",),
     "node_ids": ("bind",),
+    "project": (),  # the leader sets it; see tests/simulation/test_project_edits.py
     "no_copy": ("volume",),
 }
 """The fields of Mount that apply only to some types."""
@@ -322,7 +323,7 @@ def _leaves(descriptor: Descriptor, prefix: str = "") -> Iterator[tuple[str, Fie
             yield prefix + field.name, field
         elif message.name == "Mount":
             for name, leaf in _leaves(message):
-                for kind in MOUNT_TYPES_OF.get(name, MOUNT_TYPES):
+                for kind in MOUNT_TYPES_OF.get(name.partition(".")[0], MOUNT_TYPES):
                     yield f"{prefix}{field.name}({kind}).{name}", leaf
         elif message.name != "ContainerSpec":  # ROLES has these
             yield from _leaves(message, f"{prefix}{field.name}.")

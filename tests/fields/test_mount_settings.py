@@ -36,8 +36,8 @@ def tmpfs(*options: str) -> Mount:
     [
         ({"data": {"d": DATA_POLICY_SHARED}}, "normalized absolute path"),
         ({"data": {"/d/": DATA_POLICY_SHARED}}, "normalized absolute path"),
-        ({"data": {"/d": 0}}, "local, shared or disposable"),
-        ({"data": {"/d": 9}}, "local, shared or disposable"),
+        ({"data": {"/d": 0}}, "local, shared, disposable or project"),
+        ({"data": {"/d": 9}}, "local, shared, disposable or project"),
         ({"data": SHARED, "mounts": [tmpfs()]}, "is a tmpfs"),
         ({"mounts": [tmpfs("exec,bind")]}, "has 'exec,bind'"),
         ({"mounts": [Mount(target="/d", tmpfs_options=["exec"])]}, "only allowed on tmpfs"),

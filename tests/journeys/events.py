@@ -38,11 +38,16 @@ def bad_release(
 
 def edit_nginx_config(site: Site) -> None:
     site.edit("nginx/default.conf", "X-Config 1", "X-Config 2")
-    site.deploy()
+    site.plan_and_deploy()
     if isinstance(site, ComposeSite):
         site.compose("restart", "nginx")
-    else:
-        site.swarmpy("service", "restart", "shop_nginx")
+
+
+def break_nginx_config(site: Site) -> None:
+    site.edit("nginx/default.conf", "add_header X-Config 1", "add_haeder X-Config 2")
+    site.deploy(code=4)
+    if isinstance(site, ComposeSite):
+        site.compose("restart", "nginx")
 
 
 def crash(service: str) -> Callable[[Site], None]:

@@ -16,6 +16,7 @@ from tests.journeys.daemon_faults import on_a_worker, prevent_start
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
 from tests.journeys.judge import Availability, Outcome, Violation
+from tests.journeys.project_edits import commit_nginx_config
 
 DOWN = Outcome(Availability.DOWN)
 RECOVERS = Outcome(Availability.RECOVERS)
@@ -131,8 +132,21 @@ JOURNEYS = [
         Promise.DEPLOYMENTS,
         swarmpy=Outcome(Availability.RECOVERS, config=2),
         compose=Outcome(Availability.RECOVERS, config=2),
-        # A writable project directory is copied only once.
-        known_violations={Violation.WRONG_CONFIG},
+    ),
+    Journey(
+        "committed-nginx-config",
+        commit_nginx_config,
+        Promise.DEPLOYMENTS,
+        swarmpy=Outcome(Availability.RECOVERS, config=2),
+        compose=Outcome(Availability.RECOVERS, config=2),
+    ),
+    Journey(
+        "bad-nginx-config",
+        events.break_nginx_config,
+        Promise.DEPLOYMENTS,
+        swarmpy=RECOVERS,
+        compose=DOWN,
+        cause="shop_nginx",
     ),
     # Faults
     Journey(

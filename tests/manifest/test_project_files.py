@@ -58,9 +58,9 @@ def test_a_project_can_be_reached_through_a_link(project):
         (lambda path: path.symlink_to("/no/such/file"), "is a link that leaves the project"),
         (lambda path: path.symlink_to("."), "cannot be read: Too many levels of symbolic links"),
         (os.mkfifo, "contains b, which is a socket, a pipe or a device"),
-        (lambda path: path.write_bytes(bytes(1 << 20)), "is larger than 1 MiB"),
+        (lambda path: path.write_bytes(bytes(17 << 20)), "is larger than 16 MiB"),
         (lambda path: path.with_name("\udcff").touch(), "a file name that is not UTF-8"),
-        (lambda path: [path.with_name(str(n)).touch() for n in range(1000)], "than 1000 entries"),
+        (lambda path: [path.with_name(str(n)).touch() for n in range(5000)], "than 5000 entries"),
     ],
 )
 def test_what_cannot_travel_has_a_reason_and_no_content(project, prepare, error):
@@ -86,3 +86,9 @@ def test_a_text_from_the_dashboard_reads_nothing(project):
     text = f"services: {{web: {{image: app, volumes: ['{project}/conf/a:/x']}}}}"
     [source] = load_stack_text(text, name="shop", deployed={}).bind_sources
     assert {field.name for field, _ in source.ListFields()} == {"path", "create"}
+
+
+def test_a_git_directory_is_left_out(project):
+    (project / "conf/.git").mkdir()
+    (project / "conf/.git/config").write_text("token")
+    assert list(contents(describe(project, "./conf"))) == ["a"]

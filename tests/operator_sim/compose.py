@@ -60,7 +60,7 @@ def _service(service: Service, migrations: list[str]) -> dict:
     is_server = service.role == "server"
     mounts = [_mount(mount) for mount in service.mounts]
     if service.flaw == "missing-bind":
-        mounts.append("./confg:/etc/app:ro")
+        mounts.append("./confg.yml:/etc/app.yml:ro")
     if service.flaw == "dependency":
         mounts.append(f"{READY_PATH}:/ready:ro")
     awaited = {"condition": "service_completed_successfully"}

@@ -1,4 +1,4 @@
-"""Writes the golden project directory of the current format version.
+"""Writes the golden project directory and delivery record of the current format versions.
 
 Run it once per version: python -m tests.runtime.make_golden
 """
@@ -6,7 +6,9 @@ Run it once per version: python -m tests.runtime.make_golden
 from pathlib import Path
 
 from swarmpy.core.model.binds import DIRECTORY_KEY
-from swarmpy.pb.binds_pb2 import FileTree
+from swarmpy.core.storage.binds.delivery import listing
+from swarmpy.pb.binds_pb2 import FileTree, FileTreeEntry
+from swarmpy.runtime.storage.delivery import RECORD_VERSION, _Directory
 
 GOLDEN = Path(__file__).with_name("golden")
 
@@ -16,8 +18,15 @@ def main() -> None:
     tree.entries.add(directory=True, mode=0o755)
     tree.entries.add(path="bin", directory=True, mode=0o750, uid=7, gid=8)
     tree.entries.add(path="bin/run", mode=0o700, uid=7, gid=8, data=b"#!/bin/sh\n")
-    with (GOLDEN / DIRECTORY_KEY).open("xb") as file:
-        file.write(tree.SerializeToString(deterministic=True))
+    if not (path := GOLDEN / DIRECTORY_KEY).exists():
+        path.write_bytes(tree.SerializeToString(deterministic=True))
+    if not (path := GOLDEN / f"delivered.v{RECORD_VERSION}.json").exists():
+        old, new = (
+            listing(FileTreeEntry(path=name, mode=0o644, data=data) for name in "ab")
+            for data in (b"1", b"2")
+        )
+        _Directory(GOLDEN, GOLDEN).save(old, new)
+        (GOLDEN / "record.json").rename(path)
 
 
 if __name__ == "__main__":

@@ -76,7 +76,9 @@ class OfflineGate:
             yield Hold("another node knows that the swarm has replaced or removed the task")
         if task.id not in self.record.task_ids:
             yield Hold("this node's file agent/assignments was damaged, or does not list the task")
-        if not self.record.policy.stores_secrets and any(secret_references(task.spec)):
+        if not self.record.policy.stores_secrets and any(
+            secret_references(task.spec, delivered=False)
+        ):
             yield Hold("this node does not store secrets and project files")
         for name in cache.missing(task):
             yield Hold(f"this node has not received {name}")

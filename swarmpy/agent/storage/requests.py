@@ -25,7 +25,7 @@ async def serve_storage_request(
     request: StorageRequest,
 ) -> StorageReport:
     """Return the report for a request. A failure is listed in it and stops no other removal."""
-    if request.survey or request.inspect_paths or request.create_paths:
+    if request.survey or request.inspect_paths or request.create_paths or request.compare_files:
         return await _serve_paths(runtime, request)
     if request.list_pools or request.HasField("remove_pool"):
         return await _serve_pools(runtime, request)
@@ -69,6 +69,12 @@ async def _serve_paths(runtime: Runtime, request: StorageRequest) -> StorageRepo
             return StorageReport(request_id=request.id, errors=[str(error)])
     found = await runtime.inspect_paths(list(request.inspect_paths))
     report = StorageReport(request_id=request.id, paths=found)
+    for index, query in enumerate(request.compare_files):
+        try:
+            compared = await runtime.deliver(query)
+            report.compared_files[index].CopyFrom(compared)
+        except (SwarmPyError, OSError) as error:
+            log.warning("files_not_compared", path=query.path, error=str(error))
     for new in request.create_paths:
         try:
             await runtime.create_path(new)

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 
 import structlog
 
@@ -24,6 +25,7 @@ from swarmpy.agent.tasks.drain import RequestCheck
 from swarmpy.agent.tasks.observer import TaskObserver, watch_container
 from swarmpy.agent.tasks.pod_executor import PodExecutor
 from swarmpy.agent.tasks.prober import Target, attempt
+from swarmpy.agent.tasks.project_files import Deliveries, own_mounts
 from swarmpy.agent.tasks.task_step import next_step
 from swarmpy.core.container.offline_restart import OFFLINE_AFTER_MS, may_restart_offline, reopened
 from swarmpy.core.container.state import Container
@@ -45,6 +47,7 @@ from swarmpy.core.container.step import (
     needs_drain,
     should_stop,
 )
+from swarmpy.core.findings.causes import add_warnings
 from swarmpy.core.model.pod import SANDBOX, needs_sandbox
 from swarmpy.core.model.task import may_have_started
 from swarmpy.core.storage.model import written_targets
@@ -83,7 +86,7 @@ EARLY_CHECK_MAX_S = 2.0
 EARLY_CHECK_GROWTH = 1.1
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class RunnerContext:
     """The dependencies that all task runners of a node share."""
 
@@ -112,6 +115,10 @@ class RunnerContext:
     leases: Leases | None = None
     """None if the node cannot fence containers."""
 
+    @cached_property
+    def deliveries(self) -> Deliveries:
+        return Deliveries(self.runtime, self.dependencies, self.gate)
+
 
 class TaskRunner:
     """Manages one task from its assignment until its containers and checkpoint are removed."""
@@ -125,6 +132,7 @@ class TaskRunner:
         self._unassigned = False
         self._starting = False
         self._has_files = True
+        self._needs_delivery = any(own_mounts(task))
         self._is_prepared = False
         """The task's files and networks are known to exist. A reboot loses them."""
         self._is_disk_failing = False
@@ -225,12 +233,14 @@ class TaskRunner:
             while True:
                 self._wakeup.clear()
                 step = await self._next_step()
-                if self._task.HasField("data_watch") and await self._observe_data(step):
+                if (self._needs_delivery and await self._deliver(step)) or (
+                    self._task.HasField("data_watch") and await self._observe_data(step)
+                ):
                     continue
                 if self._task.volumes and isinstance(step, GUARDED_STEPS):
                     step = await self._check_volumes(step)
                 if step == Idle():
-                    self._remove_files_if_terminated()
+                    await self._remove_files_if_terminated()
                 if self._unassigned and step == Idle():
                     break
                 if self._needs_sandbox:
@@ -246,12 +256,28 @@ class TaskRunner:
                 watching.cancel()
         await self._remove_checkpoint()
 
-    def _remove_files_if_terminated(self) -> None:
+    async def _remove_files_if_terminated(self) -> None:
         """Remove the task's secrets now: its exited containers stay, but only for their logs."""
         if self._has_files and self.status.state > TASK_STATE_RUNNING:
             self._has_files = False
             self._data.end()
             self._context.runtime.remove_files(self._task.id)
+            await self._context.deliveries.after_end(self._task)
+
+    async def _deliver(self, step: Step) -> bool:
+        """Deliver the project's files before a start. Return whether the step is outdated."""
+        if not isinstance(step, Start | Restart):
+            return False
+        deliveries = self._context.deliveries
+        if deliveries.lacks_files(self._task) and self._context.offline.has_leader:
+            await self._wait_for_wakeup(HOLD_CHECK_MS / 1000)
+            return True
+        self._needs_delivery, status = False, TaskStatus()
+        work = deliveries.before_start(self._task)
+        if warnings := await self._observer.call_engine("deliver", work, may_refuse=True):
+            add_warnings(status, *warnings)
+            await self._amend(status)
+        return True
 
     async def _next_step(self) -> Step:
         if self._dirty:

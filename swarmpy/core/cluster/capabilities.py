@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from swarmpy.core.cluster.protocol_versions import DISPATCHER, from_wire
-from swarmpy.core.model.binds import mounts_project_directory, needs_link_check
+from swarmpy.core.model.binds import delivered_mounts, mounts_project_directory, needs_link_check
 from swarmpy.core.model.file_versions import family_of
 from swarmpy.core.model.kubernetes.kubernetes_index import ENDPOINT_KINDS
 from swarmpy.core.model.kubernetes.kubernetes_object import INERT_KINDS, configures_webhooks
@@ -172,6 +172,12 @@ DEFERRED_REMOVAL: Final = _register(
         "Service.retirement", "Service.retiring_ports", "Route.retiring", "Route.previous_backends",
     ),
 )  # fmt: skip
+DELIVERED_FILES: Final = _register_for_tasks(
+    "delivered-files",
+    "deliver a project's edits to a bind directory",
+    lambda spec: any(delivered_mounts(spec)),
+    fields=("Mount.project", "DataPolicy.DATA_POLICY_PROJECT"),
+)
 DEVICE_NODES: Final = _register(
     "device-nodes", "look for a device", fields=("ContainerSpec.device_node_ids",)
 )

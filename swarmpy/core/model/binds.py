@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterable, Iterator
+from copy import deepcopy
 from typing import Final, NamedTuple
 
 from swarmpy.core.model.pod import all_containers
@@ -13,6 +14,8 @@ from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND, Mount
 
 DIRECTORY_KEY: Final = "swarmpy.directory.v1"
 """The key of a secret that holds a serialized `FileTree`, which is mounted as a directory."""
+PROJECT_FILE_LABEL: Final = "swarmpy.project-file"
+"""On the secret of a project file: its path in the project."""
 PROJECTS_DIRECTORY: Final = "/var/lib/swarmpy-projects"
 """It is outside the state directory, so that leaving the swarm never deletes the data."""
 
@@ -38,6 +41,17 @@ def is_below(path: str, directory: str) -> bool:
 def bind_mounts(spec: TaskSpec) -> Iterator[Mount]:
     for container in all_containers(spec):
         yield from (mount for mount in container.mounts[:] if mount.type == MOUNT_TYPE_BIND)
+
+
+def delivered_mounts(spec: TaskSpec) -> Iterator[Mount]:
+    """Yield the bind mounts whose directories follow the project."""
+    return (mount for mount in bind_mounts(spec) if mount.project.HasField("secret"))
+
+
+def without_files(mount: Mount) -> Mount:
+    copy = deepcopy(mount)
+    copy.ClearField("project")
+    return copy
 
 
 def bind_locations(spec: TaskSpec) -> tuple[BindLocation, ...]:

@@ -110,11 +110,13 @@ def config_references(task: TaskSpec) -> Iterator[FileReference]:
         )
 
 
-def secret_references(task: TaskSpec) -> Iterator[FileReference]:
-    """Yield every reference of a task to a secret."""
+def secret_references(task: TaskSpec, *, delivered: bool = True) -> Iterator[FileReference]:
+    """Yield every reference of a task to a secret. A restart does not need the `delivered` ones."""
     yield from task.pod.pull_secrets
     for container in all_containers(task):
         yield from container.secrets
+        if delivered and container.mounts:
+            yield from (x.project.secret for x in container.mounts if x.project.HasField("secret"))
         yield from (
             source.secret for source in container.environment_from if source.HasField("secret")
         )

@@ -179,6 +179,9 @@ def _references_with_paths(task: TaskSpec) -> Iterator[tuple[str, str, FileRefer
             yield f"{path}.configs[{n}]", "config", reference, reference.optional
         for n, reference in enumerate(container.secrets):
             yield f"{path}.secrets[{n}]", "secret", reference, reference.optional
+        for n, mount in enumerate(container.mounts):
+            if mount.project.HasField("secret"):
+                yield f"{path}.mounts[{n}].project.secret", "secret", mount.project.secret, False
         for n, source in enumerate(container.environment_from):
             kind = source.WhichOneof("source")
             if kind is not None:

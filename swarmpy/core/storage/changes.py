@@ -8,6 +8,7 @@ from typing import NamedTuple, TypeAlias
 
 from swarmpy.core.findings.catalogue import storage
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.file_versions import secret_references
 from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.volumes import VolumeLookup, data_kind, is_derived, is_dispensable, path_key
@@ -154,7 +155,9 @@ def _source_changed(
 ) -> Finding:
     new = mounts.get(target) or _parent(target, mounts)
     has_data = new is not None and new.row is not None and new.row.node_ids and not new.data.path
-    if new is None:
+    if any(one.target == target for one in secret_references(change.after[name].spec.task)):
+        effect = "gets the project's files, without what tasks have written"
+    elif new is None:
         effect = "starts empty, because it is no longer mounted"
     elif has_data or new.data.path:
         place = change.where(new.row) if new.row else ""

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from swarmpy.core.container.devices import parse_device
 from swarmpy.core.container.template import check_template
+from swarmpy.core.model.binds import stack_of
 from swarmpy.core.model.pod import CONTAINER_PREFIX
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import is_sub_path
@@ -179,6 +180,13 @@ def _check_process(container: ContainerSpec, errors: ErrorList) -> None:
     errors.check_duration("stop_grace_s", container.stop_grace_s)
 
 
+def _check_project_files(mount: Mount, errors: ErrorList) -> None:
+    if mount.HasField("project") and not (mount.type == MOUNT_TYPE_BIND and stack_of(mount.source)):
+        errors.reject("project", "is only allowed in a stack's own directory", "remove it")
+    for path in (one for one in mount.project.excluded if not (one and is_sub_path(one))):
+        errors.add("project.excluded", f"has {path!r}", "a relative path", "correct it")
+
+
 def _check_mounts(mounts: Iterable[Mount], errors: ErrorList) -> None:
     targets: list[str] = []
     for i, mount in enumerate(mounts):
@@ -206,6 +214,7 @@ def _check_mounts(mounts: Iterable[Mount], errors: ErrorList) -> None:
             at.reject("create", problem, "create the directory on each node instead")
         if mount.node_ids and mount.type != MOUNT_TYPE_BIND:
             at.reject("node_ids", "is only allowed on bind mounts", "use a placement constraint")
+        _check_project_files(mount, at)
         for node_id in mount.node_ids:
             at.check_name("node_ids", node_id)
         if mount.propagation not in PROPAGATIONS:

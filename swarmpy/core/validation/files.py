@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable
 
 from swarmpy.core.container.template import FUNCTIONS, check_template
+from swarmpy.core.model.binds import PROJECT_FILE_LABEL
 from swarmpy.core.validation.errors import LONG_NAME, NAME, ErrorList
 from swarmpy.pb.specs_pb2 import (
     ConfigSpec,
@@ -17,6 +18,7 @@ from swarmpy.pb.types_pb2 import FILE_CHANGE_LIVE, FILE_CHANGE_ROLL, FileChange,
 
 DATA_MAX_BYTES = 1024 * 1024
 """Limit for all keys together. Every manager keeps the data in memory."""
+PROJECT_FILE_MAX_BYTES = 16 << 20
 KEYS_MAX = 1000
 _KEY = re.compile(r"(?!\.\.)[A-Za-z0-9._-]{1,253}")
 
@@ -33,8 +35,9 @@ def check_data(spec: ConfigSpec | SecretSpec, errors: ErrorList) -> None:
     size = data_size(spec)
     if spec.entries:
         _check_keys(spec, errors)
-    if size > DATA_MAX_BYTES:
-        errors.add("data", f"has {size} bytes", f"at most {DATA_MAX_BYTES}", "use a volume")
+    limit = PROJECT_FILE_MAX_BYTES if PROJECT_FILE_LABEL in spec.labels else DATA_MAX_BYTES
+    if size > limit:
+        errors.add("data", f"has {size} bytes", f"at most {limit}", "use a volume")
     if spec.template:
         for key, data in {"data": spec.data, **spec.entries}.items():
             path = "data" if key == "data" else f"entries[{key}]"

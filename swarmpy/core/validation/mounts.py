@@ -10,6 +10,7 @@ from swarmpy.core.validation.errors import ErrorList
 from swarmpy.pb.specs_pb2 import (
     DATA_POLICY_DISPOSABLE,
     DATA_POLICY_LOCAL,
+    DATA_POLICY_PROJECT,
     DATA_POLICY_SHARED,
     ContainerSpec,
     TaskSpec,
@@ -21,8 +22,9 @@ DATA_POLICIES = {
     "local": DATA_POLICY_LOCAL,
     "shared": DATA_POLICY_SHARED,
     "disposable": DATA_POLICY_DISPOSABLE,
+    "project": DATA_POLICY_PROJECT,
 }
-DATA_CHOICES = "local, shared or disposable"
+DATA_CHOICES = "local, shared, disposable or project"
 TMPFS_OPTION = re.compile(
     r"exec|suid|dev|a?sync|dirsync|(no)?(mand|(dir|rel|strict)?atime)"
     r"|[ug]id=[0-9]{1,10}|nr_(inodes|blocks)=[0-9]{1,12}[kmgKMG]?"
@@ -53,11 +55,14 @@ def check_tmpfs_options(mount: Mount, errors: ErrorList) -> None:
 def check_data_policies(container: ContainerSpec, errors: ErrorList) -> None:
     """A path needs no mount, because it can be a VOLUME of the image."""
     tmpfs = {mount_path(one.target) for one in container.mounts if one.type == MOUNT_TYPE_TMPFS}
+    volumes = {mount_path(one.target) for one in container.mounts if one.type == MOUNT_TYPE_VOLUME}
     for path, policy in sorted(container.data.items()):
         if not path.startswith("/") or path == "/" or path != mount_path(path):
             errors.add("data", f"has {path!r}", "a normalized absolute path", "correct it")
         elif path in tmpfs:
             errors.reject("data", f"has {path!r}, which is a tmpfs and keeps no data", "remove it")
+        elif path in volumes and policy == DATA_POLICY_PROJECT:
+            errors.reject("data", f"has project for {path!r}, which is a volume", "remove it")
         elif policy not in DATA_POLICIES.values():
             errors.add("data", f"has {policy} for {path!r}", DATA_CHOICES, "correct it")
 

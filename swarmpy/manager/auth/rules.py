@@ -54,6 +54,7 @@ from swarmpy.pb.types_pb2 import (
     PUBLISH_MODE_HOST,
     FileReference,
     Mount,
+    ProjectFiles,
     TaskAffinity,
 )
 
@@ -159,6 +160,11 @@ def _mounted_files(scope: Scope, container: ContainerSpec) -> Requirements:
         yield from _file(scope, "secret", reference)
     for reference in container.configs:
         yield from _file(scope, "config", reference)
+
+
+@rule("ProjectFiles", "secret Mount.project")
+def _delivered_files(scope: Scope, files: ProjectFiles) -> Requirements:
+    yield from _file(scope, "secret", files.secret)
 
 
 @rule("PodOptions", "pull_secrets")

@@ -6,6 +6,7 @@ leader therefore removes nothing.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
 from swarmpy.core.container.cleanup import (
@@ -22,7 +23,14 @@ from swarmpy.manager.brokers.fan_out import FanOut
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
-from swarmpy.pb.binds_pb2 import PATH_STATE_MISSING, PATH_STATE_PRESENT, NewPath, PathState
+from swarmpy.pb.binds_pb2 import (
+    PATH_STATE_MISSING,
+    PATH_STATE_PRESENT,
+    Delivery,
+    DeliveryReport,
+    NewPath,
+    PathState,
+)
 from swarmpy.pb.dispatcher_pb2 import ManagerMessage
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.storage_pb2 import (
@@ -159,6 +167,20 @@ class StorageBroker:
             fingerprint=identity,
             identity=identity,
         )
+
+    async def compare_files(
+        self, queries: Sequence[tuple[Delivery | None, Collection[str]]]
+    ) -> list[list[DeliveryReport]]:
+        """Send each query to its nodes. Return the reports for each, or none if one is missing."""
+        requests, places = defaultdict[str, StorageRequest](StorageRequest), []
+        for query, node_ids in queries:
+            asked = sorted(node_ids) if query else []
+            places.append([(key, len(requests[key].compare_files)) for key in asked])
+            for key in asked:
+                requests[key].compare_files.append(query or Delivery())
+        reports = await self._send(requests, PATHS_TIMEOUT_S)
+        found = ([reports[key].compared_files.get(index) for key, index in one] for one in places)
+        return [list(filter(None, one)) if all(one) else [] for one in found]
 
     async def create_paths(
         self, paths: Mapping[str, Sequence[NewPath]]

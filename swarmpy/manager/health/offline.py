@@ -48,4 +48,4 @@ def unstored_secrets_note(
 
 def _needs_secrets(service: Service) -> bool:
     task = service.spec.task
-    return task.HasField("service_account") or any(secret_references(task))
+    return task.HasField("service_account") or any(secret_references(task, delivered=False))

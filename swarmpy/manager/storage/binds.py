@@ -10,7 +10,13 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from swarmpy.core.auth.pod_security import may_inspect, runs_host_processes
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.cluster.capabilities import BIND_DIRECTORIES, DEVICE_NODES, STACK_DIRECTORIES
+from swarmpy.core.cluster.capabilities import (
+    BIND_DIRECTORIES,
+    DELIVERED_FILES,
+    DEVICE_NODES,
+    STACK_DIRECTORIES,
+    has_capability,
+)
 from swarmpy.core.findings.catalogue.binds import DIRECTORY_KEPT, PROJECT_FILES_KEPT
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
@@ -21,6 +27,7 @@ from swarmpy.core.stack.history import is_good
 from swarmpy.core.storage.binds.deployed import describe_deployed
 from swarmpy.core.storage.binds.devices import device_paths, with_devices
 from swarmpy.core.storage.binds.directories import Directory, recorded, unrecorded, with_records
+from swarmpy.core.storage.binds.follow import Follower
 from swarmpy.core.storage.binds.plan import BindPlan, plan_binds
 from swarmpy.core.storage.binds.sources import paths_to_inspect, sources_of, workloads_of
 from swarmpy.core.storage.binds.state import BindState
@@ -92,6 +99,7 @@ async def inspect_and_plan(
         asked = set()
     paths: dict[str, Mapping[str, PathState.ValueType]] = {key: {} for key in nodes.keys() - asked}
     paths |= await broker.inspect_paths([nodes[key] for key in sorted(asked)], sorted(wanted))
+    able = () if managers_lacking(view, ctx.node_id, DELIVERED_FILES) else nodes.values()
     state = BindState(
         nodes,
         paths,
@@ -101,6 +109,7 @@ async def inspect_and_plan(
         can_store_directories=can_store_directories,
         can_store_device_nodes=not managers_lacking(view, ctx.node_id, DEVICE_NODES),
         host_paths=view.volumes.by("kind", "host_path"),
+        delivering_nodes={node.id for node in able if has_capability(node, DELIVERED_FILES)},
     )
     cluster = ClusterSnapshot(
         list(view.nodes),
@@ -110,7 +119,13 @@ async def inspect_and_plan(
         find_volume,
         stack=planned_colocation(view, spec),
     )
-    return plan_binds(spec, described, state, cluster)
+    plan = plan_binds(spec, described, state, cluster)
+    followers = [Follower(source, plan, state, view.secrets.find) for source in plan.located]
+    followers += [Follower(x, plan, state, view.secrets.find, travels=True) for x in plan.replaced]
+    reports = await broker.compare_files([(one.query, one.node_ids) for one in followers])
+    for follower, found in zip(followers, reports, strict=True):
+        follower.finish(found, is_described=any(x.path == follower.source.path for x in described))
+    return plan
 
 
 async def create_paths(view: View, broker: StorageBroker, plan: BindPlan) -> None:

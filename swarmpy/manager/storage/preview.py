@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from swarmpy.core.findings.catalogue import protection, storage
 from swarmpy.core.findings.finding import demoted, is_risk
-from swarmpy.core.model.binds import all_constraints
+from swarmpy.core.model.binds import all_constraints, without_files
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.task import has_node, is_live
 from swarmpy.core.model.template_text import is_template
@@ -288,7 +288,8 @@ def _settings(spec: VolumeSpec) -> dict[str, object]:
 def _storage_inputs(service: Service) -> tuple[object, ...]:
     """Return the parts of a spec that decide where its data is."""
     task, ports = service.spec.task, host_ports(service.spec.endpoint.ports)
-    return list(data_of(task)), task.placement, binding.concurrency(service), set(ports)
+    data = [one._replace(mount=without_files(one.mount)) for one in data_of(task)]
+    return data, task.placement, binding.concurrency(service), set(ports)
 
 
 def check_update(view: View, old: Service, new: Service) -> None:

@@ -53,11 +53,13 @@ def describe_sources(binds: Iterable[WrittenBind], compose_file: Path | None) ->
                 _describe(source, bind.text, file)
             elif file is not None and checkout and not bind.text.startswith("/"):
                 _describe_in_checkout(source, file.parent, checkout)
-            if source.content.ByteSize() > room_bytes:
-                source.ClearField("content")
-                source.error = f"exceeds the {TOTAL_MAX_BYTES >> 20} MiB for all project files"
-            room_bytes -= source.content.ByteSize()
         sources[bind.path].create |= bind.create and not _is_file(bind.path, file)
+    # Large local data, which is often not needed, must not displace the configuration.
+    for source in sorted(sources.values(), key=lambda one: one.content.ByteSize()):
+        room_bytes -= source.content.ByteSize()
+        if room_bytes < 0:
+            source.ClearField("content")
+            source.error = f"exceeds the {TOTAL_MAX_BYTES >> 20} MiB for all project files"
     return list(sources.values())
 
 
@@ -164,7 +166,7 @@ def _read(path: Path, root: Path) -> FileTree:
 
 
 def _children(directory: Path, name: str) -> list[str]:
-    children = sorted(from_system(child.name) for child in directory.iterdir())
+    children = sorted({from_system(child.name) for child in directory.iterdir()} - {".git"})
     if not all(map(is_unicode, children)):
         raise _CannotTravelError("contains a file name that is not UTF-8")
     if children and name.count("/") + 1 >= DEPTH_MAX:

@@ -80,7 +80,9 @@ def export_container(spec: ContainerSpec, short: ShortName) -> tuple[dict[str, A
     return keys, [
         *remaining_fields(rest, name),
         *fields_among(spec, WITHOUT_KEY, name),
-        *fields_among(binds, frozenset({"mounts.sub_path", "mounts.node_ids"}), name),
+        *fields_among(
+            binds, frozenset({"mounts.sub_path", "mounts.node_ids", "mounts.project"}), name
+        ),
     ]
 
 

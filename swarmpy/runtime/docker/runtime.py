@@ -6,6 +6,7 @@ Labels record each container's node and task, so a restarted daemon can adopt it
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
 import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Collection, Mapping, Sequence
@@ -21,6 +22,7 @@ from swarmpy.core.cluster.free_disk import DEFAULT_MIN_FREE
 from swarmpy.core.container.devices import plugin_name
 from swarmpy.core.container.state import Container, Exit, Listeners
 from swarmpy.core.findings.causes import coded
+from swarmpy.core.model.binds import delivered_mounts
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name
@@ -29,7 +31,7 @@ from swarmpy.errors import EngineUnavailable, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
 from swarmpy.interfaces.runtime import DataBaseline
 from swarmpy.interfaces.volume_snapshots import VolumeSnapshots
-from swarmpy.pb.binds_pb2 import NewPath, PathState
+from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, NewPath, PathState
 from swarmpy.pb.causes_pb2 import CAUSE_NOT_PUBLISHED
 from swarmpy.pb.dispatcher_pb2 import (
     AnonymousVolumeReport,
@@ -72,11 +74,11 @@ from swarmpy.runtime.docker.volumes import (
     volume_identity,
 )
 from swarmpy.runtime.host_resources import host_generic_resources
+from swarmpy.runtime.id_mapping import IdMapping
 from swarmpy.runtime.listeners import container_listeners
 from swarmpy.runtime.pause.docker import DockerHold
 from swarmpy.runtime.pause.pauses import Pauses
 from swarmpy.runtime.storage.btrfs.lazy import LazyPools
-from swarmpy.runtime.storage.host_paths import create_path
 from swarmpy.runtime.storage.survey import PathSurveyor
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
 
@@ -183,9 +185,19 @@ class DockerRuntime:
         return {path: facts.state for path, facts in found.items()}
 
     async def create_path(self, new: NewPath) -> None:
+        from swarmpy.runtime.storage.delivery import seed  # noqa: PLC0415
+
+        await asyncio.to_thread(seed, new, await self._local_id_mapping())
+
+    async def deliver(self, request: Delivery) -> DeliveryReport:
+        from swarmpy.runtime.storage.delivery import deliver  # noqa: PLC0415
+
+        return await asyncio.to_thread(deliver, request, await self._local_id_mapping())
+
+    async def _local_id_mapping(self) -> IdMapping:
         if not self._engine.is_local:
             raise WrongState(f"the Docker Engine at {self._engine.url} is not on a local socket")
-        await asyncio.to_thread(create_path, new, await self._engine.id_mapping())
+        return await self._engine.id_mapping()
 
     async def remove_image(self, image_id: str) -> None:
         await self._storage.remove_image(image_id)
@@ -269,13 +281,17 @@ class DockerRuntime:
         )
 
     async def data_baseline(self, task: Task) -> DataBaseline:
+        from swarmpy.runtime.storage.delivery import data_paths  # noqa: PLC0415
         from swarmpy.runtime.storage.file_changes import FileBaseline  # noqa: PLC0415
 
         mounts = []
         for name in await self._containers.names(task.id) or [""]:
             inspected = await self._containers.inspect_existing(task.id, name)
             mounts += await written_paths(self._engine, task.spec, inspected)
-        return await FileBaseline.take(mounts)
+        own = {one.source: one.project for one in delivered_mounts(task.spec)}
+        return await FileBaseline.take(
+            mounts, lambda: {os.path.realpath(path): data_paths(path, own[path]) for path in own}
+        )
 
     async def start(self, task_id: str, container: str = "") -> Container:
         async with self._pauses.changing(task_id):

@@ -32,7 +32,7 @@ from swarmpy.core.storage.writers import MountConflict, conflicting_source
 from swarmpy.errors import EngineUnavailable, TaskRefused, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, StoredVolume, Usage
 from swarmpy.interfaces.runtime import DataBaseline
-from swarmpy.pb.binds_pb2 import NewPath, PathState
+from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, NewPath, PathState
 from swarmpy.pb.dispatcher_pb2 import (
     AnonymousVolumeReport,
     ExecInput,
@@ -235,6 +235,9 @@ class ProcessRuntime:
 
     async def create_path(self, new: NewPath) -> None:
         raise WrongState(f"cannot create {new.path}: the process runtime has no bind mounts")
+
+    async def deliver(self, request: Delivery) -> DeliveryReport:
+        return DeliveryReport()  # a process has no bind mounts
 
     async def remove_image(self, image_id: str) -> None:
         """Do nothing, because there are no images."""

@@ -15,11 +15,12 @@ import os
 import stat
 import time
 from collections import deque
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from swarmpy.core.storage.binds.delivery import is_within
 from swarmpy.pb.objects_pb2 import DataChanges
 from swarmpy.runtime.storage.survey import MOUNTS, file_system_type
 from swarmpy.runtime.storage.volume_tree import HANDLE, descriptor_path
@@ -36,6 +37,8 @@ LOCAL_FILE_SYSTEMS: Final = frozenset(
     {"bcachefs", "btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "tmpfs", "xfs", "zfs"}
 )
 """Those whose ctimes come from this host's kernel."""
+Narrow = Callable[[], dict[str, list[str]]]
+"""Returns, for some resolved host paths, the only parts that have a task's data at the moment."""
 
 
 class Entry(NamedTuple):
@@ -55,7 +58,8 @@ def _entry(found: os.stat_result) -> Entry:
 class FileBaseline:
     """Implements `DataBaseline`."""
 
-    def __init__(self) -> None:
+    def __init__(self, narrow: Narrow) -> None:
+        self._narrow, self._watched = narrow, dict[str, list[str]]()
         self._offset_ns = _clock_offset_ns()
         self._since_ns = time.time_ns() - TICK_NS
         self._roots: list[tuple[str, str]] = []
@@ -65,9 +69,9 @@ class FileBaseline:
         self._digests: dict[str, bytes] = {}
 
     @classmethod
-    async def take(cls, mounts: Sequence[tuple[str, str]]) -> FileBaseline:
+    async def take(cls, mounts: Sequence[tuple[str, str]], narrow: Narrow = dict) -> FileBaseline:
         """`mounts` are pairs of a target and a host path. Raises OSError."""
-        baseline = cls()
+        baseline = cls(narrow)
         await asyncio.to_thread(baseline._record, mounts)
         return baseline
 
@@ -75,6 +79,7 @@ class FileBaseline:
         return await asyncio.to_thread(self._compare, shared_targets)
 
     def _record(self, mounts: Sequence[tuple[str, str]]) -> None:
+        self._watched = self._narrow()
         deadline_s, room = time.monotonic() + BASELINE_S, MAX_HASHED_BYTES
         self._roots = [(target, os.path.realpath(path)) for target, path in mounts]
         self._entries = {root: _entry(os.lstat(root)) for _, root in self._roots}
@@ -90,8 +95,11 @@ class FileBaseline:
 
     def _compare(self, shared_targets: Collection[str]) -> DataChanges:
         deadline_s, changes = time.monotonic() + COMPARISON_S, DataChanges()
+        now = self._narrow()
         for target, root in self._roots:
-            for path in self._changed(root, deadline_s, may_grow=target in shared_targets):
+            watched = self._watched.get(root, [""]) + now.get(root, [])
+            changed = self._changed(root, deadline_s, may_grow=target in shared_targets)
+            for path in (one for one in changed if is_within(one, watched)) if watched else ():
                 name = os.fsencode(target + path.removeprefix(root)).decode(errors="replace")
                 changes.files.append("".join(x if x.isprintable() else "?" for x in name[:200]))
                 if len(changes.files) == MAX_NAMED_FILES:

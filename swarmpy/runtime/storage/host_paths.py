@@ -127,7 +127,7 @@ def create_path(new: NewPath, mapping: IdMapping = UNMAPPED) -> None:
         with opened(Path(new.path).parent, create=True) as parent:
             _create(parent / name, parent / (prefix + os.urandom(8).hex()), tree, mapping)
             for leftover in parent.glob(f"{prefix}*"):  # of an interrupted call
-                _remove(leftover)
+                remove(leftover)
     except OSError as error:
         raise OSError(error.errno, error.strerror, new.path) from error
 
@@ -139,17 +139,21 @@ def _create(path: Path, temporary: Path, tree: FileTree, mapping: IdMapping) -> 
         write_tree(temporary, tree, mapping)
         temporary.rename(path)
     except OSError:
-        _remove(temporary)
+        remove(temporary)
         if not os.path.lexists(path):  # otherwise a concurrent call has created it
             raise
-    descriptor = os.open(path.parent, os.O_DIRECTORY)
+    sync_directory(path.parent)
+
+
+def sync_directory(path: Path) -> None:
+    descriptor = os.open(path, os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
 
 
-def _remove(path: Path) -> None:
+def remove(path: Path) -> None:
     shutil.rmtree(path, ignore_errors=True)
     with suppress(OSError):
         path.unlink()

@@ -164,7 +164,7 @@ BAD = {
     "wrong-port": Bad({"listen": 9000}, 4, "9000"),
     "does-not-fit": Bad({"mem_reservation": "640g"}, 3, "memory", keeps_task=True),
     "missing-bind-source": Bad(
-        {"volumes": ["data:/data", "./confg:/conf:ro"]},
+        {"volumes": ["data:/data", "./confg.yml:/conf.yml:ro"]},
         2,
         "confg",
         base=VOLUME,

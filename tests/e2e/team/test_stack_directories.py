@@ -69,14 +69,14 @@ def test_an_ordinary_file_deploys_and_is_seeded_once(alice):
     assert "warning" not in deploy(alice, web=mounts)
     alice.run("service", "update", "--env-add", "V=2", "team_web")
     file.write_text("a=3\n")
-    assert "local content is not sent" in deploy(alice, web=f"{mounts}, './more:/more'")
+    assert "app.ini are not delivered" in deploy(alice, web=f"{mounts}, './more:/more'")
     alice.run("stack", "rollback", "team")
     assert shell(alice, "cat /config/app.ini") == "a=1\nb=2\n"
 
 
 def test_the_remedies_of_one_error_work(alice):
     (alice.home / "project/big").mkdir()
-    (alice.home / "project/big/file").write_bytes(bytes(2 << 20))
+    (alice.home / "project/big/file").write_bytes(bytes(17 << 20))
     error = deploy(alice, web="'./big:/big', '/etc/localtime:/t', '/srv/x:/x'", code=2)
     assert "3 bind mounts cannot work" in error
     [upload] = re.findall(r"upload it to a volume: (.*); then", error)
@@ -84,7 +84,7 @@ def test_the_remedies_of_one_error_work(alice):
     subprocess.run(["sh", "-c", upload], env=environment, check=True, timeout=120)
     mounts = "'team_big:/big', '/etc/localtime:/t:ro', './x:/x'"
     deploy(alice, web=mounts, top="volumes: {team_big: {external: true}}")
-    assert shell(alice, "wc -c </big/file").strip() == str(2 << 20)
+    assert shell(alice, "wc -c </big/file").strip() == str(17 << 20)
 
 
 def test_a_link_leads_no_mount_out_of_the_directory(swarm, alice, tmp_path):

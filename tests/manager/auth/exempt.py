@@ -138,6 +138,7 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "Becomes a secret or a host path in the stack, which is admitted like a direct write.": {
         "DeployStackRequest": "bind_sources",
         "BindSource": "path name create content error compose_file repository_path",
+        "ProjectFiles": "excluded has_cache",
         "FileTree": "entries",
         "FileTreeEntry": "path directory mode uid gid data",
     },

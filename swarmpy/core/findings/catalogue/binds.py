@@ -2,10 +2,30 @@
 
 from swarmpy.core.findings.finding import note, risk, warning
 
-LOCAL_FILES_NOT_SENT = warning(
-    "LocalFilesNotSent",
-    "{object}: its local content is not sent, because the stack keeps the data on the node",
-    "{remedy_text}",
+_IF_DATA = "if it is data, add x-swarmpy: {{data: {{{target}: local}}}} to the service"
+
+LOCAL_FILES_NOT_SENT = risk(
+    "LocalFilesNotSent", "{object}: its local content is not sent, because {reason_text}", _IF_DATA
+)
+EDITS_NOT_DELIVERED = risk(
+    "EditsNotDelivered",
+    "{object}: the changes to {files} are not delivered, because {reason_text}",
+    _IF_DATA + "; if tasks write only a cache there, use project instead of local",
+)
+EDITS_CONFLICT = risk(
+    "EditsConflict",
+    "{object}: the changes to {files} are not delivered, because {reason_text}",
+    "copy the version that you want between the project and {path} on the node",
+)
+DELIVERED_FILES_KEPT = warning(
+    "DeliveredFilesKept",
+    "this deployment does not have {objects}, so the files on the node stay",
+    "to remove them, deploy a directory that has only a .gitkeep file",
+)
+READ_ONLY_SOURCE_EMPTY = warning(
+    "ReadOnlySourceEmpty",
+    "the project does not have {objects}, so an empty directory is mounted",
+    "correct the path, or add the directory to the project",
 )
 EARLIER_DIRECTORY_UNUSED = risk(
     "EarlierDirectoryUnused",

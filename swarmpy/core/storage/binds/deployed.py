@@ -8,9 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from swarmpy.core.model.binds import DIRECTORY_KEY, PROJECTS_DIRECTORY, bind_mounts
+from swarmpy.core.model.binds import (
+    DIRECTORY_KEY,
+    PROJECT_FILE_LABEL,
+    PROJECTS_DIRECTORY,
+    bind_mounts,
+)
 from swarmpy.core.model.file_versions import secret_references
-from swarmpy.core.storage.binds.plan import PROJECT_FILE_LABEL
 from swarmpy.core.storage.binds.sources import relative_suffix, workloads_of
 from swarmpy.core.storage.binds.tree import parse_directory
 from swarmpy.pb.binds_pb2 import BindSource, FileTree
@@ -51,7 +55,7 @@ def _sources(
     find_secret: Callable[[str], Secret | None],
 ) -> Iterator[tuple[str, BindSource]]:
     """Yield the target and the description, without a path, of each source of the project."""
-    for reference in secret_references(task):
+    for reference in (one for one in secret_references(task) if one.target):
         secret = find_secret(reference.id)
         if secret is not None and (name := secret.spec.labels.get(PROJECT_FILE_LABEL)):
             yield reference.target, BindSource(name=name, content=_content(secret, reference))

@@ -10,12 +10,17 @@ import shlex
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Final
 
 from swarmpy.core.auth.pod_security import BASELINE, bind_errors, may_inspect
 from swarmpy.core.findings.catalogue import binds
 from swarmpy.core.findings.finding import demoted
-from swarmpy.core.model.binds import DIRECTORY_KEY, bind_mounts, stack_of
+from swarmpy.core.model.binds import (
+    DIRECTORY_KEY,
+    PROJECT_FILE_LABEL,
+    bind_mounts,
+    stack_of,
+    without_files,
+)
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.storage.binds.devices import locate_devices
@@ -39,9 +44,6 @@ from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.specs_pb2 import ServiceSpec, StackSpec, TaskSpec
 from swarmpy.pb.types_pb2 import FileReference
 
-PROJECT_FILE_LABEL: Final = "swarmpy.project-file"
-"""On the secret of a project file: its path in the project."""
-
 
 @dataclass(frozen=True, slots=True)
 class BindPlan:
@@ -54,6 +56,12 @@ class BindPlan:
     """The stack's bind directories after the deployment, including those of removed services."""
     digests: dict[str, str] = field(default_factory=dict)
     """Source name -> `Source.digest`, where that differs from the recorded one."""
+    located: list[Source] = field(default_factory=list)
+    """The sources that stay bind mounts. follow.py completes the plan for them."""
+    replaced: list[Source] = field(default_factory=list)
+    """The sources that travel, and that had a directory before."""
+    unwritten: set[str] = field(default_factory=set)
+    """Those of their directories that hold no data."""
 
     def findings_for(self, updated: Container[str]) -> Iterator[Finding]:
         """Yield the findings. A missing source is a risk only for the `updated` services."""
@@ -81,6 +89,8 @@ def plan_binds(
             match resolve(source, workloads, state):
                 case Travels():
                     _add_secret(plan, source)
+                    if state.holders(source.stable_path):
+                        plan.replaced.append(source)
                 case OnNodes() as case:
                     on_nodes.append((source, case))
     plan.findings.extend(locate_devices(plan.spec, state, cluster.tasks))
@@ -97,6 +107,7 @@ def plan_binds(
             locator.reject_if_missing(source, case)
             locator.describe(source, case)
     _raise_all([*errors.values(), *_forbidden(plan.spec, state, errors)])
+    plan.located.extend(source for source, _ in on_nodes)
     mounted = {source.uses[0].mount.source for source, _ in on_nodes}
     plan.directories.difference_update(
         [
@@ -134,7 +145,7 @@ def _forbidden(spec: StackSpec, state: BindState, failed: Container[str]) -> Ite
     mounts = [(name, one) for name in workloads for one in bind_mounts(workloads[name].task)]
     for name, mount in mounts:
         deployed = bind_mounts(state.deployed.get(name, TaskSpec()))
-        if mount.source not in failed and mount not in deployed:
+        if mount.source not in failed and without_files(mount) not in map(without_files, deployed):
             for error in bind_errors(mount, spec.name, (one for _, one in mounts)):
                 message = f'{name} violates PodSecurity "{BASELINE}:latest": {error.message}'
                 yield PermissionDenied(message, remedy=error.remedy)
@@ -335,8 +346,8 @@ class _Locator:
         nodes = set[str]().union(*allowed.values())
         having = nodes & (state.holders(path) | created)
         restricted = sorted({use.workload for use in source.uses if use.mount.node_ids})
-        in_use = state.in_use.get(path, ())
-        is_new = bool(created) or any(use.mount not in in_use for use in source.uses)
+        in_use = list(map(without_files, state.in_use.get(path, ())))
+        is_new = bool(created) or any(without_files(x.mount) not in in_use for x in source.uses)
         if having and (created or restricted or source.project.name):
             at = "" if path == source.name else f" at {path}"
             what = f"is created{at}" if created else f"is used as it exists{at}"
@@ -350,6 +361,8 @@ class _Locator:
                 services_text=stays,
             )
             self.plan.findings.append(demoted(note, unless=is_new))
+        if created and not source.is_writable:
+            self.plan.findings.append(binds.READ_ONLY_SOURCE_EMPTY(source.name))
         if created and len(having) > 1:
             reason = next(filter(None, map(self._obstacle, source.workloads)), "")
             self.plan.findings.append(
@@ -366,9 +379,6 @@ class _Locator:
             self._warn_if_missing(source, case, allowed, having)
         if having and is_data(source):
             self._record(source, path, nodes, having, is_created=bool(created))
-            can_seed = source.can_seed and state.can_store_directories
-            if can_seed and state.has_new_files(source) and having:
-                self.plan.digests[source.name] = source.digest
 
     def _record(
         self, source: Source, path: str, nodes: set[str], having: set[str], *, is_created: bool

@@ -10,7 +10,8 @@ The first rule that matches applies:
    a file which other nodes need.
 5. A small project file or read-only directory travels. A small writable directory seeds a new
    one in the stack's own directory. Other local data is refused.
-6. An empty or absent writable source is created, unless it has existed before.
+6. An empty or absent source is created, unless it has existed before. A read-only one must be in
+   the project, and replace no other files.
 
 Under a Pod Security Standard, a path of the project is always in the stack's own directory.
 """
@@ -24,12 +25,13 @@ from dataclasses import dataclass, replace
 from swarmpy.core.cluster.capabilities import STACK_DIRECTORIES
 from swarmpy.core.findings.catalogue import binds
 from swarmpy.core.model.binds import is_below
+from swarmpy.core.model.file_versions import secret_references
 from swarmpy.core.storage.binds.directories import recorded
 from swarmpy.core.storage.binds.sources import Source
 from swarmpy.core.storage.binds.state import BindState
 from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.specs_pb2 import ServiceSpec
+from swarmpy.pb.specs_pb2 import ServiceSpec, TaskSpec
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +65,9 @@ def resolve(
     is_input = has_copy and not source.is_writable
     # An older version stored the path of the deploying machine, which no node may ever have had.
     is_replaceable = is_input or (has_copy and not any(mount.node_ids for mount in in_use))
-    if in_use and not (is_replaceable and eligible <= state.lacking(path)):
+    # Pod security would refuse every later update of a service that mounts a node's checkout.
+    is_forbidden = is_input and not state.allows_host_paths
+    if in_use and not (is_forbidden or (is_replaceable and eligible <= state.lacking(path))):
         return _on_nodes(source, path, state)
     # The stable path also exists if it only contains another source.
     known = (*state.in_use, *(one.path for one in recorded(state.nodes.values(), source.stack)))
@@ -110,13 +114,7 @@ def _earlier_data(
         earlier = [stable]
     if not earlier:
         return None
-    return _on_nodes(source, earlier[0], state, *_not_sent(source, state))
-
-
-def _not_sent(source: Source, state: BindState) -> list[Finding]:
-    remedy = "if no task writes to it, mount it with :ro" if source.can_seed else ""
-    finding = binds.LOCAL_FILES_NOT_SENT(source.name, remedy_text=remedy)
-    return [finding] if state.has_new_files(source) else []
+    return _on_nodes(source, earlier[0], state)
 
 
 def _left_behind(source: Source, eligible: set[str], state: BindState) -> OnNodes | None:
@@ -126,7 +124,7 @@ def _left_behind(source: Source, eligible: set[str], state: BindState) -> OnNode
     for node_id, path, _ in directories:
         is_in_use = path in state.in_use
         if is_in_use or node_id in state.with_data(path):
-            findings = _not_sent(source, state)
+            findings = []
             if not is_in_use and path not in {source.path, source.stable_path}:
                 findings.append(
                     binds.EARLIER_DIRECTORY_REUSED(
@@ -182,11 +180,12 @@ def _cannot_travel(source: Source, state: BindState, *, is_parent: bool) -> Inva
     remedies = [] if source.project.error else ["if no task writes to it, mount it with :ro"]
     if state.allows_host_paths:
         remedies.append(f"copy it to {shlex.quote(destination)} on a node")
+    remedies += ["add it to the image with build:"] if source.project.error else []
     remedies += [] if source.looks_like_file else [source.upload_remedy()]
     return InvalidInput(
         f"{source.name} of {', '.join(source.workloads)} is on no eligible node, and cannot travel "
         f"with the stack: it {problem}",
-        remedy="; or ".join(remedies) or "add it to the image",
+        remedy="; or ".join(remedies),
     )
 
 
@@ -196,7 +195,7 @@ def _on_nodes(source: Source, path: str, state: BindState, *findings: Finding) -
     elif source.has_local_data:
         is_seeded = source.can_seed and path == source.stable_path
         reason = "" if is_seeded else "its local content cannot travel with the stack"
-    elif not source.is_writable:
+    elif not source.is_writable and (not source.stable_path or _replaces_files(source, state)):
         reason = "a read-only source is not created"
     elif source.is_local:
         reason = ""
@@ -205,6 +204,16 @@ def _on_nodes(source: Source, path: str, state: BindState, *findings: Finding) -
     else:
         reason = "" if source.project.create else "only the short syntax creates a directory"
     return OnNodes(path, reason, findings)
+
+
+def _replaces_files(source: Source, state: BindState) -> bool:
+    """Return whether a deployed workload has other files at its target, as after a typo."""
+    for name, _, mount in source.uses:
+        targets = {one.target for one in secret_references(state.deployed.get(name, TaskSpec()))}
+        others = (x for x in state.mounts_in_use(name) if x.source != source.stable_path)
+        if mount.target in targets | {one.target for one in others}:
+            return True
+    return False
 
 
 def is_global(workload: ServiceSpec) -> bool:

@@ -8,6 +8,7 @@ import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Final, NamedTuple
 
 from swarmpy.core.container.docker_socket import is_engine_socket
@@ -16,7 +17,7 @@ from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.pod import all_containers
 from swarmpy.core.model.template_text import is_template
 from swarmpy.core.model.volumes import is_sub_path
-from swarmpy.core.storage.binds.tree import check_tree, has_content, is_directory
+from swarmpy.core.storage.binds.tree import check_tree, files_digest, has_content, is_directory
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.specs_pb2 import ContainerSpec, ServiceSpec, StackSpec, TaskSpec
@@ -41,7 +42,7 @@ class Use(NamedTuple):
     mount: Mount
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Source:
     """A source path with all of its mounts. They belong to the spec that was grouped."""
 
@@ -88,11 +89,9 @@ class Source:
         """Whether it is a writable directory whose files can be the first content on a node."""
         return bool(self.stable_path) and has_content(self.project.content) and not self.can_travel
 
-    @property
+    @cached_property
     def digest(self) -> str:
-        """Identifies the files of a seed, whatever their owners and modes in a checkout."""
-        files = [(one.path, one.data) for one in self.project.content.entries if not one.directory]
-        return hashlib.sha256(repr(files).encode()).hexdigest()[:16]
+        return files_digest(self.project.content.entries)
 
     @property
     def stable_path(self) -> str:

@@ -45,6 +45,8 @@ class BindState:
     """Whether all managers know `ContainerSpec.device_node_ids`."""
     host_paths: Sequence[Volume] = ()
     """The rows that record where the data at host paths is."""
+    delivering_nodes: set[str] = field(default_factory=set)
+    """Those with the capability `DELIVERED_FILES`, if all managers have it."""
     _eligible: dict[tuple[str, ...], set[str]] = field(default_factory=dict, init=False)
 
     def eligible(self, workload: ServiceSpec) -> set[str]:
@@ -88,7 +90,8 @@ class BindState:
     @cached_property
     def secret_names(self) -> Collection[str]:
         """The secrets that the deployed workloads mount."""
-        return {one.name for spec in self.deployed.values() for one in secret_references(spec)}
+        found = (one for spec in self.deployed.values() for one in secret_references(spec))
+        return {one.name for one in found if one.target}
 
     def recorded_node(self, workload: str, path: str) -> str:
         """Return the node of the copy that a workload uses, or of the only recorded one, or ""."""
@@ -103,13 +106,16 @@ class BindState:
 
     def has_new_files(self, source: Source) -> bool:
         """Return whether a source has local files that the last deployment may not have had."""
+        is_known = source.can_seed and source.digest in self.digests_of(source)
+        return source.has_local_data and not is_known
+
+    def digests_of(self, source: Source) -> set[str]:
         records = (one for node in self.nodes.values() for one in node.bind_directories)
-        known = {
+        return {
             one.local_digest
             for one in records
             if (one.stack, one.name) == (source.stack, source.name)
-        }
-        return source.has_local_data and not (source.can_seed and source.digest in known)
+        } - {""}
 
     def has_existed(self, path: str) -> bool:
         return path in self.started or path in self.in_use

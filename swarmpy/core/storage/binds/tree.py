@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import posixpath
 from collections.abc import Iterable
 from itertools import accumulate
@@ -9,12 +10,12 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from swarmpy.core.validation.files import DATA_MAX_BYTES, KEYS_MAX
+from swarmpy.core.validation.files import PROJECT_FILE_MAX_BYTES
 from swarmpy.errors import InvalidInput
-from swarmpy.pb.binds_pb2 import FileTree
+from swarmpy.pb.binds_pb2 import FileTree, FileTreeEntry
 
-TREE_MAX_BYTES: Final = DATA_MAX_BYTES
-ENTRIES_MAX: Final = KEYS_MAX
+TREE_MAX_BYTES: Final = PROJECT_FILE_MAX_BYTES
+ENTRIES_MAX: Final = 5000
 DEPTH_MAX: Final = 64
 PATH_MAX_BYTES: Final = 2048
 ID_MAX: Final = (1 << 32) - 2
@@ -32,6 +33,12 @@ def has_content(tree: FileTree) -> bool:
         return any(entry.data for entry in tree.entries)
     files = (entry for entry in tree.entries if not entry.directory)
     return any(posixpath.basename(entry.path) not in PLACEHOLDERS for entry in files)
+
+
+def files_digest(entries: Iterable[FileTreeEntry]) -> str:
+    """Identify the files of a seed, whatever their owners and modes in a checkout."""
+    files = [(one.path, one.data) for one in entries if not one.directory]
+    return hashlib.sha256(repr(files).encode()).hexdigest()[:16]
 
 
 def with_directories(tree: FileTree, paths: Iterable[str]) -> FileTree:

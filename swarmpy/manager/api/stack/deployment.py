@@ -164,7 +164,8 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
         )
     updated = {one.name for _, one in planned.update_services}
     for finding in (*(binds.findings_for(updated) if binds else ()), *preview.findings()):
-        warn(finding)
+        if binds is None or finding.facts.get("previous") not in binds.unwritten:
+            warn(finding)
     stack = record_colocation(tx, stack.id, spec, preview)
     is_needed = request.dry_run or may_change_order(planned)
     forecasts = forecast_tasks(tx, stack, planned, preview, ctx.now_ms) if is_needed else []

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from swarmpy.linux import BTRFS_MAGIC, file_system_type, libc, syscall
 
-_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+_AT_FDCWD, _RENAME_NOREPLACE, _RENAME_EXCHANGE = -100, 1, 2
 _PUNCH_HOLE_KEEP_SIZE = 3
 _START_WRITEBACK, _WAIT_FOR_WRITEBACK = 2, 7
 _EXT4, _XFS, _F2FS = 0xEF53, 0x58465342, 0xF2F52010
@@ -22,6 +22,17 @@ def exchange(first: Path, second: Path) -> None:
     """Swap two directories atomically."""
     names = os.fsencode(first), os.fsencode(second)
     syscall("renameat2", _AT_FDCWD, names[0], _AT_FDCWD, names[1], _RENAME_EXCHANGE)
+
+
+def rename_exclusive(old: Path, new: Path) -> None:
+    """Raise FileExistsError instead of replacing `new`. That is not atomic on NFS and older ZFS."""
+    names = os.fsencode(old), os.fsencode(new)
+    try:
+        syscall("renameat2", _AT_FDCWD, names[0], _AT_FDCWD, names[1], _RENAME_NOREPLACE)
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # the kernel reports EEXIST first
+            raise
+        old.rename(new)
 
 
 def sync_file_system(descriptor: int) -> None:

@@ -12,6 +12,7 @@ from swarmpy.core.model.binds import DIRECTORY_KEY, bind_mounts
 from swarmpy.core.scheduler.context import EMPTY_CONTEXT
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.storage.binds.directories import RECORDS_MAX, Directory, with_records
+from swarmpy.core.storage.binds.follow import Follower
 from swarmpy.core.storage.binds.plan import plan_binds
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.binds.state import BindState
@@ -86,6 +87,8 @@ class World:
         )
         cluster = ClusterSnapshot(nodes, self.tasks, EMPTY_CONTEXT, 0, self.volumes.get)
         plan = plan_binds(loaded.spec, loaded.bind_sources, state, cluster)
+        for source in plan.located:  # these nodes cannot deliver edits
+            Follower(source, plan, state, {}.get).finish([])
         validate_stack(plan.spec)
         return plan
 
@@ -194,6 +197,19 @@ def test_what_is_not_created_gets_a_warning(world, mount, reason):
     assert "is missing on n1, n2, n3, so shop_web cannot start there" in warning
     assert reason in warning
     assert not plan.create
+
+
+def test_a_missing_read_only_directory_is_created_unless_it_replaces_other_files(world):
+    world.write("conf/file")
+    world.deploy(service("'./conf:/c:ro'"))
+    with pytest.raises(InvalidInput, match="data is missing on"):
+        world.plan(service("'./data:/c:ro'"))
+    first = world.deploy(service("'./data:/d:ro'"))
+    assert list(created(first)) == [STABLE]
+    assert "ReadOnlySourceEmpty" in {one.code for one in first.findings}
+    assert world.plan(service("'./data:/d:ro'")).spec == first.spec
+    world.write("data/file")
+    assert len(world.plan(service("'./data:/d:ro'")).spec.secrets) == 1
 
 
 def test_a_deployed_service_does_not_get_a_source_that_all_nodes_lack(world):
@@ -537,8 +553,8 @@ def test_a_file_that_one_node_has(world, mount, more, is_project_host, travels):
 @pytest.mark.parametrize(
     ("mount", "problem"),
     [
-        ("'./big:/d'", "is larger than 1 MiB"),
-        ("'./big:/d:ro'", "is larger than 1 MiB"),
+        ("'./big:/d'", "is larger than 16 MiB"),
+        ("'./big:/d:ro'", "is larger than 16 MiB"),
         ("'./linked:/d:ro'", "contains out, which is a link that leaves the project"),
         ("'../outside:/d:ro'", "is outside the project's directory"),
     ],
@@ -546,7 +562,7 @@ def test_a_file_that_one_node_has(world, mount, more, is_project_host, travels):
 def test_local_data_that_cannot_travel_is_refused_unless_a_node_has_it(world, mount, problem):
     for name in ("linked/file", "../outside/file"):
         world.write(name)
-    world.write("big/file", "x" * (1 << 20))
+    world.write("big/file", "x" * (17 << 20))
     (world.project / "linked/out").symlink_to(world.root / "outside/file")
     with pytest.raises(InvalidInput, match=problem) as caught:
         world.plan(service(mount))

@@ -33,7 +33,7 @@ def member(tmp_path):
     return world
 
 
-def test_a_writable_directory_seeds_once_and_a_change_is_reported_once(world):
+def test_an_older_node_is_seeded_once_and_each_plan_reports_a_change(world):
     world.write("data/sub/app.ini", "a=1", 0o640)
     first = world.deploy(DATA)
     [paths] = first.create.values()
@@ -42,12 +42,13 @@ def test_a_writable_directory_seeds_once_and_a_change_is_reported_once(world):
     assert "with the project's files" in notes(first)[0]
     assert not warnings(first)
     world.other_checkout()
-    for text, mode, warns in (("a=1", 0o600, False), ("a=2", 0o600, True), ("a=2", 0o600, False)):
+    for text, mode, warns in (("a=1", 0o600, False), ("a=2", 0o600, True), ("a=2", 0o600, True)):
         world.write("data/sub/app.ini", text, mode)
         again = world.deploy(DATA)
         assert (again.spec, again.create) == (first.spec, {})
         assert ["local content is not sent" in one for one in warnings(again)] == [True] * warns
     world.remove_stack()
+    world.write("data/sub/app.ini", "a=1")
     again = world.deploy(DATA)
     assert (again.spec, again.create, warnings(again)) == (first.spec, {}, [])
     assert len(world.plan(service("'./data:/d:ro'")).spec.secrets) == 1
@@ -88,7 +89,7 @@ def test_a_directory_that_exists_only_as_a_parent_does_not_count_as_seeded(world
 
 def test_one_error_names_every_mount_that_cannot_work(world):
     for name in ("one", "two"):
-        world.write(f"{name}/file", "x" * (1 << 20))
+        world.write(f"{name}/file", "x" * (17 << 20))
     with pytest.raises(InvalidInput, match="2 bind mounts cannot work") as caught:
         world.plan(service("'./one:/1', './data:/d'"), service("'./two:/2'", name="b"))
     for name in ("one", "two"):

@@ -1,0 +1,319 @@
+"""Writes a project's edits to a bind directory that tasks may be using, and records them.
+
+The record is out of the tasks' reach, and lists the intended changes before they are made. A file
+is never overwritten: it is renamed, compared with the record, and put back if it differs. After a
+crash, the next call puts back or removes such files. No symbolic link is followed.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import hashlib
+import json
+import os
+import posixpath
+import signal
+import stat
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager, nullcontext, suppress
+from copy import deepcopy
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from swarmpy.core.model import binds
+from swarmpy.core.storage.binds.delivery import (
+    DIRECTORY,
+    NAMES_MAX,
+    content,
+    decide,
+    fingerprint,
+    is_within,
+    listing,
+)
+from swarmpy.core.storage.binds.tree import ENTRIES_MAX, TREE_MAX_BYTES, check_tree, files_digest
+from swarmpy.pb.binds_pb2 import Delivery, DeliveryReport, FileTree, FileTreeEntry, NewPath
+from swarmpy.pb.types_pb2 import ProjectFiles
+from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping
+from swarmpy.runtime.storage.host_paths import (
+    UNFINISHED,
+    create_path,
+    opened,
+    remove,
+    sync_directory,
+    write_tree,
+)
+from swarmpy.runtime.storage.volume_data.syscalls import rename_exclusive
+from swarmpy.runtime.storage.volume_tree import HANDLE, descriptor_path
+
+RECORD_VERSION: Final = 1
+RECORDS: Final = ".delivered"
+"""In the projects directory. No stack can have this name."""
+_DISPLACED: Final = {errno.ENOENT, errno.EEXIST, errno.ENOTDIR, errno.ELOOP, errno.ENOTEMPTY}
+"""The errors that a task's concurrent change causes."""
+
+
+def seed(new: NewPath, mapping: IdMapping = UNMAPPED) -> None:
+    """Like `create_path`. In a stack's own directory, also record the files."""
+    if binds.stack_of(new.path) and not os.path.lexists(new.path):
+        with _locked(new.path) as directory:
+            directory.save(listing(new.content.entries))
+            directory.archive_original()
+    create_path(new, mapping)
+
+
+def deliver(request: Delivery, mapping: IdMapping = UNMAPPED) -> DeliveryReport:
+    """Implement `Runtime.deliver`."""
+    request = deepcopy(request)
+    with _locked(request.path) as directory:
+        delivered = directory.recover()
+        if request.restores_original:
+            if not directory.original.exists():
+                return DeliveryReport()
+            mapping = UNMAPPED
+            request.content.entries.extend(filter(None, _read(directory.original).values()))
+        if request.content.entries:
+            check_tree(request.content)
+            request.files.update(listing(request.content.entries))
+            if delivered == dict(request.files):
+                return DeliveryReport(has_record=True)
+        if delivered is None:
+            delivered = directory.adopt(request)
+        found = _read(directory.path, {*request.files, *(delivered or ())}, request.excluded)
+        changes, report = decide(request, delivered, _listing(found))
+        if changes and request.content.entries and delivered is not None:
+            own = [x for x in found.values() if x and (x.path in delivered or x.directory)]
+            create_path(NewPath(path=str(directory.original), content=FileTree(entries=own)))
+            report.blocked.extend(directory.change(request, delivered, changes, mapping))
+        return report
+
+
+def data_paths(path: str, files: ProjectFiles) -> list[str]:
+    """Return the parts of a delivered directory in which a change can be a task's data."""
+    query = Delivery(path=path, excluded=files.excluded, has_cache=files.has_cache)
+    with suppress(OSError):
+        if not deliver(query).is_data:
+            inner = (f"{path}/{name}" for name in files.excluded)
+            return [found for one in inner for found in data_paths(one, ProjectFiles())]
+    return [os.path.realpath(path)]
+
+
+@contextmanager
+def _locked(path: str) -> Iterator[_Directory]:
+    if binds.stack_of(path) in {"", RECORDS}:
+        raise OSError(errno.EINVAL, "it is not in a stack's own directory", path)
+    state = Path(binds.PROJECTS_DIRECTORY, RECORDS, binds.stack_of(path), _key(path))
+    with opened(state, create=True) as safe:
+        descriptor = os.open(safe, os.O_DIRECTORY)
+    try:
+        os.fchmod(descriptor, 0o700)
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield _Directory(Path(path), state)
+    finally:
+        os.close(descriptor)
+
+
+class _Directory:
+    def __init__(self, path: Path, state: Path) -> None:
+        self.path, self._record = path, state / "record.json"
+        self.original = state / "original"
+        """The files before the first edit, for a version of a service that names none."""
+
+    def save(self, files: Mapping[str, str], pending: Mapping[str, str] | None = None) -> None:
+        record = {"version": RECORD_VERSION, "files": files, "pending": pending or {}}
+        temporary = self._record.with_suffix(".new")
+        with temporary.open("wb") as file:
+            file.write(json.dumps(record).encode())
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(self._record)
+        sync_directory(self._record.parent)
+
+    def archive_original(self) -> None:
+        with suppress(FileNotFoundError):
+            self.original.rename(f"{self.original}-{os.urandom(4).hex()}")
+
+    def recover(self) -> dict[str, str] | None:
+        """Return what was delivered, including the pending changes that have been made."""
+        try:
+            record = json.loads(self._record.read_bytes())
+            files, pending = dict(record["files"]), dict(record["pending"])
+            if record["version"] != RECORD_VERSION:
+                return None
+        except (FileNotFoundError, ValueError, KeyError, TypeError):
+            return None
+        if not pending:
+            return files
+        for name in pending:
+            with _unless_displaced(), opened((self.path / name).parent) as parent:
+                _clean_up(parent / posixpath.basename(name), content(files, name))
+                sync_directory(parent)
+        found = _listing(_read(self.path, {*files, *pending}))
+        for name, wanted in pending.items():
+            old, now, new = (content(one, name) for one in (files, found, pending))
+            if found.get(name) == wanted or old != now == new:
+                files[name] = wanted
+            elif old != new and DIRECTORY in {old, new} and not now:
+                files[name] = ""  # it was about to change its type
+        files = {name: value for name, value in files.items() if value}
+        self.save(files)
+        return files
+
+    def adopt(self, request: Delivery) -> dict[str, str] | None:
+        """Return what counts as delivered in a directory that has no record, if anything."""
+        found = _read(self.path) if request.seed_digests else {}
+        entries = list(filter(None, found.values()))
+        is_seed = len(entries) == len(found) and files_digest(entries) in request.seed_digests
+        if not is_seed:
+            if not request.has_cache:
+                return None
+            entries = list(filter(None, _read(self.path, set(request.files)).values()))
+        known = {*request.files, *(posixpath.dirname(one.path) for one in entries)}
+        files = listing(one for one in entries if one.path in known or not one.directory)
+        for name in files:
+            if content(files, name) == content(request.files, name):
+                files[name] = request.files[name]  # a task may have changed the mode
+        if is_seed:
+            self.save(files)
+        elif request.content.entries:  # a task may have written these files, so keep a copy
+            self.archive_original()
+        return files
+
+    def change(
+        self, request: Delivery, files: Mapping[str, str], names: list[str], mapping: IdMapping
+    ) -> list[str]:
+        """Make the changes. Return some of those that a task has prevented meanwhile."""
+        wanted, entries = request.files, {one.path: one for one in request.content.entries}
+        self.save(files, {name: wanted.get(name, "") for name in names})
+        removed = [name for name in reversed(names) if name not in wanted]
+        try:
+            for name in (*removed, *(name for name in names if name in wanted)):
+                with _unless_displaced(), opened((self.path / name).parent) as parent:
+                    path = parent / posixpath.basename(name)
+                    _replace(path, content(files, name), entries.get(name), mapping)
+        finally:
+            now = self.recover() or {}
+        left = [x for x in names if x in wanted or content(now, x) != DIRECTORY]
+        return [x for x in left if content(now, x) != content(wanted, x)][:NAMES_MAX]
+
+
+def _replace(path: Path, expected: str, entry: FileTreeEntry | None, mapping: IdMapping) -> None:
+    new, old = _temporary_names(path)
+    if entry is not None and entry.directory and expected == DIRECTORY:
+        with _handle(path) as safe:
+            if safe.is_dir():
+                safe.chmod(entry.mode)
+        return
+    if entry is not None:
+        tree = FileTree(entries=[entry])
+        tree.entries[0].path = ""
+        write_tree(new, tree, mapping)
+    if expected == DIRECTORY:
+        path.rmdir()
+    elif expected:
+        rename_exclusive(path, old)
+        if not _has_content(old, expected):
+            rename_exclusive(old, path)
+            return
+    if entry is None:
+        old.unlink(missing_ok=True)
+    else:
+        rename_exclusive(new, path)
+
+
+def _clean_up(path: Path, expected: str) -> None:
+    new, old = _temporary_names(path)
+    remove(new)
+    try:
+        with suppress(FileNotFoundError):
+            rename_exclusive(old, path)
+    except FileExistsError:
+        if _has_content(old, expected):
+            old.unlink()
+        else:  # a task has written to both
+            old.rename(path.with_name(f".{path.name[:50]}.kept-{os.urandom(4).hex()}"))
+
+
+def _temporary_names(path: Path) -> tuple[Path, Path]:
+    name = UNFINISHED + _key(path.name)
+    return path.with_name(name), path.with_name(f"{name}.old")
+
+
+def _key(name: str) -> str:
+    return hashlib.sha256(name.encode()).hexdigest()[:32]
+
+
+@contextmanager
+def _unless_displaced() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in _DISPLACED:
+            raise
+
+
+@contextmanager
+def _handle(path: Path) -> Iterator[Path]:
+    descriptor = os.open(path, HANDLE)
+    try:
+        yield descriptor_path(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _has_content(path: Path, expected: str) -> bool:
+    return fingerprint(_entry(path, "", TREE_MAX_BYTES)).startswith(f"{expected}:")
+
+
+def _entry(path: Path, name: str, room_bytes: int) -> FileTreeEntry | None:
+    """Return None unless it is a directory, or a small file that nothing has open for writing."""
+    with _handle(path) as safe:
+        found = safe.stat()
+        entry = FileTreeEntry(path=name, mode=found.st_mode & 0o777, uid=found.st_uid)
+        entry.gid, entry.directory = found.st_gid, stat.S_ISDIR(found.st_mode)
+        if not stat.S_ISREG(found.st_mode) or found.st_size > room_bytes:
+            return entry if entry.directory else None
+        with safe.open("rb") as file:
+            try:  # a read lease is refused while there is a writer; see fcntl(2)
+                fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # SIGIO would end this process
+                fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+                fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+            except OSError as error:
+                if error.errno == errno.EAGAIN:
+                    return None
+            entry.data = file.read(found.st_size + 1)
+        return entry
+
+
+def _read(
+    root: Path, names: Collection[str] | None = None, excluded: Collection[str] = ()
+) -> dict[str, FileTreeEntry | None]:
+    """Read a directory breadth first, within limits. What is not among `names` is only listed."""
+    expected = defaultdict(set)
+    for name in (*(names or ()), *excluded):
+        for part in (Path(name), *Path(name).parents)[:-1]:
+            expected[posixpath.dirname(part)].add(part.name)
+    found: dict[str, FileTreeEntry | None] = {"": FileTreeEntry(directory=True, mode=0o700)}
+    waiting, room_bytes = [""], 2 * TREE_MAX_BYTES
+    for parent in waiting:
+        guard = _unless_displaced() if parent else nullcontext()
+        with guard, opened(root / parent) as safe, os.scandir(safe) as items:
+            more = NAMES_MAX if names is not None else max(ENTRIES_MAX - len(found), 0) + 2
+            listed = (one.name for one in items if one.name not in expected[parent])
+            for child in sorted({*expected[parent], *islice(listed, more)}):
+                text = os.fsencode(child).decode(errors="replace")
+                name, entry = posixpath.join(parent, text), None
+                is_read = len(found) <= ENTRIES_MAX if names is None else child in expected[parent]
+                with suppress(FileNotFoundError):
+                    if is_read and text == child and not is_within(name, excluded):
+                        entry = _entry(safe / child, name, room_bytes)
+                    found[name] = entry
+                room_bytes -= len(entry.data) if entry else 0
+                waiting += [name] if entry and entry.directory else []
+    return found
+
+
+def _listing(found: Mapping[str, FileTreeEntry | None]) -> dict[str, str]:
+    return {name: fingerprint(entry) for name, entry in found.items() if name}

@@ -1,0 +1,205 @@
+"""Deliveries to real directories, beside a task that writes, and with crashes at any step."""
+
+import os
+import random
+import shutil
+from contextlib import suppress
+
+import pytest
+
+from swarmpy.core.model import binds
+from swarmpy.core.storage.binds.delivery import listing
+from swarmpy.core.storage.binds.tree import files_digest, with_directories
+from swarmpy.pb.binds_pb2 import Delivery, FileTree, NewPath
+from swarmpy.pb.types_pb2 import ProjectFiles
+from swarmpy.runtime.storage import delivery
+from swarmpy.runtime.storage.file_changes import FileBaseline
+from swarmpy.runtime.storage.host_paths import create_path
+from tests.runtime.make_golden import GOLDEN
+
+NAMES = ["a", "b", "d", "d/a", "d/e", "d/e/a"]
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    monkeypatch.setattr(binds, "PROJECTS_DIRECTORY", str(tmp_path))
+    monkeypatch.setattr(os, "fsync", lambda _: None)
+    return tmp_path / "shop/site"
+
+
+def tree(files):
+    root = FileTree(entries=[{"directory": True, "mode": 0o755}])
+    result = with_directories(root, filter(None, map(os.path.dirname, files)))
+    for name, text in files.items():
+        result.entries.add(path=name, data=text.encode(), mode=0o644)
+    return result
+
+
+def seed(site, files):
+    delivery.seed(NewPath(path=str(site), content=tree(files)))
+
+
+def deliver(site, files, **options):
+    return delivery.deliver(Delivery(path=str(site), content=tree(files), **options))
+
+
+def plan(site, files, **options):
+    return delivery.deliver(Delivery(path=str(site), files=listing(tree(files).entries), **options))
+
+
+def read(site):
+    paths = (site / parent / name for parent, _, names in os.walk(site) for name in names)
+    return {str(x.relative_to(site)): x.read_text() for x in paths if not x.is_symlink()}
+
+
+def test_a_write_between_the_plan_and_the_delivery_makes_it_data(site):
+    seed(site, {"a": "1"})
+    assert plan(site, {"a": "2", "b": "2"}).has_changes
+    (site / os.fsdecode(b"upload\xff")).write_text("task")
+    before = read(site)
+    assert deliver(site, {"a": "2", "b": "2"}).blocked == ["a", "b"]
+    assert (read(site), before["a"]) == (before, "1")
+
+
+def test_a_file_that_is_open_for_writing_is_not_replaced(site):
+    seed(site, {"db": "1"})
+    with (site / "db").open("a") as file:
+        assert deliver(site, {"db": "laptop"}).blocked == ["db"]
+        file.write("+task")
+    assert read(site) == {"db": "1+task"}
+
+
+def test_modes_mount_points_and_inner_directories_are_not_writes(site):
+    seed(site, {"a": "1", "data/row": "1"})
+    (site / "a").chmod(0o600)
+    (site / "lib/modules").mkdir(parents=True)
+    (site / "data/row").write_text("task")
+    assert not deliver(site, {"a": "2", "data/x": "2"}, excluded=["data", "lib/modules"]).blocked
+    assert read(site) == {"a": "2", "data/row": "task"}
+
+
+@pytest.mark.parametrize("has_cache", [False, True])
+@pytest.mark.parametrize("more", [{}, {"cache": "task"}])
+def test_a_directory_without_a_record_needs_proof_or_the_key(site, more, has_cache):
+    first, second = {"a": "1", "d/a": "1"}, {"a": "2", "b": "2", "d/a": "1"}
+    create_path(NewPath(path=str(site), content=tree(first | more)))
+    plan(site, second, has_cache=has_cache, seed_digests=[files_digest(tree(first).entries)])
+    deliver(site, second, has_cache=has_cache)
+    assert read(site) == (second if has_cache or not more else first) | more
+    delivery.deliver(Delivery(path=str(site), restores_original=True, has_cache=has_cache))
+    assert read(site) == first | more
+
+
+def test_the_golden_record_of_an_interrupted_delivery_opens(site, tmp_path):
+    seed(site, {"a": "2", "b": "1"})
+    [record] = tmp_path.glob(".delivered/shop/*/record.json")
+    record.write_text("damaged")
+    assert plan(site, {"a": "3"}).is_data
+    shutil.copy(GOLDEN / "delivered.v1.json", record)
+    deliver(site, {"a": "3"})
+    assert read(site) == {"a": "3"}
+
+
+async def test_a_delivery_is_no_change_by_the_observed_task(site):
+    seed(site, {"a": "1", "b": "1"})
+    path = str(site)
+    baseline = await FileBaseline.take(
+        [("/site", path)], lambda: {path: delivery.data_paths(path, ProjectFiles())}
+    )
+    deliver(site, {"a": "2", "c": "2"})
+    assert not (await baseline.compare(())).files
+    (site / "row").write_text("task")
+    assert "/site/row" in (await baseline.compare(())).files
+
+
+class Crash(BaseException):
+    pass
+
+
+class History:
+    """Before each step of a delivery, the task may write, or the daemon may crash."""
+
+    def __init__(self, number, site, patch):
+        self.rng, self.site = random.Random(number), site
+        self.outside = site.with_name(f"{site.name}-outside")
+        self.has_cache, self.write_rate = number % 2 == 1, (0, 0.02, 0.1)[number % 3]
+        self.versions, self.written, self.has_written = [self.draw()], {}, False
+        self.is_faulty = self.has_crashed = False
+        for path in (site, self.outside):
+            seed(path, self.versions[0])
+        for name in ("rename_exclusive", "write_tree", "remove", "sync_directory", "opened"):
+            patch.setattr(delivery, name, self.with_faults(getattr(delivery, name)))
+
+    def draw(self):
+        names = self.rng.sample(NAMES, 4)
+        files = (x for x in names if not any(other.startswith(f"{x}/") for other in names))
+        return {name: self.rng.choice("12") for name in files}
+
+    def with_faults(self, step):
+        def call(*args, **options):
+            if self.is_faulty:
+                self.has_crashed |= self.rng.random() < 0.02
+                if self.has_crashed:
+                    raise Crash
+                if self.rng.random() < self.write_rate:
+                    self.write()
+            return step(*args, **options)
+
+        return call
+
+    def write(self):
+        name, text = self.rng.choice([*NAMES, "new", "d/new"]), f"task {self.rng.random()}"
+        path = self.site / name
+        if path.resolve() != path:
+            return
+        with suppress(OSError):
+            if self.rng.random() < 0.3:
+                path.rename(self.site / text)
+                path.symlink_to(self.outside / name)
+            else:
+                with path.open("a") as file:
+                    file.write(text)
+                self.written[text] = name
+            self.has_written = True
+
+    def run(self):
+        for _ in range(6):
+            wanted = self.rng.choice([self.draw(), self.rng.choice(self.versions)])
+            self.versions.append(wanted)
+            self.is_faulty, self.has_crashed = True, False
+            with suppress(Crash):
+                deliver(self.site, wanted, has_cache=self.has_cache)
+            self.is_faulty = False
+            if self.rng.random() < 0.5:
+                self.check(wanted)
+        self.check(self.versions[0])
+
+    def check(self, wanted):
+        plan(self.site, wanted)
+        before = read(self.site)
+        deliver(self.site, wanted, has_cache=self.has_cache)
+        after = read(self.site)
+        assert all(text in "".join(after.values()) for text in self.written), "a write is lost"
+        assert all(after[name] == text for name, text in before.items() if "task" in text)
+        assert read(self.outside) == self.versions[0]
+        if not self.has_written:
+            assert after == wanted
+        elif not self.has_cache:
+            assert after == before
+
+
+def run_seeds(site, numbers):
+    for number in numbers:
+        with pytest.MonkeyPatch.context() as patch:
+            History(number, site.with_name(f"seed-{number}"), patch).run()
+
+
+@pytest.mark.parametrize("count", [18, pytest.param(600, marks=pytest.mark.long)])
+def test_edits_writes_crashes_and_rollbacks_lose_nothing_and_follow_no_link(site, count):
+    run_seeds(site, range(count))
+
+
+def test_the_seeds_notice_a_file_that_is_replaced_unchecked(site, monkeypatch):
+    monkeypatch.setattr(delivery, "_has_content", lambda *_: True)
+    with pytest.raises(AssertionError, match="a write is lost"):
+        run_seeds(site, range(2, 600, 3))

@@ -1,0 +1,203 @@
+"""Edits to a writable directory of the project, in a whole swarm."""
+
+import asyncio
+
+import pytest
+
+from swarmpy.core.cluster.capabilities import RELEASE_0_4
+from swarmpy.core.findings.finding import is_risk
+from swarmpy.core.model.task import is_running
+from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
+from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
+from swarmpy.pb.specs_pb2 import StackSpec
+from tests.simulation.test_bind_mounts import BASELINE, simulate
+
+__all__ = ["simulate"]
+
+CONF = "/var/lib/swarmpy-projects/shop/conf"
+WEB = "services:\n  web: {image: app, volumes: ['./conf:/c']}\n"
+API = "  api: {image: app, volumes: ['./conf:/c:ro']}\n"
+
+
+def web(more):
+    return WEB.replace("]}", f"], {more}}}")
+
+
+def runtime(shop):
+    return shop.swarm.hosts[shop.tasks("shop_web")[0].node_id].runtime
+
+
+def files(shop):
+    return runtime(shop).directories[CONF]
+
+
+async def deploy(shop, text=WEB, **fields):
+    """Return the changed services, and whether each warning is a risk."""
+    response, changed = await shop.deploy(text, reads_findings=True, reads_outcome=True, **fields)
+    found = (one for one in response.findings if one.severity > FINDING_SEVERITY_NOTE)
+    return sorted(changed), {one.code: is_risk(one) for one in found}
+
+
+async def deploy_as_0_4(shop, text):
+    async def set_capabilities(names):
+        async with shop.swarm.stores()["m1"].update() as tx:
+            for name in shop.swarm.hosts:
+                with tx.nodes.edit(name) as node:
+                    node.description.capabilities[:] = names
+
+    current = shop.swarm.newest_view().nodes.get("m1").description.capabilities[:]
+    await set_capabilities(sorted(RELEASE_0_4))
+    await deploy(shop, text)
+    await set_capabilities(current)
+    assert not list(shop.swarm.newest_view().secrets)
+
+
+@pytest.mark.parametrize("first", [deploy, deploy_as_0_4])
+def test_an_edit_rolls_its_services_and_a_rollback_undoes_it(simulate, tmp_path, first):
+    async def scenario(shop):
+        await first(shop, WEB + API)
+        shop.use_checkout(tmp_path / "other")
+        (tmp_path / "other/conf/site").chmod(0o664)
+        assert await deploy(shop, WEB + API) == ([], {})
+        shop.configure("two")
+        for dry_run, text in ((True, b"one"), (False, b"two")):
+            assert await deploy(shop, WEB + API, dry_run=dry_run) == (["shop_api", "shop_web"], {})
+            assert files(shop) == {"site": text}
+        await shop.send(spec=StackSpec(name="shop"), revision=1)
+        assert files(shop) == {"site": b"one"}
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("first", [deploy, deploy_as_0_4])
+@pytest.mark.parametrize("text", [WEB + API, web("deploy: {update_config: {order: start-first}}")])
+def test_a_failed_release_brings_the_earlier_files_back(simulate, first, text):
+    async def scenario(shop):
+        await first(shop, text)
+        killed = []
+
+        def on_start(task):
+            if files(shop)["site"] == b"bad" and task.service_name == "shop_web":
+                killed.append(task.id)
+                asyncio.get_running_loop().call_later(0.1, runtime(shop).kill, task.id)
+
+        runtime(shop).on_start = on_start
+        shop.configure("bad")
+        await deploy(shop, text, rollback_on_failure=True)
+        await shop.swarm.run_for(60)
+        assert killed
+        assert files(shop) == {"site": b"one"}
+        assert any(map(is_running, shop.tasks("shop_web")))
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("key", "text"), [("local", b"one"), ("project", b"two")])
+def test_a_written_directory_gets_no_edits_until_the_file_says_what_it_is(simulate, key, text):
+    async def scenario(shop):
+        await deploy(shop)
+        files(shop)["upload"] = b"task"
+        assert await deploy(shop) == ([], {})
+        shop.configure("two")
+        for is_new in (True, False):
+            assert await deploy(shop) == ([], {"EditsNotDelivered": is_new})
+        assert await deploy(shop, web(f"x-swarmpy: {{data: {{/c: {key}}}}}")) == (["shop_web"], {})
+        assert files(shop) == {"site": text, "upload": b"task"}
+        response, _ = await shop.send(spec=StackSpec(name="shop"), revision=1)
+        assert "EditsNotDelivered" not in {one.code for one in response.findings}
+        assert files(shop) == {"site": b"one", "upload": b"task"}
+
+    simulate(scenario)
+
+
+def test_a_task_that_writes_after_the_plan_keeps_its_directory(simulate):
+    async def scenario(shop):
+        await deploy(shop)
+        node, stop = runtime(shop), runtime(shop).stop
+
+        async def write_and_stop(*args):
+            files(shop)["dump"] = b"task"
+            return await stop(*args)
+
+        node.stop = write_and_stop
+        shop.configure("two")
+        assert await deploy(shop) == (["shop_web"], {})
+        assert files(shop) == {"site": b"one", "dump": b"task"}
+        [task] = filter(is_running, shop.tasks("shop_web"))
+        assert CONF in task.status.warnings[0]
+        assert "EditsNotDelivered" in (await deploy(shop))[1]
+
+    simulate(scenario)
+
+
+def test_a_deployment_of_one_service_is_not_undone_by_a_restart_of_another(simulate):
+    async def scenario(shop):
+        await deploy(shop, WEB + API)
+        shop.configure("two")
+        await deploy(shop, WEB + API, services=["web"])
+        runtime(shop).kill(next(filter(is_running, shop.tasks("shop_api"))).id)
+        await shop.swarm.run_for(15)
+        assert files(shop) == {"site": b"two"}
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("written", [{}, {"upload": b"task"}])
+def test_adding_ro_warns_only_if_a_task_has_written(simulate, written):
+    async def scenario(shop):
+        await deploy(shop)
+        files(shop).update(written)
+        shop.configure("two")
+        _, found = await deploy(shop, WEB.replace(":/c", ":/c:ro"))
+        assert list(found) == ["StartsEmpty"] * len(written)
+
+    simulate(scenario)
+
+
+def test_a_file_that_names_the_path_on_the_node_keeps_the_latest_files(simulate):
+    async def scenario(shop):
+        await deploy(shop)
+        shop.configure("two")
+        await deploy(shop)
+        await deploy(shop, WEB.replace("./conf", CONF))
+        assert files(shop) == {"site": b"two"}
+
+    simulate(scenario)
+
+
+def test_a_large_directory_is_delivered(simulate):
+    async def scenario(shop):
+        await deploy(shop)
+        shop.configure("x" * (3 << 20))
+        await deploy(shop)
+        assert len(files(shop)["site"]) == 3 << 20
+
+    simulate(scenario)
+
+
+def test_a_checkout_on_a_node_is_never_written(simulate, tmp_path):
+    async def scenario(shop):
+        checkout = shop.swarm.hosts["w1"].runtime.directories[f"{tmp_path}/conf"] = {"site": b"one"}
+        await deploy(shop)
+        shop.use_checkout(tmp_path / "other")
+        shop.configure("two")
+        for _ in range(2):
+            assert await deploy(shop) == ([], {"LocalFilesNotSent": True})
+        assert checkout == {"site": b"one"}
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("mode", "is_on_node"), [("ro", False), ("rw", False), ("ro", True)])
+def test_a_stack_still_deploys_once_it_has_members(simulate, tmp_path, mode, is_on_node):
+    async def scenario(shop):
+        text = WEB.replace(":/c", f":/c:{mode}")
+        for host in shop.swarm.hosts.values() if is_on_node else ():
+            host.runtime.paths[f"{tmp_path}/conf"] = PATH_STATE_PRESENT
+        await deploy(shop, text)
+        await shop.swarm.client().ApplyObjects(load_objects([("ns", BASELINE)]).builder.request())
+        assert await deploy(shop, text) == (["shop_web"] * is_on_node, {})
+        assert await deploy(shop, text.replace("app", "next")) == (["shop_web"], {})
+
+    simulate(scenario)
