@@ -144,13 +144,14 @@ def test_a_deployment_of_one_service_is_not_undone_by_a_restart_of_another(simul
 
 
 @pytest.mark.parametrize("written", [{}, {"upload": b"task"}])
-def test_adding_ro_warns_only_if_a_task_has_written(simulate, written):
+@pytest.mark.parametrize("text", [WEB.replace(":/c", ":/c:ro"), f"services:\n{API}"])
+def test_the_end_of_the_last_writer_is_a_risk_only_if_it_has_written(simulate, written, text):
     async def scenario(shop):
-        await deploy(shop)
+        await deploy(shop, WEB + API)
         files(shop).update(written)
         shop.configure("two")
-        _, found = await deploy(shop, WEB.replace(":/c", ":/c:ro"))
-        assert list(found) == ["StartsEmpty"] * len(written)
+        _, found = await deploy(shop, text)
+        assert found == ({"StartsEmpty": True} if written else {})
 
     simulate(scenario)
 

@@ -67,12 +67,16 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
     after = {name: _mounts(service, change.find_after) for name, service in change.after.items()}
     new = [name for name in after if name not in change.before]
     before = {name: _mounts(service, change.find_before) for name, service in change.before.items()}
+    written = {
+        x.data.key for mounts in before.values() for x in mounts.values() if x.data.is_written
+    }
     reported = set()
     for name, mounts in before.items():
         for target, old in mounts.items():
             heirs = [name] if name in after else _heirs(change, target, old, before, after)
-            is_needed = (old.data.is_written or target in after.get(name, ())) and _has_data(old)
-            for heir in heirs if is_needed else ():
+            is_needed = old.data.is_written or target in after.get(name, ())
+            is_needed |= old.data.key in written and _travels(change, name, target)
+            for heir in heirs if is_needed and _has_data(old) else ():
                 if not any(_is_same(old, one) for one in after[heir].values()):
                     reported.add(old.data.key)
                     yield _source_changed(change, heir, target, old, after[heir])
@@ -86,6 +90,11 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
         is_changed = name not in change.before or change.before[name].spec != service.spec
         if is_changed or name in change.overlapping:
             yield from _anonymous_limits(change, service)
+
+
+def _travels(change: DataChange, name: str, target: str) -> bool:
+    files = secret_references(change.after.get(name, Service()).spec.task)
+    return any(one.target and mount_path(one.target) == target for one in files)
 
 
 def _heirs(
@@ -155,7 +164,7 @@ def _source_changed(
 ) -> Finding:
     new = mounts.get(target) or _parent(target, mounts)
     has_data = new is not None and new.row is not None and new.row.node_ids and not new.data.path
-    if any(one.target == target for one in secret_references(change.after[name].spec.task)):
+    if _travels(change, name, target):
         effect = "gets the project's files, without what tasks have written"
     elif new is None:
         effect = "starts empty, because it is no longer mounted"
