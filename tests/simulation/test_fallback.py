@@ -76,11 +76,14 @@ async def test_changed_data_keeps_the_service_down_until_a_rollback(client, swar
     assert text.endswith("swarmpy service rollback shop_web")
     await fail(client, swarm, app(3, data=True, refuse_start="not found"))
     assert serving(swarm) == []
-    for replicas in (0, 1):  # this deletes the task that wrote
+    for task in [one for one in swarm.newest_view().tasks if one.spec_version == 2]:
+        await client.remove_task(task.id)
+    for replicas in (0, 1):
         await client.scale("shop_web", replicas)
         await swarm.run_for(10)
     view = swarm.newest_view()
-    assert assess(view.services.resolve("shop_web"), view.tasks, {}).obstacle.files == ["/data/row"]
+    assert serving(swarm) == []
+    assert assess(view.services.resolve("shop_web"), (), {}).obstacle.files == ["/data/row"]
     await client.wait_done(await client.rollback("shop_web"))
     assert serving(swarm) == ["web:1"]
 
