@@ -39,7 +39,7 @@ from swarmpy.core.update.image_pull import as_stopping
 from swarmpy.core.update.strategies import keep_host_ports, starts_first
 from swarmpy.pb.control_pb2 import TaskForecast
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task, Volume
+from swarmpy.pb.objects_pb2 import Node, Service, Stack, Task, TaskStatus, Volume
 from swarmpy.pb.types_pb2 import TASK_STATE_ASSIGNED, TASK_STATE_PENDING
 
 
@@ -163,7 +163,7 @@ def _placements(
             yield placed
             if isinstance(placed, AssignTask):
                 task = ready[placed.task_id]
-                stub = Task(node_id=placed.node_id, status={"state": TASK_STATE_ASSIGNED})
+                stub = Task(node_id=placed.node_id, status=TaskStatus(state=TASK_STATE_ASSIGNED))
                 assigned.setdefault(task.service_id, [stub])
                 for use in volume_uses(task, find):
                     if use.awaits_first_task:

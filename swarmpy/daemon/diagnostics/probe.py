@@ -11,25 +11,21 @@ import os
 import socket
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any, Final
-
-import dns.exception
-import dns.message
-import dns.rrset
-from docker.errors import DockerException, NotFound
 
 from swarmpy import linux
 from swarmpy.core.model.binds import PROJECTS_DIRECTORY
 from swarmpy.core.model.pod import PAUSE_IMAGE
 from swarmpy.core.network.overlay import gateway_of
+from swarmpy.dataplane.dns.round_trip import round_trip_error
 from swarmpy.dataplane.nftables import policies
 from swarmpy.dataplane.nftables.libnftables import Libnftables
 from swarmpy.errors import Unavailable
 from swarmpy.pb.dispatcher_pb2 import Guard
 from swarmpy.pb.objects_pb2 import Task
-from swarmpy.runtime.docker.client import Engine
+from swarmpy.runtime.docker.client import ENGINE_ERRORS, Engine
 from swarmpy.runtime.docker.config import Json
 from swarmpy.runtime.docker.containers import remove
 from swarmpy.runtime.docker.images.local import ensure_pause_image
@@ -74,11 +70,12 @@ def probe(engine_host: str, *, has_policies: bool) -> Iterator[tuple[str, str]]:
             yield SECRET, _shell(client, 'read -r text </run/secrets/probe && [ "$text" = probe ]')
             error = _shell(client, "echo >/project/file")
             yield PROJECT, "" if (project / "file").exists() else error or "the host has no file"
-            yield DNS, _resolve(own)
+            with _socket(own, socket.SOCK_DGRAM, TIMEOUT_S) as sock:
+                yield DNS, round_trip_error(sock, ENGINE_DNS, GATEWAY)
             if has_policies:
                 peer = _start(client, PEER, {})["NetworkSettings"]["Networks"][NAME]
                 yield POLICY, _deny(own, peer["IPAddress"])
-    except (DockerException, OSError) as failure:
+    except ENGINE_ERRORS as failure:
         raise Unavailable(str(getattr(failure, "explanation", failure))) from failure
 
 
@@ -90,7 +87,7 @@ def _directory(parent: Path) -> tempfile.TemporaryDirectory[str]:
 def _clean_up(client: Any) -> None:
     for name in (NAME, PEER):
         remove(client, name)
-    with suppress(NotFound):
+    if any(one["Name"] == NAME for one in client.networks(names=[NAME])):
         client.remove_network(NAME)
 
 
@@ -129,28 +126,6 @@ def _socket(container: Json, kind: socket.SocketKind, timeout_s: float) -> socke
     run_in_namespace(container, "net", lambda: found.append(socket.socket(type=kind)))
     found[0].settimeout(timeout_s)
     return found[0]
-
-
-def _resolve(container: Json) -> str:
-    """Query through the engine's resolver, and answer on the gateway as the node's server does."""
-    query = dns.message.make_query("probe.swarmpy.test", "A")
-    with (
-        _socket(container, socket.SOCK_DGRAM, TIMEOUT_S) as client,
-        socket.socket(type=socket.SOCK_DGRAM) as server,
-    ):
-        try:
-            server.settimeout(TIMEOUT_S)
-            server.bind((GATEWAY, 53))
-            client.sendto(query.to_wire(), (ENGINE_DNS, 53))
-            data, source = server.recvfrom(512)
-            response = dns.message.make_response(dns.message.from_wire(data))
-            response.answer.append(
-                dns.rrset.from_text(query.question[0].name, 0, "IN", "A", GATEWAY)
-            )
-            server.sendto(response.to_wire(), source)
-            return "" if dns.message.from_wire(client.recv(512)).answer else "the answer was lost"
-        except (OSError, dns.exception.DNSException) as error:
-            return str(error)
 
 
 def _deny(container: Json, peer: str) -> str:

@@ -32,6 +32,7 @@ from swarmpy.runtime.engine_address import engine_address
 from swarmpy.runtime.id_mapping import UNMAPPED, IdMapping, engine_mapping
 from swarmpy.task_group import uninterrupted
 
+ENGINE_ERRORS = (DockerException, OSError)
 PING_TIMEOUT_S = 5
 
 
@@ -64,7 +65,7 @@ def engine_version(docker_host: str | None) -> str:
     try:
         with _open_client(url, timeout=PING_TIMEOUT_S) as client:
             return f"docker {client.version()['Version']}"
-    except (DockerException, OSError) as error:
+    except ENGINE_ERRORS as error:
         raise EngineUnavailable(
             f"cannot connect to the Docker Engine at {url}: {error}",
             remedy="start it (systemctl start docker), set DOCKER_HOST if it has another address, "
@@ -81,7 +82,7 @@ def masqueraded_bridge(docker_host: str | None) -> str:
     try:
         with _open_client(engine_address(docker_host), timeout=PING_TIMEOUT_S) as client:
             networks = client.networks(names=["bridge"])
-    except (DockerException, OSError) as error:
+    except ENGINE_ERRORS as error:
         raise EngineUnavailable(f"cannot list the Docker Engine's networks: {error}") from error
     options = next((one["Options"] or {} for one in networks if one["Name"] == "bridge"), {})
     has_nat = options.get("com.docker.network.bridge.enable_ip_masquerade") == "true"
