@@ -163,10 +163,19 @@ def _missing(history: History, uses: list[Use], losses: list[Loss]) -> Iterator[
             found = reader.found.get(earlier.file, 0)
             if found < expected:
                 message = f"{reader} found {found} of the {expected} records of {earlier}"
-                yield _missing_data(history, earlier, reader, message)
+                codes = OTHER_COPY + " StartsEmpty" * _has_no_writer(history, reader)
+                yield _missing_data(history, earlier, reader, message, codes)
             elif reader.writes_s and _is_split(earlier, reader):
                 message = f"{reader} writes to another copy than {earlier} reads"
                 yield _missing_data(history, earlier, reader, message)
+
+
+def _has_no_writer(history: History, reader: Use) -> bool:
+    """Return whether a project directory is only read, so that the project's files replace it."""
+    at_s, source = reader.task.started_s, reader.mount.source
+    files = filter(None, (one.after.file for one in history.between(at_s, at_s)))
+    mounts = (mount for file in files for service in file.active for mount in service.mounts)
+    return source.startswith("./") and {x.read_only for x in mounts if x.source == source} == {True}
 
 
 def _not_inherited(history: History, uses: list[Use], losses: list[Loss]) -> Iterator[Violation]:
