@@ -43,9 +43,9 @@ spec:
 """
 
 
-def compose_text(file: File) -> str:
+def compose_text(file: File, *, is_spread: bool = False) -> str:
     migrations = [one.name for one in file.active if one.role == "migration"]
-    text = HEADER
+    text = "x-swarmpy: {colocate: false}\n" * is_spread + HEADER
     for service in file.services:
         text += f"  {service.name}:\n    <<: *app\n"
         for key, value in _service(service, migrations).items():

@@ -97,7 +97,7 @@ class Driver:
         self._run = run
         self._scenario = run.scenario
         self._directory = directory
-        self._following = Following(swarm)
+        self._following = Following(swarm, is_spread=run.scenario.is_spread)
         self._entries: dict[str, None] = {}
         self._backed_up = sorted(
             {one.name for _, file in self._scenario.files for one in file.volumes if one.keep}
@@ -158,7 +158,7 @@ class Driver:
         step, swarm, directory = result.step, self._swarm, str(self._directory)
         path, user = commands.file_path(step, directory), commands.user_of(step)
         if step.file:
-            Path(path).write_text(compose_text(step.file))
+            Path(path).write_text(compose_text(step.file, is_spread=self._scenario.is_spread))
             self._entries |= {entry: None for one in step.file.active for entry in one.entries}
         if step.has_plan:
             result.plan = await swarm.swarmpy(commands.plan_line(step, directory), user)

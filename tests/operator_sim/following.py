@@ -26,7 +26,8 @@ def _text(finding: dict) -> str:
 
 
 class Following:
-    def __init__(self, swarm: Swarm) -> None:
+    def __init__(self, swarm: Swarm, *, is_spread: bool) -> None:
+        self._is_spread = is_spread
         self._swarm = swarm
         self._newest = ""
         self._source: dict | None = None
@@ -46,7 +47,7 @@ class Following:
         step, swarm, user = result.step, self._swarm, commands.user_of(result.step)
         await self.source()
         profiles = self._source["spec"].get("profiles", []) if self._source else None
-        files = PROJECT_FILES | {"compose.yaml": compose_text(step.file)}
+        files = PROJECT_FILES | {"compose.yaml": compose_text(step.file, is_spread=self._is_spread)}
         self._newest = await swarm.push(commands.reason_of(index), files)
         commit = result.commit = Commit(self._newest)
         commit.is_setup = profiles != step.file.profile.split()

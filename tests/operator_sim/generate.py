@@ -99,7 +99,7 @@ def _with_commits(rng: random.Random, steps: tuple[Step, ...]):
 def without_commits(seed: int) -> Scenario:
     rng = random.Random(seed)
     managers, workers = _draw(rng, SIZES)
-    scenario = Scenario((), managers, workers, seed)
+    scenario = Scenario((), managers, workers, seed, is_spread=seed % 4 >= 2)
     history = list(_Operator(rng, scenario).history())
     history += _release_with_errors(random.Random(f"errors {seed}"), history)
     steps = (_with_variants(seed, step) for step in history)

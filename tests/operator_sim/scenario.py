@@ -162,6 +162,8 @@ class Scenario:
     workers: int = 0
     seed: int = 0
     """For the simulation's ids, latencies and random faults."""
+    is_spread: bool = True
+    """Its files turn colocation off, like stacks from before 0.5."""
 
     @property
     def nodes(self) -> list[str]:
@@ -210,7 +212,9 @@ def to_json(scenario: Scenario) -> str:
     """Return a JSON document with one step on each line, without default values."""
     document = _plain(scenario)
     steps = ",\n".join(f"  {json.dumps(step)}" for step in document.pop("steps"))
-    settings = "".join(f"{json.dumps(key)}: {value}, " for key, value in document.items())
+    settings = "".join(
+        f"{json.dumps(key)}: {json.dumps(value)}, " for key, value in document.items()
+    )
     return f'{{{settings}"steps": [\n{steps}\n]}}\n'
 
 

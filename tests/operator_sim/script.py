@@ -25,7 +25,7 @@ def shell_script(run: Run, violations: Iterable[object] = ()) -> str:
     lines += _preamble(run)
     entries: set[str] = set()
     for index, result in enumerate(run.results):
-        lines += ["", *_step(index, result)]
+        lines += ["", *_step(index, result, is_spread=run.scenario.is_spread)]
         for service in result.step.file.active if result.step.file else ():
             lines += [_requests(entry) for entry in service.entries if entry not in entries]
             entries.update(service.entries)
@@ -59,11 +59,11 @@ def _preamble(run: Run) -> Iterator[str]:
         yield f"echo example | swarmpy {add} {location} --password-file -"
 
 
-def _step(index: int, result: StepResult) -> Iterator[str]:
+def _step(index: int, result: StepResult, *, is_spread: bool) -> Iterator[str]:
     step, user = result.step, commands.user_of(result.step)
     swarmpy = f"swarmpy --context {user}" if user else "swarmpy"
     if step.file:
-        yield _write(commands.file_path(step, "."), compose_text(step.file))
+        yield _write(commands.file_path(step, "."), compose_text(step.file, is_spread=is_spread))
     if step.action == "apply":
         yield _write("workload.yaml", WORKLOAD)
     if step.has_plan:
