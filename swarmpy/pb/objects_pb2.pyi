@@ -3590,6 +3590,8 @@ class Stack(_message.Message):
     COLOCATE_FIELD_NUMBER: _builtins.int
     COLOCATE_BY_DEFAULT_FIELD_NUMBER: _builtins.int
     DATA_NODE_IDS_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
+    BACKUP_DIRECTORIES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -3613,6 +3615,12 @@ class Stack(_message.Message):
     def data_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Where its last deployment found data. It is read until the volumes record their nodes."""
 
+    @_builtins.property
+    def backup(self) -> _backups_pb2.StackBackup: ...
+    @_builtins.property
+    def backup_directories(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the host paths that `backup` covers"""
+
     def __init__(
         self,
         *,
@@ -3628,10 +3636,12 @@ class Stack(_message.Message):
         colocate: _builtins.bool = ...,
         colocate_by_default: _builtins.bool = ...,
         data_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        backup: _backups_pb2.StackBackup | None = ...,
+        backup_directories: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["dropped", b"dropped"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "dropped", b"dropped"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "backup_directories", b"backup_directories", "colocate", b"colocate", "colocate_by_default", b"colocate_by_default", "created_at_ms", b"created_at_ms", "data_node_ids", b"data_node_ids", "dropped", b"dropped", "id", b"id", "labels", b"labels", "name", b"name", "removing", b"removing", "source", b"source", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

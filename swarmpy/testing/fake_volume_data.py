@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import (
     EXTERNAL_IDENTITY,
+    backup_obstacle,
     engine_name,
     mounted_volumes,
     nonlocal_data_reason,
@@ -189,7 +190,7 @@ class FakeVolumeData:
 
     async def has_data(self, volume: Volume) -> bool:
         self._check_local(volume)
-        return bool(self._files(self.key_of(engine_name(volume))))
+        return bool(self._files(volume.host_path.path or self.key_of(engine_name(volume))))
 
     async def location(self, volume: Volume) -> bytes:
         self._check_local(volume)
@@ -305,6 +306,9 @@ class FakeVolumeData:
             raise AlreadyExists(f"the node already has data of volume {name!r}")
         if await self.in_use(volume):
             raise InUse(f"a running container uses volume {name!r}")
+        if path := volume.host_path.path:
+            self._runtime.directories[path], copy.is_committed = dict(copy.files), True
+            return
         key = self.create_declared(volume, staging_id, in_pool=copy.in_pool)
         self.copies[key], copy.is_committed = dict(copy.files), True
 
@@ -321,7 +325,7 @@ class FakeVolumeData:
     def _check_local(self, volume: Volume) -> None:
         """Raise WrongState unless the data is a plain directory, by the spec and in the engine."""
         self._check_available()
-        reason = nonlocal_data_reason(volume.spec)
+        reason = backup_obstacle(volume)
         found = self._stored.get(self.key_of(engine_name(volume)))
         if reason or (found is not None and not found.is_local):
             reason = reason or "it has driver options"
@@ -329,13 +333,13 @@ class FakeVolumeData:
 
     def _existing(self, volume: Volume) -> Files:
         self._check_local(volume)
-        if not (key := self.key_of(engine_name(volume))):
+        if not (key := volume.host_path.path or self.key_of(engine_name(volume))):
             raise NotFound(f"volume {volume.spec.name!r} has no data on this node")
         return self._files(key)
 
     def _files(self, key: str) -> Files:
-        if key in self._devices:
-            return self._runtime._mounts.host_paths.files(self._devices[key])  # noqa: SLF001
+        if key in self._devices or key.startswith("/"):
+            return self._runtime._mounts.host_paths.files(self._devices.get(key, key))  # noqa: SLF001
         return self.copies.setdefault(key, {}) if key else {}
 
     def _device_of(self, name: str) -> str:

@@ -56,11 +56,16 @@ class Site(ABC):
     def install(self, engine_data: Path, prepare: Callable[[Site], None] = lambda _: None) -> None:
         """Start the hosts and deploy the project for the first time."""
         self.note("install")
+        self._engine_data = engine_data
         for host in self.hosts:
-            copy_engine_data(engine_data, host)
-            self._start_host(host)
+            self.prepare_host(host)
         prepare(self)
         self._first_deployment()
+
+    def prepare_host(self, host: Host) -> None:
+        """Start a host whose disk is empty, with the base images."""
+        copy_engine_data(self._engine_data, host)
+        self._start_host(host)
 
     def edit(self, file: str, old: str, new: str) -> None:
         """Replace a text that occurs once in a file of the project."""

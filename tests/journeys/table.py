@@ -6,6 +6,7 @@ from tests.journeys import (
     conversions,
     events,
     failover,
+    lost_host,
     one_host,
     responses,
     restarts,
@@ -374,6 +375,15 @@ JOURNEYS = [
         swarmpy=RECOVERS,
         compose=None,
         ci=True,
+    ),
+    Journey(
+        "destroyed-host",
+        lost_host.destroy_and_restore,
+        Promise.PROTECTION | Promise.DATA,
+        swarmpy=RECOVERS,
+        compose=None,
+        edits=lost_host.EDITS,
+        prepare=lost_host.create_directory,
     ),
     Journey(
         "drain",

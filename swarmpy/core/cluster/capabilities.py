@@ -355,6 +355,12 @@ VOLUME_BACKUPS: Final = _register(
     tables=("repositories",),
     fields=("VolumeSpec.backup", "Volume.backup", "Volume.restore", "Volume.last_restore"),
 )
+STACK_BACKUPS: Final = _register(
+    "stack-backups",
+    "back up a whole stack or a host path",
+    fields=("StackSpec.backup", "Stack.backup", "Stack.backup_directories"),
+    implies=(VOLUME_BACKUPS,),
+)
 VOLUME_HOLDS: Final = _register(
     "volume-holds", "back up, restore or hold a volume", fields=("Volume.hold",)
 )

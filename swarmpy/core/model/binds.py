@@ -38,6 +38,11 @@ def is_below(path: str, directory: str) -> bool:
     return path.startswith(f"{directory}/") and bool(stack_of(directory))
 
 
+def is_within(path: str, directory: str) -> bool:
+    """Return whether a path is a directory or is inside it."""
+    return f"{posixpath.normpath(path)}/".startswith(f"{directory}/")
+
+
 def bind_mounts(spec: TaskSpec) -> Iterator[Mount]:
     for container in all_containers(spec):
         yield from (mount for mount in container.mounts[:] if mount.type == MOUNT_TYPE_BIND)

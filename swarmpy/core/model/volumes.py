@@ -602,6 +602,19 @@ def nonlocal_data_reason(spec: VolumeSpec) -> str:
     return ""
 
 
+def backup_obstacle(volume: Volume) -> str:
+    """Return why a row's data cannot be backed up or restored, or ""."""
+    if not data_kind(volume).is_host_path:
+        return nonlocal_data_reason(volume.spec)
+    is_covered = volume.spec.HasField("backup") or volume.backup.snapshot_id
+    return "" if is_covered else "it is a host path that no stack's x-swarmpy.backup covers"
+
+
+def awaits_restore(volume: Volume) -> bool:
+    """Return whether the only replica waits for an anonymous volume whose node is lost."""
+    return volume.spec.HasField("backup") and not volume.anonymous.empty
+
+
 def local_data_warnings(
     node: Node, volumes: Iterable[Volume], tasks: Iterable[Task], services: Iterable[Service]
 ) -> Iterator[RecordEvent]:

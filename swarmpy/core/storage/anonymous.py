@@ -8,9 +8,9 @@ a bound `Volume` with `anonymous`, and from then on names it in each new task of
     either ─── it is mounted by name, and no longer by its slot ── an ordinary volume
 
 A single replica needs its volume, which therefore moves on a drain. It is `optional` while its node
-is down, and for a service with several replicas. A task that runs beside its predecessor, as in a
-start-first update or an overlapping cron run, starts empty. Kubernetes pods and one-off tasks take
-no part.
+is down, unless it is backed up, and for a service with several replicas. A task that runs beside
+its predecessor, as in a start-first update or an overlapping cron run, starts empty. Kubernetes
+pods and one-off tasks take no part.
 """
 
 from __future__ import annotations
@@ -26,7 +26,13 @@ from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import all_containers, follows_kubernetes_rules, mount_path
 from swarmpy.core.model.service import desired_slots, is_stateful
 from swarmpy.core.model.task import is_live, occupies_slot, should_run
-from swarmpy.core.model.volumes import data_kind, is_dispensable, is_moving, workload_of
+from swarmpy.core.model.volumes import (
+    awaits_restore,
+    data_kind,
+    is_dispensable,
+    is_moving,
+    workload_of,
+)
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.storage.volumes.reattach import owner_id, stop_waiting
 from swarmpy.pb.causes_pb2 import CAUSE_DUPLICATE_NODE
@@ -225,6 +231,7 @@ def _update(
         one.stranded = bool(one.slot) and (is_lost or (one.stranded and not is_back))
     one.superseded |= is_superseded
     is_lost &= node is None or cause_of(row) != CAUSE_DUPLICATE_NODE  # it waits for that host
+    is_lost &= not awaits_restore(row)
     one.optional = is_lost or one.superseded or one.disposable or not is_needed
 
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final, NamedTuple
 
-from swarmpy.core.model.binds import sources_only_on
+from swarmpy.core.model.binds import is_within, sources_only_on
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.node import keeps_quorum
 from swarmpy.core.model.pod import mount_path
@@ -13,11 +13,11 @@ from swarmpy.core.model.service import desired_slots, set_stateful_identity
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.model.volumes import (
     VolumeLookup,
+    backup_obstacle,
     bound_path,
     data_kind,
     is_dispensable,
     is_per_node,
-    nonlocal_data_reason,
     path_key,
     volume_uses,
     workload_of,
@@ -32,6 +32,7 @@ from swarmpy.pb.objects_pb2 import (
     Task,
     Volume,
 )
+from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_VOLUME, NODE_ROLE_MANAGER, Mount
 
 VOLUME: Final = "volume"
@@ -40,7 +41,7 @@ ANONYMOUS: Final = "anonymous"
 PER_NODE: Final = "per-node"
 NAMES_MAX: Final = 20
 BACKUP_REMEDY: Final = (
-    "keep it in a named volume with x-swarmpy.backup, or mark it as disposable in x-swarmpy.data"
+    "add x-swarmpy.backup to the file, or mark it as disposable in x-swarmpy.data"
 )
 
 
@@ -85,6 +86,14 @@ def local_writes(workload: Service, find: VolumeLookup) -> Iterator[tuple[Data, 
             yield data, row
 
 
+def written_paths(spec: StackSpec) -> set[str]:
+    """Return the host paths in which a stack keeps data on its nodes."""
+    declared = {one.name: Volume(spec=one) for one in spec.volumes}
+    workloads = (*spec.services, *(one.job for one in spec.cron_jobs))
+    found = (data for one in workloads for data in data_of(one.task, declared.get))
+    return {one.path for one in found if one.is_written and one.location is Location.NODE} - {""}
+
+
 def data_on(
     node_id: str,
     rows: Iterable[Volume],
@@ -106,6 +115,8 @@ def data_on(
         kinds.update(dict.fromkeys(sources_only_on(node_id, [workload.spec.task]), HOST_PATH))
         for path in kinds.keys() - recorded:
             row = find(path_key(user, path))
+            if row is not None and is_protected(row) and is_within(path, name_of(row)):
+                continue
             if row is None or kind_of(row) == PER_NODE or kinds[path] == HOST_PATH:
                 known = others.get(path, NodeData(path, kinds[path], None))
                 others[path] = known._replace(workloads=known.workloads | {user})
@@ -115,20 +126,27 @@ def data_on(
 
 def is_protected(row: Volume | None) -> bool:
     """Return whether data has a copy, or settings that make one. Their failures are problems."""
-    if row is None or (row.binding and is_per_node(row)) or nonlocal_data_reason(row.spec):
+    if row is None or (row.binding and is_per_node(row)) or backup_obstacle(row):
         return False
     return (
         row.spec.HasField("backup") or row.spec.HasField("standby") or bool(row.backup.snapshot_id)
     )
 
 
-def unprotected(workloads: Iterable[Service], find: VolumeLookup) -> set[str]:
+def unprotected(
+    workloads: Iterable[Service],
+    find: VolumeLookup,
+    has_stack_backup: Callable[[Service], bool] = lambda _workload: False,
+) -> set[str]:
     """Return the names of the data without a copy that these workloads write to."""
     return {
         data.key or anonymous_name(workload.spec.name, data.mount.target)
         for workload in workloads
         for data, row in local_writes(workload, find)
-        if row is None or not all(map(is_protected, _replica_volumes(workload, row, find) or [row]))
+        if data.key or not has_stack_backup(workload)
+        if row is None
+        or not all(map(is_protected, _replica_volumes(workload, row, find) or [row]))
+        or (data.path and not is_within(data.path, name_of(row)))
     }
 
 

@@ -21,7 +21,7 @@ from swarmpy.core.model.node import is_down, keeps_quorum
 from swarmpy.core.model.service import is_one_off
 from swarmpy.core.model.standby import failover_after_s
 from swarmpy.core.model.task import is_live, occupies_slot
-from swarmpy.core.model.volumes import follows_tasks, is_bound, is_derived
+from swarmpy.core.model.volumes import awaits_restore, follows_tasks, is_bound, is_derived
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
 from swarmpy.core.storage import protection
 from swarmpy.core.storage.backups.repositories import local_path, shown_location
@@ -287,7 +287,7 @@ class _Recovery:
             obstacle = (
                 f"it is a command's output, which you must load yourself; get it with {download}"
             )
-        elif is_derived(row):
+        elif _starts_without(row):
             obstacle = (
                 "its task starts without it; get the files with swarmpy volume restore --into"
             )
@@ -348,7 +348,7 @@ class _Recovery:
             row.backup.repository in self._repositories and not row.spec.backup.command.args
         )
         has_copy = is_restorable or bool(row.standby.snapshot.id)
-        is_awaited = entry.kind != ANONYMOUS and bool(entry.services)
+        is_awaited = not _starts_without(row) and bool(entry.services)
         return is_awaited and not has_copy and bool(self._loss.commands)
 
     def _fail_over(self, row: Volume, entry: LostData) -> None:
@@ -450,6 +450,11 @@ def _as_down(node: Node) -> Node:
     down = deepcopy(node)
     down.status.state = NODE_STATE_DOWN
     return down
+
+
+def _starts_without(row: Volume) -> bool:
+    is_awaited = awaits_restore(row) and not row.anonymous.optional
+    return protection.kind_of(row) == ANONYMOUS and not is_awaited
 
 
 def _copy(kind: str, where: str, taken_at_ms: int, obstacle: str) -> DataCopy:

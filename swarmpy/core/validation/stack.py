@@ -21,7 +21,7 @@ from swarmpy.core.validation.placement import check_taint
 from swarmpy.core.validation.route import HOST, check_route
 from swarmpy.core.validation.service import check_cron_job, check_service
 from swarmpy.core.validation.update import check_maintenance
-from swarmpy.core.validation.volumes import check_volume
+from swarmpy.core.validation.volumes import check_backup_policy, check_volume
 from swarmpy.pb.access_pb2 import RoleBindingSpec, RoleSpec
 from swarmpy.pb.control_pb2 import UpdateNodeRequest
 from swarmpy.pb.specs_pb2 import (
@@ -45,8 +45,8 @@ SOURCE_MAX_BYTES = 2 << 20
 """The manifest text that is stored with a stack. A deployment writes up to three copies."""
 OBJECTS_MAX = 20_000
 """Objects in a stack. With the limits above, its deployment fits into one Raft entry."""
-_NOT_OBJECTS = frozenset(
-    {"name", "source", "labels", "silence", "pausing", "colocate", "share_paths_with"}
+STACK_SETTINGS = frozenset(
+    {"name", "source", "labels", "silence", "pausing", "colocate", "share_paths_with", "backup"}
 )
 BATCH_MAX = 1000
 """Maximum configs or secrets in one call. A larger batch blocks the leader for longer."""
@@ -182,6 +182,8 @@ def stack_errors(spec: StackSpec) -> ErrorList:
     ):
         if len(specs) > 1:  # a Kubernetes object is validated as a stack of its own
             errors.check_unique(kind, (item.name for item in specs))
+    if spec.HasField("backup"):
+        _check_backup(spec, errors.under("backup"))
     bound = bound_volume_names(spec.volumes)
     for service in spec.services:
         at = errors.under(f"services[{service.name}]")
@@ -206,13 +208,21 @@ def stack_errors(spec: StackSpec) -> ErrorList:
     return errors
 
 
+def _check_backup(spec: StackSpec, errors: ErrorList) -> None:
+    check_backup_policy(spec.backup.policy, errors)
+    errors.check_unique("paths", spec.backup.paths)
+    if spec.backup.policy.HasField("command"):
+        errors.reject("command", "cannot apply to a whole stack", "set it on a named volume")
+
+
 def _check_size(spec: StackSpec, errors: ErrorList) -> None:
     files: list[ConfigSpec | SecretSpec] = [*spec.configs, *spec.secrets]
     data_bytes = sum(map(data_size, files))
     source_bytes = len(spec.source.encode())
-    lists = [items for field, items in spec.ListFields() if field.name not in _NOT_OBJECTS]
+    lists = [items for field, items in spec.ListFields() if field.name not in STACK_SETTINGS]
     # Object by object, because measuring serializes, and one long call would stall other threads.
     specs_bytes = sum(item.ByteSize() for items in lists for item in items) - data_bytes
+    specs_bytes += spec.backup.ByteSize()
     specs_bytes += StackSpec(labels=spec.labels, silence=spec.silence).ByteSize()
     specs_bytes += StackSpec(
         share_paths_with=spec.share_paths_with, pausing=spec.pausing

@@ -7,6 +7,7 @@ are checked in the transaction: see admission.py. Listings are filtered: see vis
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
@@ -34,6 +35,7 @@ from swarmpy.core.model.kubernetes.claims import outlives_claim, persistent_volu
 from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.network.kubernetes_service import SHARED_NETWORKS
 from swarmpy.core.stack.objects import NOT_IN_COMPOSE, NOUNS, pruned_by_deployment
+from swarmpy.core.validation.stack import STACK_SETTINGS
 from swarmpy.errors import NotFound, PermissionDenied
 from swarmpy.manager.api.file_versions import resolve_versions
 from swarmpy.manager.api.lookup import find_target, find_task, service_of
@@ -233,6 +235,9 @@ def _for_restore_snapshot(view: View, request: Any) -> Iterator[AccessQuestion]:
 
 
 def _to_read_snapshot(view: View, request: Any) -> Iterator[AccessQuestion]:
+    with suppress(NotFound):
+        if data_kind(find_volume(view, request.volume)).is_host_path:
+            yield EVERYTHING
     for read in _for_list_snapshots(view, request):
         read.verb, read.resource = "create", "persistentvolumeclaims/backup"
         yield read
@@ -303,9 +308,8 @@ def _is_implied(network: NetworkSpec, request: ApplyObjectsRequest) -> bool:
 def _for_stack(view: View, spec: StackSpec) -> Iterator[AccessQuestion]:
     if not view.stacks.by("name", spec.name):
         yield AccessQuestion(verb="create", resource="namespaces", name=spec.name)
-    settings = {"name", "source", "labels", "silence", "pausing", "colocate", "share_paths_with"}
     for field, value in spec.ListFields():
-        if field.name in settings:
+        if field.name in STACK_SETTINGS:
             continue
         for item in value:
             row = Service(spec=item) if field.name == "services" else None
@@ -327,6 +331,10 @@ def _for_deploy(view: View, request: DeployStackRequest) -> Iterator[AccessQuest
     if stack_id is None:
         yield AccessQuestion(verb="create", resource="namespaces", name=name)
     yield from needed_to_deploy(name)
+    if spec.HasField("backup"):
+        yield AccessQuestion(
+            verb="create", resource="persistentvolumeclaims/backup", namespace=name
+        )
     revisions = [] if stack_id is None else revisions_of(view, stack_id)
     if request.revision:
         spec = next((row.spec for row in revisions if row.number == request.revision), StackSpec())

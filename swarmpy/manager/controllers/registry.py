@@ -32,6 +32,7 @@ from swarmpy.manager.controllers.scheduler import Scheduler
 from swarmpy.manager.controllers.stop import StopController
 from swarmpy.manager.controllers.verdicts import StackOutcomeController, VerdictController
 from swarmpy.manager.storage.anonymous import AnonymousVolumeController
+from swarmpy.manager.storage.backups.stack_policy import StackBackupController
 from swarmpy.manager.storage.locator import DataLocator
 from swarmpy.manager.storage.volumes.controllers import (
     VolumeConversionController,
@@ -67,6 +68,7 @@ ORCHESTRATION_CONTROLLERS: tuple[type[Controller], ...] = (
     VolumeController,
     DataLocator,
     AnonymousVolumeController,
+    StackBackupController,
     VolumeRelocationController,
     VolumeConversionController,
     VolumeHoldController,

@@ -252,7 +252,8 @@ class _Summary:
     def notes(self) -> Iterator[HealthProblem]:
         view, nodes = self._view, self._view.nodes.by_id()
         visible = (row for row in all_workloads(view) if self._may_read_workload(row))
-        names = unprotected(visible, volume_finder(view))
+        saved = {row.id for row in view.stacks if row.HasField("backup")}
+        names = unprotected(visible, volume_finder(view), lambda row: row.stack_id in saved)
         for row in view.volumes:
             if is_unlimited(row) and self._may_read("persistentvolumeclaims", row):
                 yield HealthProblem(

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import posixpath
 
+from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import SetVolumeNodes
 from swarmpy.core.model.events import task_name
 from swarmpy.core.model.task import has_node, is_being_stopped, is_live
 from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, is_single
 from swarmpy.core.storage.host_paths import path_row
 from swarmpy.core.storage.volumes.binding import undeclared_volume
+from swarmpy.core.storage.volumes.hold import check_available
 from swarmpy.core.storage.volumes.reattach import check_reattach, owner_id, reattach
 from swarmpy.errors import InUse, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.users import tasks_of
+from swarmpy.manager.storage.volumes.restored import redirect_mounts
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Volume
 from swarmpy.store.transaction import Transaction
 
@@ -35,7 +38,11 @@ def choose_copy(tx: Transaction, reference: str, node: Node, ctx: ManagerContext
         row.id, row.binding, row.node_ids[:] = ctx.ids.new_id(), VOLUME_BINDING_BOUND, [node.id]
         row.identity = "" if is_path else ANY_IDENTITY
         return tx.volumes.create(row).id
+    if row.HasField("hold"):
+        check_available(row)
     if data_kind(row).is_anonymous:
+        with tx.volumes.edit(row.id) as volume:
+            volume.ClearField("restore")
         return_to_anonymous(tx, row)
         action = SetVolumeNodes(row.id, node.id, (), ctx.now_ms, ANY_IDENTITY)
         apply_actions(tx, [action], ctx.ids, ctx.now_ms)
@@ -51,6 +58,11 @@ def choose_copy(tx: Transaction, reference: str, node: Node, ctx: ManagerContext
         tasks = view.tasks.by("node_id", owner) if owner else []
         check_reattach(offered, node, view.nodes.find(owner), tasks)
         apply_actions(tx, reattach(row, node, (), tasks, ctx.now_ms), ctx.ids, ctx.now_ms)
+    if row.HasField("restore") or row.missing:
+        with tx.volumes.edit(row.id) as volume:
+            volume.ClearField("restore")  # it must not replace the chosen data
+            set_message(volume, "")
+        redirect_mounts(tx, row, node.id)
     return row.id
 
 

@@ -25,6 +25,7 @@ from swarmpy.core.scheduler.node_info import host_ports
 from swarmpy.core.storage import notes
 from swarmpy.core.storage.affinity import AffinityState, group_of
 from swarmpy.core.storage.anonymous import assign_volumes
+from swarmpy.core.storage.backups.stack_policy import with_stack_policy
 from swarmpy.core.storage.changes import DataChange, data_warnings
 from swarmpy.core.storage.host_paths import locate_paths, path_uses
 from swarmpy.core.storage.model import data_of, written_keys
@@ -48,7 +49,7 @@ from swarmpy.manager.storage.users import (
     workloads_mounting,
 )
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
+from swarmpy.pb.objects_pb2 import CronJob, Service, Stack, Task, Volume
 from swarmpy.pb.specs_pb2 import CONCURRENCY_POLICY_ALLOW, StackSpec, VolumeSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.view import View
@@ -99,6 +100,7 @@ class Preview:
         tasks = [row.spec.task for row in self._after.values()]
         names = sorted({name for task in tasks for name in mounted_volumes(task)})
         self._volumes = [self._decide(name) for name in names if not is_template(name)]
+        self._has_backup = False
         self._paths: list[Volume] | None = None
         if any(any(mount_sources(task)) for task in tasks):
             self._locate_paths()
@@ -139,6 +141,12 @@ class Preview:
         self._path_state = replace(state, workloads=workloads, find_volume=self.find)
         self._paths = locate_paths(self._path_state, self._survey)
         self._rows.update((key, row) for row in self._paths for key in lookup_keys(row))
+
+    def apply_backup_settings(self, stacks: list[Stack]) -> None:
+        """Predict the policies of host paths, given the stacks that will have the setting."""
+        self._has_backup = any(one.name == self._stack for one in stacks)
+        for row in self._paths or ():
+            row.CopyFrom(with_stack_policy(row, stacks))
 
     def find(self, name: str) -> Volume | None:
         """Implement `VolumeLookup`."""
@@ -212,7 +220,13 @@ class Preview:
             is_lasting = one.code in _CONDITIONS | _FIRST_USE and names.isdisjoint(one.objects)
             yield demoted(one, unless=not is_lasting)
         before = unprotected(self._before.values(), self._stored)
-        yield from notes.no_backup_notes(before, unprotected(self._after.values(), self.find))
+        after = unprotected(self._after.values(), self.find, lambda _: self._has_backup)
+        yield from notes.no_backup_notes(before, after)
+        for row in (x for x in self._paths or () if self._after.keys() & workloads_using(x)):
+            stored = self._stored(row.spec.name) or Volume()
+            for one in notes.policy_notes(row, (), self._view.repositories):
+                is_new = stored.spec.backup != row.spec.backup
+                yield demoted(one, unless=is_new and (is_protected(stored) or not is_risk(one)))
 
     def _changed(self) -> tuple[set[str], set[str]]:
         """Return the workloads, volumes and paths that change, and those that may have data."""

@@ -27,6 +27,7 @@ from swarmpy.manifest.compose.service.jobs import read_job
 from swarmpy.manifest.compose.service.service import read_service
 from swarmpy.manifest.compose.service.shared_namespaces import merge_into_pods
 from swarmpy.manifest.compose.service.volumes_from import Workload, share_mounts
+from swarmpy.manifest.compose.volume_policies import read_stack_backup
 from swarmpy.manifest.compose.volumes import read_volumes
 from swarmpy.manifest.problems import suggest_name
 from swarmpy.manifest.reader import EXTENSION, Reader, as_text
@@ -137,7 +138,6 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         )
         return StackSpec()
     file.text("name")
-    extension = file.section(EXTENSION)
     file.warn_ignored({"version": "the Compose format is no longer versioned"}, harmless=True)
     network_names, networks = read_networks(file, context)
     volume_names, volumes = read_volumes(file, context)
@@ -185,9 +185,8 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         file.error("services", "is empty", "at least one service")
     check_dependencies(specs.values(), cron_names, inactive, sections, context)
     routes = read_routes(sections, specs | joined, declarations.secrets, context)
-    file.done(REFUSED)
     deployed = [*specs.values(), *(cron_job.job for cron_job in cron_jobs)]
-    return StackSpec(
+    stack = StackSpec(
         name=context.stack,
         services=[spec for spec in specs.values() if spec.name not in cron_names],
         cron_jobs=cron_jobs,
@@ -196,11 +195,24 @@ def read_stack(file: Reader, context: Context) -> StackSpec:
         configs=_file_specs(ConfigSpec, declarations.configs),
         secrets=_file_specs(SecretSpec, declarations.secrets),
         routes=routes,
-        colocate=extension.boolean("colocate") if extension and extension.has("colocate") else None,
-        share_paths_with=extension.texts("share_paths_with") if extension else (),
         pausing=sorted(context.pausing),
-        silence=_read_silence(extension) if extension else (),
     )
+    return _with_settings(stack, file, volume_names)
+
+
+def _with_settings(stack: StackSpec, file: Reader, volume_names: dict[str, str]) -> StackSpec:
+    """Add what the top-level `x-swarmpy` says, and finish reading the file."""
+    if extension := file.section(EXTENSION):
+        if extension.has("colocate"):
+            stack.colocate = extension.boolean("colocate")
+        stack.share_paths_with.extend(extension.texts("share_paths_with"))
+        stack.silence.extend(_read_silence(extension))
+        own = ((name, one.section(EXTENSION)) for name, one in file.sections("volumes"))
+        overriding = {volume_names[name] for name, one in own if one and one.has("backup")}
+        read_stack_backup(extension, stack, overriding)
+        extension.done()
+    file.done(REFUSED)
+    return stack
 
 
 def _read_silence(extension: Reader) -> list[str]:
@@ -217,7 +229,6 @@ def _read_silence(extension: Reader) -> list[str]:
             what = f"{code} is a risk, which cannot be silenced"
             extension.problems.add(item.place, path, what, remedy="remove it from the list")
         codes.add(code)
-    extension.done()
     return sorted(codes)
 
 

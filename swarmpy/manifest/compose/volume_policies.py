@@ -6,10 +6,13 @@ standby: {every: 30s, failover: auto}
 
 from __future__ import annotations
 
+import posixpath
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
-from swarmpy.core.model.volumes import PolicyField
+from swarmpy.core.model.volumes import PolicyField, nonlocal_data_reason
+from swarmpy.core.storage.model import Location, data_of
+from swarmpy.core.storage.protection import written_paths
 from swarmpy.core.validation.volumes import validate_volume
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.compose.service.container import read_argv
@@ -20,7 +23,7 @@ from swarmpy.manifest.schedule import check_schedule
 from swarmpy.manifest.tree import Entry, MappingNode, Scalar, SourcePosition
 from swarmpy.manifest.yaml_tree import read_yaml
 from swarmpy.pb.backups_pb2 import BackupPolicy, BackupRetention
-from swarmpy.pb.specs_pb2 import VolumeSpec
+from swarmpy.pb.specs_pb2 import StackSpec, VolumeSpec
 from swarmpy.pb.standby_pb2 import FAILOVER_MODE_AUTO, FAILOVER_MODE_MANUAL, StandbyPolicy
 
 FAILOVER_MODES = {"manual": FAILOVER_MODE_MANUAL, "auto": FAILOVER_MODE_AUTO}
@@ -39,6 +42,29 @@ def read_policies(parent: Reader, spec: VolumeSpec, stored_name: Callable[[str],
         spec.backup.CopyFrom(_backup(section, stored_name))
     if (section := _settings(parent, "standby")) is not None:
         spec.standby.CopyFrom(_standby(section))
+
+
+def read_stack_backup(extension: Reader, spec: StackSpec, overriding: Container[str]) -> None:
+    """Set a stack's `backup`, and give it to the volumes other than those with their own key."""
+    if (section := _settings(extension, "backup")) is None:
+        return
+    spec.backup.paths.extend(sorted(set(map(posixpath.normpath, section.texts("paths")))))
+    for path in sorted(set(spec.backup.paths) - written_paths(spec)):
+        remedy = "use the absolute source of a writable bind mount; ./ directories need no entry"
+        section.error("paths", f"no service keeps data in {path!r}", remedy=remedy)
+    spec.backup.policy.CopyFrom(_backup(section, str))
+    if spec.backup.policy.HasField("command"):
+        return  # validation refuses it
+    workloads = (*spec.services, *(one.job for one in spec.cron_jobs))
+    mounts = [(one, data) for one in workloads for data in data_of(one.task)]
+    exempt = {data.key for _, data in mounts if data.location is not Location.NODE}
+    spread = {
+        data.key for one, data in mounts if one.WhichOneof("mode") in {"global", "global_job"}
+    }
+    for volume in (one for one in spec.volumes if one.name not in overriding):
+        is_per_node = volume.per_node or (volume.name in spread and not volume.scope)
+        if not (is_per_node or volume.name in exempt or nonlocal_data_reason(volume)):
+            volume.backup.CopyFrom(spec.backup.policy)
 
 
 def parse_policy(field: PolicyField, text: str, service_prefix: str = "") -> VolumeSpec:

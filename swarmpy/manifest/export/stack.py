@@ -71,11 +71,7 @@ def export_stack_document(stack: StackSpec) -> tuple[dict[str, Any], list[str]]:
                 missing.append(f"{section}.{name} (external, and its key {key} is taken)")
             elif (section, key) != ("networks", "default"):
                 own[section][key] = {"external": True, **({} if key == name else {"name": name})}
-    settings = non_empty(
-        {key: list(getattr(stack, key)) for key in ("silence", "share_paths_with")}
-    )
-    settings |= {"colocate": stack.colocate} if stack.HasField("colocate") else {}
-    extension = {"x-swarmpy": settings} if settings else {}
+    extension = _extension(stack, own["volumes"])
     return {"name": stack.name, **extension, "services": services, **non_empty(own)}, missing
 
 
@@ -83,6 +79,17 @@ def _add_pauses(services: Iterable[dict[str, Any]]) -> None:
     for keys in services:
         update = keys.setdefault("deploy", {}).setdefault("update_config", {})
         update.setdefault("failure_action", "pause")
+
+
+def _extension(stack: StackSpec, volumes: dict[str, Any]) -> dict[str, Any]:
+    """Return the top-level `x-swarmpy`, and mark the volumes that its backup leaves out."""
+    backup = non_empty({**_backup(stack.backup.policy, str), "paths": list(stack.backup.paths)})
+    for volume in (one for one in volumes.values() if backup and "external" not in one):
+        volume.setdefault("x-swarmpy", {}).setdefault("backup", False)
+    lists = {key: list(getattr(stack, key)) for key in ("silence", "share_paths_with")}
+    settings = non_empty({**lists, "backup": backup})
+    settings |= {"colocate": stack.colocate} if stack.HasField("colocate") else {}
+    return {"x-swarmpy": settings} if settings else {}
 
 
 def dump_compose(document: dict[str, Any]) -> str:

@@ -25,7 +25,6 @@ from swarmpy.core.findings.causes import coded
 from swarmpy.core.model.binds import delivered_mounts
 from swarmpy.core.model.pod import SANDBOX
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import engine_name
 from swarmpy.core.storage.writers import MountConflict
 from swarmpy.errors import EngineUnavailable, SwarmPyError, WrongState
 from swarmpy.interfaces import Clock, Dependencies, DiskSpace, NameServer, StoredVolume, Usage
@@ -76,8 +75,8 @@ from swarmpy.runtime.docker.volumes import (
 from swarmpy.runtime.host_resources import host_generic_resources
 from swarmpy.runtime.id_mapping import IdMapping
 from swarmpy.runtime.listeners import container_listeners
-from swarmpy.runtime.pause.docker import DockerHold
-from swarmpy.runtime.pause.pauses import Pauses
+from swarmpy.runtime.pause.docker import DockerHold, mount_keys
+from swarmpy.runtime.pause.pauses import Pauses, volume_keys
 from swarmpy.runtime.storage.btrfs.lazy import LazyPools
 from swarmpy.runtime.storage.survey import PathSurveyor
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
@@ -374,7 +373,7 @@ class DockerRuntime:
 
     @asynccontextmanager
     async def paused(self, volumes: Sequence[Volume], limit_s: float) -> AsyncIterator[None]:
-        await self._hold.wait_for_checks(frozenset(map(engine_name, volumes)))
+        await self._hold.wait_for_checks(volume_keys(volumes))
         async with self._pauses.paused(volumes, limit_s):
             yield
 
@@ -384,7 +383,7 @@ class DockerRuntime:
     async def _volumes_of(self, task_id: str) -> Collection[str]:
         names = await self._containers.names(task_id)
         found = [await self._containers.inspect(task_id, name) for name in names]
-        return {mount.get("Name", "") for one in found if one for mount in one["Mounts"] or ()}
+        return {key for one in found if one for key in mount_keys(one)}
 
     async def remove(self, task_id: str) -> None:
         await self._containers.remove(task_id)

@@ -1,21 +1,25 @@
 """Locates the directories of an engine's volumes.
 
 Outside a pool, a staging copy is an engine volume of its own. It is therefore on the same file
-system as the real ones, and its labels keep it out of the node's volume inventory.
+system as the real ones, and its labels keep it out of the node's volume inventory. A host path is
+restored on its own file system, so that volume only records where its staging copy is.
 """
 
 from __future__ import annotations
 
 import asyncio
+import shutil
 import stat
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from docker import APIClient
 from docker.errors import NotFound
 
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import engine_name, nonlocal_data_reason
+from swarmpy.core.model.volumes import data_kind, engine_name, nonlocal_data_reason
+from swarmpy.core.storage.backups.transfers import COPY_ID
 from swarmpy.errors import WrongState
 from swarmpy.interfaces.volume_data import Staging
 from swarmpy.pb.objects_pb2 import Volume
@@ -30,7 +34,13 @@ from swarmpy.runtime.docker.volumes import (
     subvolume_of,
     volume_labels,
 )
+from swarmpy.runtime.pause.docker import running_users
+from swarmpy.runtime.pause.pauses import volume_keys
 from swarmpy.runtime.storage.btrfs.lazy import LazyPools
+from swarmpy.runtime.storage.host_paths import UNFINISHED
+from swarmpy.runtime.storage.volume_data import host_directory
+
+DIRECTORY_LABEL = "swarmpy.staging-directory"
 
 
 class EngineVolumeDirectories:
@@ -42,6 +52,9 @@ class EngineVolumeDirectories:
         self._node_id = node_id
 
     async def find(self, volume: Volume) -> Path | None:
+        if data_kind(volume).is_host_path:
+            self._require_local(VolumeSpec(name=volume.spec.name))
+            return await asyncio.to_thread(host_directory.find, volume.host_path.path)
         self._require_local(volume.spec)
         found = await inspect_volume(self._engine, engine_name(volume))
         if found is not None and subvolume_of(found):
@@ -49,25 +62,43 @@ class EngineVolumeDirectories:
         return None if found is None else await self._directory(found)
 
     async def create(self, volume: Volume, identity: str) -> Path:
+        if data_kind(volume).is_host_path:
+            return await asyncio.to_thread(host_directory.location, volume.host_path.path)
         if is_subvolume(volume) or await self._pools.are_in_use():
             await self._pools.volumes.prepare_for_commit(volume, identity)
         labels = volume_labels(volume, self._node_id, identity)
         return await self.find(volume) or await self._create(engine_name(volume), labels)
 
     async def in_use(self, volume: Volume) -> bool:
+        if data_kind(volume).is_host_path:
+            work = partial(running_users, names=volume_keys([volume]))
+            return bool(await self._engine.call("list the containers that use a path", work))
         return await is_in_use(self._engine, volume)
 
     async def find_staging(self, staging: Staging) -> Path | None:
         found = await inspect_volume(self._engine, self._staging_name(staging))
+        if directory := await _staged_on_host(found):
+            return directory
         return await (self._find_in_pool(staging) if found is None else self._directory(found))
 
     async def create_staging(self, volume: Volume, staging: Staging) -> Path:
-        if await self._belongs_in_pool(volume):
+        name, labels = self._staging_name(staging), {STAGING_LABEL: self._node_id}
+        is_path = data_kind(volume).is_host_path
+        if is_path and staging.id != COPY_ID:
+            parent = await asyncio.to_thread(host_directory.staging_parent, volume.host_path)
+            directory = parent / f"{UNFINISHED}{staging.id}"
+            await self._create(name, {**labels, DIRECTORY_LABEL: str(directory)})
+            await asyncio.to_thread(directory.mkdir, 0o700)
+            return directory
+        if not is_path and await self._belongs_in_pool(volume):
             return await self._pools.volumes.create_staging(volume, staging)
-        return await self._create(self._staging_name(staging), {STAGING_LABEL: self._node_id})
+        return await self._create(name, labels)
 
     async def remove_staging(self, staging: Staging) -> None:
-        if await inspect_volume(self._engine, self._staging_name(staging)) is None:
+        found = await inspect_volume(self._engine, self._staging_name(staging))
+        if directory := await _staged_on_host(found):
+            await asyncio.to_thread(shutil.rmtree, directory)
+        if found is None:
             if directory := await self._find_in_pool(staging):
                 await self._pools.volumes.remove_staging(staging, directory)
             return
@@ -129,3 +160,10 @@ class EngineVolumeDirectories:
                 f"cannot copy volume {spec.name!r}: {reason}",
                 remedy="use the tools of the storage system, or a task that mounts the volume",
             )
+
+
+async def _staged_on_host(found: Json | None) -> Path | None:
+    """Return the directory that a staging volume records, if it exists."""
+    path = Path(((found or {}).get("Labels") or {}).get(DIRECTORY_LABEL, ""))
+    is_staging = path.name.startswith(UNFINISHED)
+    return await asyncio.to_thread(host_directory.find, str(path)) if is_staging else None

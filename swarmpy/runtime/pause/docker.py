@@ -22,13 +22,21 @@ CHECK_WAIT_MAX_S: Final = 60.0
 CHECK_POLL_S: Final = 0.25
 
 
+def mount_keys(container: Json) -> set[str]:
+    """Return the `volume_keys` that match a container's mounts."""
+    mounts = container["Mounts"] or ()
+    paths = [Path(one["Source"]) for one in mounts if one.get("Type") == "bind"]
+    above = (f"{parent}/" for path in paths for parent in (path, *path.parents))
+    return {*(one.get("Name", "") for one in mounts), *map(str, paths), *above}
+
+
 def running_users(client: APIClient, names: Collection[str]) -> list[Json]:
     """Inspect the running containers that mount one of the volumes, and the rest of their pods.
 
     A pod's container may see a volume only through a path that its sandbox mounts.
     """
     running: list[Any] = client.containers()
-    users = [one for one in running if any(m.get("Name") in names for m in one["Mounts"] or ())]
+    users = [one for one in running if not mount_keys(one).isdisjoint(names)]
     task_ids = {(one["Labels"] or {}).get(TASK_LABEL) for one in users} - {None}
     found = [
         inspect(client, one["Id"])

@@ -13,12 +13,19 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequ
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import TypeAlias
 
-from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.model.volumes import data_kind, engine_name
 from swarmpy.errors import TimedOut
 from swarmpy.pb.objects_pb2 import Volume
 
 Hold: TypeAlias = Callable[[frozenset[str], float], AbstractAsyncContextManager[Collection[str]]]
 """Pauses the users of the volumes with these engine names, with a limit; yields their task ids."""
+
+
+def volume_keys(volumes: Sequence[Volume]) -> frozenset[str]:
+    """Return the engine names. A host path adds its users' sources, and "PATH/" for all below."""
+    paths = [one.host_path for one in volumes if data_kind(one).is_host_path]
+    sources = (user.source for one in paths for user in one.users)
+    return frozenset((*map(engine_name, volumes), *sources, *(f"{one.path}/" for one in paths)))
 
 
 def limit_passed(limit_s: float) -> TimedOut:
@@ -41,7 +48,7 @@ class Pauses:
     @asynccontextmanager
     async def paused(self, volumes: Sequence[Volume], limit_s: float) -> AsyncIterator[None]:
         """Implements `Runtime.paused`."""
-        names = frozenset(map(engine_name, volumes))
+        names = volume_keys(volumes)
         await self._wait_for_pauses(names)
         ended = asyncio.Event()
         self._pauses[ended] = names

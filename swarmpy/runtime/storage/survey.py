@@ -7,7 +7,7 @@ import hashlib
 import os
 import re
 import stat
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -20,15 +20,21 @@ MOUNTS: Final = Path("/proc/self/mountinfo")
 BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
-def file_system_type(path: str, mountinfo: str) -> str:
-    """Return the type of the last mount at or above a resolved path. Source: proc(5)."""
-    found, length = "", -1
+def mount_points(mountinfo: str) -> Iterator[tuple[str, str]]:
+    """Yield each mount's path, without a final slash, and its type. Source: proc(5)."""
     for line in mountinfo.splitlines():
         fields, _, rest = line.partition(" - ")
         escaped = fields.split(" ")[4].rstrip("/")
         point = re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), escaped)
+        yield point, rest.split(" ")[0]
+
+
+def file_system_type(path: str, mountinfo: str) -> str:
+    """Return the type of the last mount at or above a resolved path."""
+    found, length = "", -1
+    for point, kind in mount_points(mountinfo):
         if f"{path}/".startswith(f"{point}/") and len(point) >= length:
-            found, length = rest.split(" ")[0], len(point)
+            found, length = kind, len(point)
     return found.removeprefix("fuse.")
 
 
@@ -44,7 +50,8 @@ def path_facts(path: str) -> DataFacts:
         inode = f"{BOOT_ID.read_text()}:{status.st_dev}:{status.st_ino}"
     except (OSError, ValueError):
         return facts
-    facts.special = not (stat.S_ISDIR(status.st_mode) or stat.S_ISREG(status.st_mode))
+    facts.is_file = stat.S_ISREG(status.st_mode)
+    facts.special = not (stat.S_ISDIR(status.st_mode) or facts.is_file)
     facts.fingerprint = hashlib.sha256(inode.encode()).hexdigest()[:16]
     return facts
 

@@ -108,6 +108,10 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
     "A random name that only a client with access to the node's engine can have created.": {
         "ImageOffer": "engine_tag",
     },
+    "Checked in manager/auth/rbac.py and manager/storage/backups/stack_policy.py.": {
+        "StackSpec": "backup",
+        "StackBackup": "policy paths",
+    },
     "A signed credential, which the handler verifies.": {
         "CreateDashboardLinkRequest": "token",
         "RevokeDashboardTicketRequest": "ticket",

@@ -7,6 +7,7 @@ from swarmpy.core.auth.users import only_views
 from swarmpy.core.cluster.capabilities import STACK_DIRECTORIES
 from swarmpy.core.orchestrator.task_factory import new_task
 from swarmpy.core.scheduler.filters.base import TaskRequirements
+from swarmpy.core.storage.host_paths import path_row
 from swarmpy.errors import PermissionDenied
 from swarmpy.pb.specs_pb2 import StackSpec
 from swarmpy.pb.types_pb2 import MOUNT_TYPE_BIND
@@ -68,6 +69,25 @@ async def test_a_member_cannot_plan_the_directories_of_another_stack(swarm):
     spec = StackSpec(name="b", services=[service("b_x", **bind("/var/lib/swarmpy-projects/b/x"))])
     with pytest.raises(PermissionDenied, match="may not"):
         await swarm.ed.plan_stack(spec)
+
+
+async def test_a_member_backs_up_only_the_own_directory(swarm):
+    spec = StackSpec(name="a", services=[service(**bind(f"{OWN}/data"))])
+    spec.backup.policy.schedule = "@daily"
+    await swarm.ed.deploy(spec)
+    spec.backup.paths.append("/srv/other")
+    with pytest.raises(PermissionDenied, match="administrator may back up the host path /srv"):
+        await swarm.ed.deploy(spec)
+
+
+async def test_a_member_neither_reads_nor_restores_the_backup_of_a_host_path(swarm):
+    row = path_row("/srv/db", ())
+    row.id, row.host_path.stack, row.node_ids[:] = "path", "a", ["m1"]
+    async with swarm.store.update() as tx:
+        tx.volumes.create(row)
+    for into in ("", "a_copy"):
+        with pytest.raises(PermissionDenied):
+            await swarm.ed.restore_snapshot("/srv/db", into=into)
 
 
 @pytest.mark.parametrize(("role", "expected"), [("view", True), ("edit", False), ("admin", False)])

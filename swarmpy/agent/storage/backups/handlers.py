@@ -12,6 +12,7 @@ import structlog
 
 from swarmpy.agent.tasks.dependencies import DependencyCache
 from swarmpy.core.model.standby import is_subvolume
+from swarmpy.core.model.volumes import data_kind
 from swarmpy.core.storage.backups import transfers as kinds
 from swarmpy.core.storage.backups.transfers import COPY_ID
 from swarmpy.errors import SwarmPyError, Unavailable
@@ -27,6 +28,8 @@ from swarmpy.task_group import raising_first_error
 log = structlog.get_logger()
 
 CLEANUP_S: Final = 10.0
+PATH_COPY_S: Final = 26 * 3600.0
+"""How long the local copy of a host path is kept for its next backup. No assignment has its row."""
 
 
 class NodeBackups:
@@ -41,6 +44,7 @@ class NodeBackups:
         self._copies: set[str] = set()
         self._snapshots: set[str] = set()
         """The ids of the volumes that may have a staging copy, and a snapshot, with COPY_ID."""
+        self._kept_until_s: dict[str, float] = {}
         self._cleanup_due = asyncio.Event()
         transfers.serve(kinds.BACKUP, self._back_up)
         transfers.serve(kinds.OPEN, self._open)
@@ -68,7 +72,7 @@ class NodeBackups:
 
     async def _clean(self, volume_id: str, assigned: Mapping[str, Volume]) -> None:
         lock = self._locks.setdefault(volume_id, asyncio.Lock())
-        if lock.locked():
+        if lock.locked() or self._clock.monotonic() < self._kept_until_s.get(volume_id, 0):
             return
         try:
             async with lock:
@@ -94,6 +98,8 @@ class NodeBackups:
         if (frame := await stream.receive()) is None:
             return
         job = BackupJob.FromString(frame)
+        if data_kind(job.volume).is_host_path and _keeps_copy(job.volume):
+            self._kept_until_s[volume_id] = self._clock.monotonic() + PATH_COPY_S
         backup = VolumeBackup(job, self._runtime, self._engine(), self._clock)
         try:
             async with raising_first_error() as group:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.model.volumes import data_kind, engine_name
 from swarmpy.core.storage.backups.snapshots import OUTPUT_FILE
 from swarmpy.core.storage.backups.transfers import COPY_ID
 from swarmpy.core.storage.volumes.identity import mismatch
@@ -90,6 +90,8 @@ class VolumeBackup:
         self._at_ms = self._job.now_ms + int((self._clock.monotonic() - self._received_at) * 1000)
 
     async def _require_own_data(self) -> None:
+        if data_kind(self._volume).is_host_path:
+            return
         found = await self._runtime.volume_identity(engine_name(self._volume))
         if problem := mismatch(self._volume.identity, found):
             raise WrongState(

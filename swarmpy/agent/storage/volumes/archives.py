@@ -21,7 +21,7 @@ from functools import partial
 
 import structlog
 
-from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.model.volumes import data_kind, engine_name
 from swarmpy.core.storage.backups.snapshots import Snapshot
 from swarmpy.core.storage.volumes.archive import DOWNLOAD, EXPORT, IMPORT, RESTORE_PREFIX
 from swarmpy.errors import AlreadyExists, InUse, SwarmPyError, Unavailable
@@ -118,7 +118,9 @@ class VolumeArchives:
         await self._require_replaceable(start)
         await data.commit(volume, start.staging_id)
         log.info("volume_restored", volume=volume.spec.name)
-        await stream.send((await self._runtime.volume_identity(engine_name(volume))).encode())
+        is_path = data_kind(volume).is_host_path
+        identity = "" if is_path else await self._runtime.volume_identity(engine_name(volume))
+        await stream.send(identity.encode())
 
     async def _download(self, start: VolumeArchiveStart, stream: TransferStream) -> None:
         """Return at the leader's `go`. If the leader cancels before that, restic is ended."""

@@ -44,7 +44,7 @@ STANDBY_CONSTRAINED = risk(
 DATA_UNPROTECTED = note(
     "DataUnprotected",
     "no backup of {objects}: a failed disk loses this data",
-    "use a named volume with x-swarmpy.backup, or mark it as disposable in x-swarmpy.data",
+    "add x-swarmpy.backup to the file, or mark it as disposable in x-swarmpy.data",
 )
 BACKUP_NEEDS_REPOSITORY = risk(
     "BackupNeedsRepository",
@@ -55,6 +55,11 @@ BACKUP_NEEDS_REPOSITORY = risk(
 BACKUP_PLANNED = note(
     "BackupPlanned",
     "{command_text}volume {object} is backed up to {repository} ({schedule}){retention_text}",
+)
+STACK_BACKUP_PLANNED = note(
+    "StackBackupPlanned",
+    "the backups of stack {object} include its anonymous volumes, and double the disk space of its "
+    "data: each volume and directory gets a second copy on its node",
 )
 STANDBY_PLANNED = note(
     "StandbyPlanned",

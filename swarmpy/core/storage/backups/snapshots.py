@@ -5,7 +5,7 @@ The tags are a stored format. restic shows each as KEY=VALUE.
     swarmpy=1         the version of this format
     kind=volume
     namespace=NAME    with `volume`, what a listing selects by: both outlive the volume and swarm
-    volume=NAME
+    volume=NAME       or a host path, with %2C for a comma
     swarm=ID
     owner=ID          Repository.owner_id
     volume-id=ID      finds a volume's snapshots after it has moved to another namespace
@@ -49,7 +49,7 @@ def owner_tags(swarm_id: str, repository: Repository) -> dict[str, str]:
 
 def volume_selector(name: str) -> dict[str, str]:
     """Return the tags of the snapshots of all volumes that have had this name."""
-    return {**FORMAT_TAG, "kind": "volume", "volume": name}
+    return {**FORMAT_TAG, "kind": "volume", "volume": name.replace(",", "%2C")}
 
 
 def visible_snapshots(found: Iterable[Snapshot], namespace: str, volume_id: str) -> list[Snapshot]:

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from swarmpy.core.findings.causes import set_message
-from swarmpy.core.model.binds import bind_locations
+from swarmpy.core.model.binds import bind_locations, is_within
 from swarmpy.core.model.references import task_spec
 from swarmpy.core.model.volumes import (
+    backup_obstacle,
     data_kind,
     has_separate_copies,
     is_bound,
     is_derived,
     is_network_volume,
     is_per_node,
-    nonlocal_data_reason,
     workloads_using,
 )
 from swarmpy.pb.backups_pb2 import VolumeRestore
@@ -45,12 +45,12 @@ def recover(volume: Volume, restore: VolumeRestore) -> None:
         volume.ClearField(name)
     if _has_no_data(volume) or is_per_node(volume):
         return
-    if is_derived(volume) and not volume.backup.snapshot_id:
+    if is_derived(volume) and not (volume.backup.snapshot_id or volume.spec.HasField("backup")):
         return  # its tasks start without an anonymous volume, and wait for a host path
     if is_network_volume(volume.spec) and volume.spec.driver in {"", "local"}:
         del volume.node_ids[:]  # any node can mount it
         volume.identity = ""
-    elif reason := nonlocal_data_reason(volume.spec):
+    elif reason := backup_obstacle(volume):
         set_message(
             volume, f"its node was lost, and it has no backup: {reason}" if had_data else ""
         )
@@ -94,10 +94,11 @@ def unrecorded_paths(
     volumes: Iterable[Volume], users: Iterable[Service | CronJob]
 ) -> Iterator[tuple[str, str]]:
     """Yield the host paths without a row that tasks need from a lost node, with the effect."""
-    recorded = {volume.host_path.path for volume in volumes}
+    recorded = {volume.host_path.path for volume in volumes} - {""}
     for user in users:
-        for path in sorted({one.source for one in bind_locations(task_spec(user))} - recorded):
-            yield f"host path {path}", _waits_for_path(user.spec.name)
+        for path in sorted({one.source for one in bind_locations(task_spec(user))}):
+            if not any(is_within(path, directory) for directory in recorded):
+                yield f"host path {path}", _waits_for_path(user.spec.name)
 
 
 def _waits_for_path(users: str) -> str:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from swarmpy.core.cluster.capabilities import STACK_BACKUPS, require_capability
 from swarmpy.core.model.events import node_name, removal_commands
 from swarmpy.core.model.node import is_ready, is_schedulable
 from swarmpy.core.model.volumes import (
+    backup_obstacle,
     data_kind,
     has_plain_name,
     is_bound,
     is_per_node,
-    nonlocal_data_reason,
 )
 from swarmpy.errors import Ambiguous, WrongState
 from swarmpy.pb.objects_pb2 import Node, Volume
@@ -77,7 +78,7 @@ def restore_node(
             f"volume {name!r} is on no node, and its tasks may not run where it is restored",
             remedy=f"add --node with the node that they will run on: {_names(usable)}",
         )
-    return usable[0]
+    return _ready(volume, usable[0])
 
 
 def _check_volume(volume: Volume, verb: str) -> None:
@@ -87,7 +88,7 @@ def _check_volume(volume: Volume, verb: str) -> None:
             f"cannot {verb} volume {name!r}: it is a template, and each task has its own volume",
             remedy=f"deploy the service, then name one, such as {name}-SERVICE-0",
         )
-    if reason := nonlocal_data_reason(volume.spec):
+    if reason := backup_obstacle(volume):
         raise WrongState(
             f"cannot {verb} volume {name!r}: {reason}",
             remedy="use the tools of the storage system, or a task that mounts the volume",
@@ -123,6 +124,8 @@ def _ready(volume: Volume, node: Node) -> Node:
             remedy="start the node; if it and its data are permanently lost, run "
             f"{removal_commands(node)}, and restore a backup on another node",
         )
+    if data_kind(volume).is_host_path:
+        require_capability([node], STACK_BACKUPS)
     return node
 
 

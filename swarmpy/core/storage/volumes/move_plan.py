@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask
+from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import as_recovered, is_ready, is_schedulable
 from swarmpy.core.model.service import (
@@ -28,6 +29,7 @@ from swarmpy.core.model.standby import has_standby_on, is_subvolume, snapshots_e
 from swarmpy.core.model.task import has_node, is_live, occupies_slot, should_run
 from swarmpy.core.model.volumes import (
     VolumeLookup,
+    backup_obstacle,
     data_kind,
     describe,
     engine_name,
@@ -486,9 +488,9 @@ def _check_tasks(
     state: ClusterState,
 ) -> None:
     """`probes` are new tasks, by the id of the task that each replaces."""
-    for template in (*templates, Task()):
+    for template in (*(_as_restored(one, state) for one in templates), Task()):
         _require(NODE_FILTERS, template, TaskRequirements.of(template), info)
-    probes = {key: deepcopy(probe) for key, probe in probes.items()}
+    probes = {key: _as_restored(probe, state) for key, probe in probes.items()}
     for task_id, probe in probes.items():
         probe.id, probe.node_id, probe.status.state = task_id, info.id, TASK_STATE_PENDING
     actions = place(probes.values(), infos, state.context)
@@ -501,6 +503,15 @@ def _check_tasks(
     finally:
         for probe in placed:
             info.remove(probe)
+
+
+def _as_restored(task: Task, state: ClusterState) -> Task:
+    """Return a copy that no removed node restricts, if a backup can return its directories."""
+    task = deepcopy(task)
+    if any(data_kind(x).is_host_path and not backup_obstacle(x) for x in _volumes_of(task, state)):
+        for mount in bind_mounts(task.spec):
+            mount.node_ids[:] = [key for key in mount.node_ids if key in state.nodes]
+    return task
 
 
 def _next_version(task: Task, state: ClusterState) -> Task:

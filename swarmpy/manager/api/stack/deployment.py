@@ -58,6 +58,7 @@ from swarmpy.manager.queries.stack_ownership import (
 )
 from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
 from swarmpy.manager.storage.backups.expiry import expiring_snapshots
+from swarmpy.manager.storage.backups.stack_policy import copy_setting, record_setting
 from swarmpy.manager.storage.binds import (
     create_paths,
     record_directories,
@@ -156,6 +157,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     recorded = spec if binds is None else without_node_ids(spec)
     number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
     record_directories(tx, spec.name, binds, planned.remove_services)
+    record_setting(tx, stack, spec, binds, intent.survey, ctx.now_ms)
     preview = preview_data(tx, spec, intent.survey)
     if request.services:
         partial_deployment.check(tx.view, intent.file, spec, request.services, preview)
@@ -213,6 +215,8 @@ def _stack_spec(view: View, intent: Intent) -> tuple[StackSpec, dict[str, str]]:
             spec = partial_deployment.whole_stack(view, selected(spec, request.services))
     if request.keep_content:
         spec = _with_deployed_content(view, spec, request.keep_content)
+    if request.revision or request.services:  # only a whole file changes the backup setting
+        copy_setting(next(iter(view.stacks.by("name", spec.name)), intent.file), spec)
     validate_stack(spec)
     return spec, digests
 

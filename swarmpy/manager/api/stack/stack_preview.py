@@ -18,6 +18,7 @@ from swarmpy.core.stack.port_forecast import PortState
 from swarmpy.core.storage.binds.plan import BindPlan
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.policy_changes import with_current_protection
+from swarmpy.core.storage.protection import written_paths
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.manager.api.stack.partial_deployment import whole_stack
@@ -31,6 +32,7 @@ from swarmpy.manager.queries.selectors import (
     served_routes,
 )
 from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.manager.storage.backups.stack_policy import stacks_after
 from swarmpy.manager.storage.binds import (
     deployed_sources,
     inspect_and_plan,
@@ -86,6 +88,8 @@ async def plan_storage(
     async def ask_nodes(planned: StackSpec) -> Preview | None:
         """Complete the survey. Return the preview if that was not necessary."""
         preview = Preview(view, planned, survey)
+        if any(one.HasField("backup") for one in (planned, *view.stacks.by("name", spec.name))):
+            survey.unasked |= written_paths(planned) - survey.facts.keys()  # some may be files
         if not may_use_host_paths(view, spec.name):
             paths = {key for key in survey.unasked if key.startswith("/")}
             survey.unasked -= {path for path in paths if not may_inspect(path, spec.name)}
@@ -165,6 +169,7 @@ def forecast_tasks(
 def preview_data(tx: Transaction, spec: StackSpec, survey: Survey) -> Preview:
     """Return where the data of a stack that is written to `tx` will be. Raises as `check`."""
     preview = Preview(tx.view, spec, survey, (deepcopy(row) for _, row in tx.volumes.written()))
+    preview.apply_backup_settings(stacks_after(tx))
     preview.check()
     for row in preview.adopted():
         with tx.volumes.edit(row.id) as volume:

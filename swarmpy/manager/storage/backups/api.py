@@ -296,7 +296,7 @@ def snapshot_source(view: View, reference: str, *, by_time: bool) -> tuple[Volum
             reference = volume.spec.name
             raise NotFound.named("volume", reference)
     except NotFound:
-        if not re.fullmatch(r"[\w.-]+", reference):
+        if not re.fullmatch(r"[\w.-]+|/[^\0]+" if is_administrator else r"[\w.-]+", reference):
             raise
         namespace = "" if is_administrator else namespaces.candidates(reference)[0]
         return Volume(spec=VolumeSpec(name=reference)), namespace

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
+from swarmpy.core.model.volumes import data_kind
 from swarmpy.errors import (
     AlreadyExists,
     InUse,
@@ -167,7 +168,10 @@ class LocalVolumeData:
                         remedy="stop it first; docker ps --filter volume=NAME lists it",
                     )
                 destination = await self._directories.create(volume, staging_id)
-                await run_blocking(lambda: copy.commit(destination))
+                if data_kind(volume).is_host_path:
+                    await run_blocking(lambda: copy.commit_to_host_path(destination, staging_id))
+                else:
+                    await run_blocking(lambda: copy.commit(destination))
 
     async def discard(self, staging: Staging) -> None:
         async with self._lock(staging):

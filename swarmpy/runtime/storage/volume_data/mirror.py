@@ -47,9 +47,8 @@ class Mirror:
 
     async def update(self, paused: Pause) -> None:
         before = await asyncio.to_thread(self._source.stat)
-        if not await asyncio.to_thread(self._copy.is_ready):
-            is_cancelled = Event()
-            await run_blocking(lambda: self._require_room(is_cancelled), is_cancelled.set)
+        is_cancelled = Event()
+        await run_blocking(lambda: self._require_room(is_cancelled), is_cancelled.set)
         for _ in range(MAX_LIVE_PASSES):
             started_at = self._clock.monotonic()
             await self._pass()
@@ -85,7 +84,7 @@ class Mirror:
             )
 
     def _require_room(self, is_cancelled: Event) -> None:
-        """Refuse a new copy that would nearly fill the disk, or use its reserve."""
+        """Refuse a copy that would nearly fill the disk, or use its reserve."""
         tree = self._copy.tree
         present = _allocated_bytes(tree, is_cancelled.is_set) if tree.exists() else 0
         needed = max(0, _allocated_bytes(self._source, is_cancelled.is_set) - present)

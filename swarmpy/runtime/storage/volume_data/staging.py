@@ -3,6 +3,7 @@
     tree/        the copy; after the commit, the data that it replaced
     manifest.1   what `tree` contains after a complete pass; the number is the format version
     ready.1      the inode number of `tree`, written once the copy is verified and durable
+    keep.1       a link to the name, beside this directory, under which the replaced data is kept
 
 The copy is committed if `tree` no longer has that inode number, so the commit is a single rename
 and needs no further record. Methods block, and raise OSError.
@@ -13,10 +14,12 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
+from swarmpy.core.model.binds import stack_of
 from swarmpy.errors import WrongState
+from swarmpy.runtime.storage import host_paths
 from swarmpy.runtime.storage.volume_data import manifest, sync
 from swarmpy.runtime.storage.volume_data.archive_reader import read_archive
 from swarmpy.runtime.storage.volume_data.entry import Totals
@@ -27,7 +30,11 @@ from swarmpy.runtime.storage.volume_data.tree_writer import TreeWriter, remove_e
 
 @contextmanager
 def opened(directory: Path) -> Iterator[int]:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    """Open a directory. No link is followed inside a stack's own directory."""
+    with (
+        host_paths.opened(directory) if stack_of(str(directory)) else nullcontext(directory) as path
+    ):
+        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield descriptor
     finally:
@@ -50,6 +57,7 @@ class StagingCopy:
         self._tree = directory / "tree"
         self._manifest = directory / f"manifest.{sync.VERSION}"
         self._ready = directory / "ready.1"
+        self._keep = directory / "keep.1"
         self._has_received = False
         """This object has completed a pass, so the manifest is right even if it is not durable."""
 
@@ -139,8 +147,18 @@ class StagingCopy:
         sync_directory(destination.parent)
         sync_directory(self._directory)
 
+    def commit_to_host_path(self, destination: Path, suffix: str) -> None:
+        """Like `commit`. Outside a stack's own directory, `clear` keeps the replaced files."""
+        if not (stack_of(str(destination)) or self._keep.is_symlink()):
+            self._keep.symlink_to(f"{destination.name[:40]}.before-{suffix}")
+            sync_directory(self._directory)
+        with host_paths.opened(destination.parent) as parent:
+            self.commit(parent / destination.name)
+
     def clear(self) -> None:
         """Remove the content. A partly removed copy is not ready."""
+        if self._keep.is_symlink() and self.is_committed() and self._tree.exists():
+            self._tree.rename(self._directory.with_name(self._keep.readlink().name))
         self._ready.unlink(missing_ok=True)
         sync_directory(self._directory)
         self._remove_tree()

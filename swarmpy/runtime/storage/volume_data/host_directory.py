@@ -1,0 +1,62 @@
+"""Finds a host path for a backup, and prepares its restore. Functions block, and raise OSError."""
+
+from __future__ import annotations
+
+import os
+import stat
+from pathlib import Path
+
+from swarmpy.core.model.binds import PROJECTS_DIRECTORY, is_below, stack_of
+from swarmpy.errors import WrongState
+from swarmpy.pb.objects_pb2 import HostPath
+from swarmpy.runtime.storage.host_paths import opened
+from swarmpy.runtime.storage.survey import MOUNTS, mount_points
+
+
+def location(path: str) -> Path:
+    """Resolve a stack's own directory, the only one that may itself be a link."""
+    return Path(path).resolve() if Path(path).parent == Path(PROJECTS_DIRECTORY) else Path(path)
+
+
+def find(path: str) -> Path | None:
+    """Return None if nothing is at the path. Raises WrongState unless it is a directory."""
+    directory = location(path)
+    try:
+        with opened(directory.parent) as parent:
+            mode = (parent / directory.name).lstat().st_mode
+    except FileNotFoundError:
+        return None
+    if not stat.S_ISDIR(mode):
+        raise WrongState(
+            f"cannot copy {path}: it is a file or a symbolic link",
+            remedy="mount a directory, or mark the mount as disposable in x-swarmpy.data",
+        )
+    return directory
+
+
+def staging_parent(row: HostPath) -> Path:
+    """Return a directory from which a copy can be renamed to the path, whose parents it creates.
+
+    Raises:
+        WrongState: replacing the directory would affect more than its own data.
+    """
+    directory, projects = location(row.path), Path(PROJECTS_DIRECTORY).resolve()
+    real = directory.resolve()
+    points = [Path(point or "/") for point, _ in mount_points(os.fsdecode(MOUNTS.read_bytes()))]
+    # A task that sees the copy could redirect the download with a link. None sees `projects`.
+    is_hidden = stack_of(row.path) and all(
+        real.is_relative_to(point) == projects.is_relative_to(point) for point in points
+    )
+    obstacles = {
+        "it is a Git checkout": not stack_of(row.path) and os.path.lexists(real / ".git"),
+        "it is or contains a mount point": any(point.is_relative_to(real) for point in points),
+        "a service mounts a directory above it": not is_hidden
+        and any(is_below(row.path, user.source) for user in row.users),
+    }
+    for reason in (reason for reason, holds in obstacles.items() if holds):
+        raise WrongState(
+            f"cannot replace {row.path}: {reason}",
+            remedy="restore it with --into VOLUME, and copy the files that you need from there",
+        )
+    with opened(directory.parent, create=True):
+        return projects if is_hidden else real.parent

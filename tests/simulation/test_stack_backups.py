@@ -1,0 +1,135 @@
+"""One backup setting for a whole stack, in a whole swarm."""
+
+from __future__ import annotations
+
+import pytest
+
+from swarmpy.pb import backups_pb2 as pb
+from swarmpy.pb import control_pb2 as api
+from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.what_if_pb2 import NodeWhatIfRequest
+from swarmpy.testing.simulation import Swarm
+from swarmpy.testing.virtual_loop import run
+from tests.simulation.test_backups import BackupSite
+from tests.simulation.test_bind_mounts import DATA, Shop
+
+PLAIN = """
+services:
+  db:
+    image: app
+    volumes: ["./data:/data", "./logs:/logs", "named:/named", /anonymous, "./cache:/cache"]
+    x-swarmpy: {data: {/cache: disposable}}
+    deploy: {placement: {constraints: [node.role == worker]}}
+volumes: {named: }
+"""
+SAVED = "x-swarmpy: {backup: {schedule: '@every 20s'}}" + PLAIN
+TARGETS = ("/data", "/logs", "/named", "/anonymous")
+
+
+@pytest.fixture
+def simulate(tmp_path):
+    def simulate(scenario):
+        async def main(_rng):
+            async with Swarm(1, managers=1, workers=3) as swarm:
+                await BackupSite(swarm).add()
+                await scenario(Shop(swarm, tmp_path))
+
+        run(main, 1)
+
+    return simulate
+
+
+def covered(shop):
+    rows = shop.swarm.newest_view().volumes
+    return sorted(row.spec.name for row in rows if row.spec.HasField("backup"))
+
+
+def objects(response, code):
+    return sorted(name for one in response.findings if one.code == code for name in one.objects)
+
+
+def files(shop, target):
+    [node] = shop.db_nodes()
+    runtime = shop.swarm.hosts[node].runtime
+    [task_id] = runtime.running()
+    return runtime.files_at(task_id, target)
+
+
+def test_a_rollback_keeps_the_setting_and_its_removal_is_a_risk(simulate):
+    async def scenario(shop):
+        await shop.deploy(PLAIN)
+        response, changed = await shop.deploy(SAVED)
+        names = covered(shop)
+        assert (len(names), changed) == (len(TARGETS), [])
+        assert DATA in objects(response, "BackupPlanned")
+        assert not objects(response, "DataUnprotected")
+        await shop.send(spec=StackSpec(name="shop"), revision=1)
+        assert covered(shop) == names
+        response, _ = await shop.deploy(PLAIN)
+        assert (objects(response, "LessProtection"), covered(shop)) == (names, [])
+        assert not objects((await shop.deploy(PLAIN))[0], "LessProtection")
+
+    simulate(scenario)
+
+
+def test_another_host_path_is_covered_only_by_name_and_a_file_never(simulate, tmp_path):
+    (tmp_path / "acme.json").touch()
+    text = "\nservices: {db: {image: app, volumes: [/srv/db:/db, ./acme.json:/acme.json]}}"
+
+    async def scenario(shop):
+        response, _ = await shop.deploy("x-swarmpy: {backup: {paths: [/srv/db]}}" + text)
+        assert covered(shop) == ["/srv/db"]
+        assert objects(response, "DataUnprotected") == [DATA.replace("data", "acme.json")]
+        response, _ = await shop.deploy("x-swarmpy: {backup: true}" + text)
+        assert objects(response, "LessProtection") == ["/srv/db"]
+        assert "/srv/db" not in covered(shop)
+
+    simulate(scenario)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("order", [1, -1])
+def test_all_data_returns_on_another_node_and_the_task_waits_for_it(simulate, order):
+    async def scenario(shop):
+        swarm, client = shop.swarm, shop.swarm.client()
+        text = SAVED.replace("./cache:", "")
+        await shop.deploy(text)
+        for target in TARGETS:
+            files(shop, target)["file"] = target.encode()
+        await swarm.run_for(45)
+        [lost], names = shop.db_nodes(), covered(shop)
+        loss = await client.NodeWhatIf(NodeWhatIfRequest(node=lost))
+        assert {one.name: one.recovery for one in loss.data} == dict.fromkeys(names, "restore")
+        await swarm.crash(lost)
+        await swarm.run_for(30)
+        await client.RemoveNode(api.RemoveNodeRequest(node=lost, force=True))
+        for name in names[::order]:
+            await swarm.run_for(5)
+            assert shop.db_nodes() == []
+            await client.RestoreSnapshot(pb.RestoreSnapshotRequest(volume=name))
+        await swarm.run_for(20)
+        assert [files(shop, one) for one in TARGETS] == [{"file": x.encode()} for x in TARGETS]
+        assert ((await shop.deploy(text))[1], covered(shop)) == ([], names)
+
+    simulate(scenario)
+
+
+@pytest.mark.slow
+def test_a_directory_without_a_backup_must_be_put_on_the_new_node(simulate):
+    async def scenario(shop):
+        swarm, client = shop.swarm, shop.swarm.client()
+        await shop.deploy(SAVED)
+        files(shop, "/data")["file"] = b"rows"
+        await swarm.run_for(30)
+        [lost] = shop.db_nodes()
+        await swarm.crash(lost)
+        await client.RemoveNode(api.RemoveNodeRequest(node=lost, force=True))
+        for name in covered(shop):
+            row = await client.RestoreSnapshot(pb.RestoreSnapshotRequest(volume=name))
+        await swarm.run_for(15)
+        assert shop.db_nodes() == []
+        swarm.hosts[row.restore.node_id].runtime.directories[DATA.replace("data", "cache")] = {}
+        await shop.deploy(SAVED)
+        assert files(shop, "/data") == {"file": b"rows"}
+
+    simulate(scenario)
