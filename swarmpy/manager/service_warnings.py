@@ -3,26 +3,42 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 
+from swarmpy.core.container.images import digests_for, images_of
 from swarmpy.core.findings.catalogue import traffic
+from swarmpy.core.findings.catalogue.fallback import OLD_VERSION_ON_CHANGED_DATA
 from swarmpy.core.findings.catalogue.rollout import NEXT_COMMIT_REVERTS
 from swarmpy.core.findings.catalogue.storage import DATA_NOT_BOUND
-from swarmpy.core.model.service import desired_replicas, is_job, phase, rules_of, runs_to_completion
+from swarmpy.core.model.service import (
+    desired_replicas,
+    is_job,
+    is_restored,
+    is_skipped,
+    phase,
+    rules_of,
+    runs_to_completion,
+)
 from swarmpy.core.model.task import is_serving
-from swarmpy.core.model.volumes import is_per_node, path_key
+from swarmpy.core.model.volumes import VolumeLookup, is_per_node, path_key
 from swarmpy.core.network.hold import hold_time_s
 from swarmpy.core.scheduler.constraint import matches
+from swarmpy.core.status.fallback import blocking_changes, describe_changes
+from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.storage.model import Location, data_of, written_keys
+from swarmpy.core.storage.sharing import concurrent_writers
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
 from swarmpy.manager.auth.admission import RPC
 from swarmpy.manager.queries.volumes import volume_finder
+from swarmpy.manager.storage.users import is_workload
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.objects_pb2 import Revision, Service, Task, Volume
 from swarmpy.pb.specs_pb2 import ENDPOINT_MODE_DNS
 from swarmpy.pb.types_pb2 import PROTOCOL_TCP, PUBLISH_MODE_HOST
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
+from swarmpy.store.view import View
 
 
 def warn_of_service_changes(tx: Transaction) -> None:
@@ -30,28 +46,59 @@ def warn_of_service_changes(tx: Transaction) -> None:
     if not RPC.get():
         return
     _warn_of_next_commit(tx)
+    stored, written = volume_finder(tx.view), {x.spec.name: x for _, x in tx.volumes.written()}
+
+    def find(key: str) -> Volume | None:
+        return written.get(key) or stored(key)
+
     for old, new in tx.services.written():
-        if rules_of(new.spec).is_kubernetes or (old is not None and old.removing):
+        if rules_of(new.spec).is_kubernetes or phase(new).is_leaving or (old and old.removing):
             continue
-        if phase(new).is_leaving:
-            continue
+        stack = partial(tx.view.services.by, "stack_id", new.stack_id)
+        for finding in concurrent_writers(old, new, find, stack) if is_workload(new) else ():
+            warn(finding)
+        _warn_of_changed_data(tx.view, old, new)
         if old is None or old.spec.task != new.spec.task:
             tasks = tx.view.tasks.by("service_id", new.id)
             if rules_of(new.spec).is_docker and concurrency(new):
-                _warn_of_unbound_data(tx, new)
+                _warn_of_unbound_data(tx, new, find)
             serving = list(filter(is_serving, tasks))
             if serving and not (is_job(new) or runs_to_completion(new)):
                 for finding in _unheld_traffic(new, serving):
                     warn(finding)
 
 
-def _warn_of_unbound_data(tx: Transaction, service: Service) -> None:
+def _warn_of_changed_data(view: View, old: Service | None, new: Service) -> None:
+    """Warn if a change starts the version that the swarm has kept away from its data."""
+    if old is None or not (phase(old).is_retiring or old.spec_version != new.spec_version):
+        return
+    tasks = view.tasks.by("service_id", old.id)
+    nodes = {node.id: node for task in tasks if (node := view.nodes.find(task.node_id))}
+    changes = blocking_changes(Replicas(old, tasks, nodes))
+    if changes is None or is_skipped(new):
+        return
+    proven = (x for x in view.revisions.by("service_id", old.id) if x.number <= old.proven_revision)
+    if phase(old).is_retiring or is_restored(new) or any(_restores(x, old, new) for x in proven):
+        warn(OLD_VERSION_ON_CHANGED_DATA(new.spec.name, changes_text=describe_changes(changes)))
+
+
+def _restores(revision: Revision, failed: Service, new: Service) -> bool:
+    """Compare the images, or the containers if the failed version had the same images."""
+    task, digests = revision.spec.task, revision.image_digests
+    had_images, has_images = (
+        list(images_of(one.spec.task)) == list(images_of(task))
+        and all(digests.get(image, x) == x for image, x in digests_for(one).items())
+        for one in (failed, new)
+    )
+    return has_images and (not had_images or new.spec.task.containers == task.containers)
+
+
+def _warn_of_unbound_data(tx: Transaction, service: Service, find: VolumeLookup) -> None:
     """The volumes and host paths of the Docker API keep Swarm's model: they bind no task."""
     name, task, stored = service.spec.name, service.spec.task, volume_finder(tx.view)
-    created = {row.spec.name: row for _, row in tx.volumes.written()}
     keys = [
         data.key
-        for data in data_of(task, lambda key: created.get(key) or stored(key))
+        for data in data_of(task, find)
         if data.key and data.is_written and data.location is Location.NODE
         if not (row := stored(path_key(name, data.mount.source) if data.path else data.key))
         or is_per_node(row)

@@ -5,10 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.model.task import is_live
 from swarmpy.core.status import fallback
 from swarmpy.core.status.fallback import assess
-from swarmpy.errors import Unhealthy
+from swarmpy.errors import StateConflict, Unhealthy
 from swarmpy.pb.objects_pb2 import DATA_CHECK_PENDING
 from swarmpy.rpc import call_warnings
 from tests.client.test_wait import simulated
@@ -151,3 +152,34 @@ def test_a_deployment_that_fails_after_its_update_reports_the_outage():
     steps = (Step("deploy", file=file, wait_s=1) for file in files)
     run = simulate(with_versions(Scenario(tuple(steps))))
     assert "[StaysDown]" in run.results[1].command.stderr
+
+
+@simulated
+async def test_only_an_earlier_version_is_a_risk_for_changed_data(client, swarm):
+    async def risks(spec):
+        response = await client.plan_stack(shop(spec))
+        return [one.code for one in response.findings if is_risk(one)]
+
+    writes(swarm)
+    await deploy(client, app(1, data=True))
+    await fail(client, swarm, bad := app(2, data=True, life_s=0.1))
+    for old in (app(1, data=True), app(1, data=True, stop_s=1)):
+        assert await risks(old) == ["OldVersionOnChangedData"]
+    assert await risks(bad) == await risks(app(3, data=True)) == []
+    with pytest.raises(StateConflict, match="OldVersionOnChangedData"):
+        await client.return_stack("shop", 1, fail_on="risk")
+    await client.wait_done(await client.return_stack("shop", 1))
+    assert serving(swarm) == ["web:1"]
+    assert await risks(app(1, data=True)) == []
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("rename", [{}, {"name": "site", "renamed_from": "web"}])
+def test_a_commit_that_restores_the_old_version_is_held(rename):
+    good = Service("web", published=8080, mounts=(Mount("/mnt/data", "data"),))
+    versions = (good, replace(good, flaw="crash", **rename), good)
+    steps = (Step("deploy", file=File((x,)), commit="now", approves=True) for x in versions)
+    run = simulate(with_versions(Scenario(tuple(steps))))
+    assert "an earlier version of shop_web" in run.results[2].commit.hold
+    assert run.results[2].command.exit_code == 0
+    assert check(run) == []

@@ -202,3 +202,14 @@ def test_a_stack_still_deploys_once_it_has_members(simulate, tmp_path, mode, is_
         assert await deploy(shop, text.replace("app", "next")) == (["shop_web"], {})
 
     simulate(scenario)
+
+
+def test_replicas_are_a_risk_only_once_a_task_has_written(simulate):
+    async def scenario(shop):
+        await deploy(shop)
+        scaled = web("deploy: {replicas: 2}")
+        assert await deploy(shop, scaled, dry_run=True) == (["shop_web"], {})
+        files(shop)["app.db"] = b"row"
+        assert (await deploy(shop, scaled, dry_run=True))[1] == {"ConcurrentWriters": True}
+
+    simulate(scenario)

@@ -138,15 +138,29 @@ def is_undecided(replicas: Replicas) -> bool:
     return service.rollout.state == ROLLOUT_STATE_PAUSED and may_still_write(service, tasks)
 
 
+def blocking_changes(replicas: Replicas) -> DataChanges | None:
+    """Return the changes of a failed version that keep the previous one from returning."""
+    service = replicas.service
+    if service.retirement.HasField("data_changes"):
+        return service.retirement.data_changes
+    if not _lacks_previous(replicas):
+        return None
+    return assess(service, replicas.all_tasks, replicas.nodes).obstacle
+
+
 def stays_down(replicas: Replicas) -> Finding | None:
     """Return the finding for a service whose data keeps its previous version from returning."""
-    service, name, changes = replicas.service, replicas.service.spec.name, None
+    service, name, changes = (
+        replicas.service,
+        replicas.service.spec.name,
+        blocking_changes(replicas),
+    )
     command = f"swarmpy service rollback {name}"
     if service.retirement.HasField("data_changes"):
         stack = next((task.stack_name for task in replicas.all_tasks), "")
-        changes, command = service.retirement.data_changes, f"swarmpy stack rollback {stack}"
-    elif _lacks_previous(replicas) and _keeps_failing(replicas):
-        changes = assess(service, replicas.all_tasks, replicas.nodes).obstacle
+        command = f"swarmpy stack rollback {stack}"
+    elif changes and not _keeps_failing(replicas):
+        return None
     return STAYS_DOWN(name, changes=describe_changes(changes), command=command) if changes else None
 
 

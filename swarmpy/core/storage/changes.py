@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
+from swarmpy.core.container.images import images_of, repository_of
 from swarmpy.core.findings.catalogue import storage
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.file_versions import secret_references
@@ -13,6 +14,7 @@ from swarmpy.core.model.pod import all_containers, mount_path
 from swarmpy.core.model.service import rules_of
 from swarmpy.core.model.volumes import VolumeLookup, data_kind, is_derived, is_dispensable, path_key
 from swarmpy.core.storage.anonymous import is_disposable, may_mount, path_of
+from swarmpy.core.storage.directories import changed_paths, names_data
 from swarmpy.core.storage.model import Data, Location, data_of, overlaps
 from swarmpy.core.storage.volumes.binding import concurrency
 from swarmpy.core.update.strategies import starts_first
@@ -31,6 +33,8 @@ class DataChange:
     kept: Sequence[Volume]
     """The anonymous volumes of these workloads and of earlier ones, and the stack's unused data."""
     nodes: Mapping[str, Node]
+    updated: Collection[str]
+    """The services whose tasks are replaced. Specs cannot tell: a file's names are unresolved."""
     overlapping: Collection[str] = ()
     """The cron jobs whose runs may overlap after the change."""
 
@@ -81,15 +85,53 @@ def data_warnings(change: DataChange) -> Iterator[Finding]:
                     reported.add(old.data.key)
                     yield _source_changed(change, heir, target, old, after[heir])
         yield from _hidden(change, name, mounts, after.get(name, {}))
+        renamed = (x for x in new if _programs(change.after[x]) == _programs(change.before[name]))
+        for heir in [name] if name in after else renamed:
+            yield from _moved(change, name, heir, mounts, after[heir])
     for row in change.kept:
         if data_kind(row).is_anonymous:
             yield from _anonymous_left(change, row, new, after)
         elif (row.host_path.path or row.spec.name) not in reported:
             yield from _unused(change, row, after)
-    for name, service in change.after.items():
-        is_changed = name not in change.before or change.before[name].spec != service.spec
-        if is_changed or name in change.overlapping:
-            yield from _anonymous_limits(change, service)
+    for service in change.after.values():
+        yield from _anonymous_limits(change, service)
+
+
+def _programs(service: Service) -> set[str]:
+    return set(map(repository_of, images_of(service.spec.task)))
+
+
+def _locate(path: str, sources: Mapping[str, str]) -> tuple[str, str]:
+    """Return the mount path that contains a container's path, and the place of its files."""
+    target = max((x for x in sources if f"{path}/".startswith(f"{x}/")), key=len, default="")
+    return target, sources.get(target, "") + path.removeprefix(target)
+
+
+def _moved(
+    change: DataChange,
+    name: str,
+    heir: str,
+    before: Mapping[str, _Mounted],
+    after: Mapping[str, _Mounted],
+) -> Iterator[Finding]:
+    """Yield a risk if data stays mounted, but no longer where the program looks for it."""
+    rows = (row for row in change.kept if row.anonymous.workload == name and _is_needed(row))
+    anonymous = {path_of(row.anonymous.target): row.spec.name for row in rows}
+    old, new = (anonymous | {k: _source(x) for k, x in one.items()} for one in (before, after))
+    written = {*anonymous, *(k for k, x in before.items() if x.data.is_written and _has_data(x))}
+    tasks, followed = (change.before[name].spec.task, change.after[heir].spec.task), set()
+    for setting, first, second in changed_paths(*tasks) if written else ():
+        target, place = _locate(first, old)
+        if place == _locate(second, new)[1]:
+            followed.add(target)
+        elif target in written and old[target] in new.values() and names_data(setting, first):
+            yield storage.DATA_DIRECTORY_CHANGED(
+                heir, setting=setting, path=first, previous=old[target]
+            )
+    for target in sorted(written - followed):
+        targets = [path for path in after if new[path] == old[target]]
+        if targets and _locate(target, new)[1] != old[target]:
+            yield storage.MOUNT_MOVED(heir, path=target, previous=old[target], target=targets[0])
 
 
 def _travels(change: DataChange, name: str, target: str) -> bool:
@@ -288,6 +330,9 @@ def _unused(change: DataChange, row: Volume, after: _MountsByName) -> Iterator[F
 def _anonymous_limits(change: DataChange, service: Service) -> Iterator[Finding]:
     """Yield when the anonymous volumes of a new or changed workload can start empty."""
     name, spec, count = service.spec.name, service.spec, concurrency(service)
+    is_same = name in change.before and change.before[name].spec == spec
+    if is_same and name not in change.updated and name not in change.overlapping:
+        return
     rows = [
         row
         for row in change.kept
@@ -298,8 +343,7 @@ def _anonymous_limits(change: DataChange, service: Service) -> Iterator[Finding]
     known = {path_of(row.anonymous.target) for row in rows if not row.anonymous.empty}
     if rules_of(spec).is_kubernetes or not (rows or _declared(service)):
         return
-    old = change.before.get(name)
-    if rows and old is not None and old.spec.task != spec.task and _overlaps_in_updates(service):
+    if rows and name in change.updated and _overlaps_in_updates(service):
         yield storage.UPDATE_STARTS_EMPTY(
             name,
             path=path_of(rows[0].anonymous.target),

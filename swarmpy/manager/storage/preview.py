@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Collection, Container, Iterable, Iterator
 from dataclasses import replace
 
 from swarmpy.core.findings.catalogue import protection, storage
@@ -77,11 +77,16 @@ class Preview:
     """The volumes and host paths as the scheduler will see them after a deployment."""
 
     def __init__(
-        self, view: View, spec: StackSpec, survey: Survey, written: Iterable[Volume] = ()
+        self,
+        view: View,
+        spec: StackSpec,
+        survey: Survey,
+        written: Iterable[Volume] = (),
+        updated: Collection[str] = (),
     ) -> None:
-        """`written` are the rows that the deployment changes, if they are known yet."""
+        """`written` are the changed rows and `updated` the services with new tasks, if known."""
         self._view, self._stack, self._survey = view, spec.name, survey
-        self._spec = spec
+        self._spec, self._updated = spec, updated
         self._stack_ids = {row.id for row in view.stacks.by("name", spec.name)}
         planned = (*(Service(spec=one) for one in spec.services),
                    *(as_service(CronJob(spec=one)) for one in spec.cron_jobs))  # fmt: skip
@@ -273,9 +278,8 @@ class Preview:
         """Yield the warnings about mounts, as if only these workloads remained."""
         after = {name: row for name, row in self._after.items() if name in names}
         kept, nodes = self._kept(), self._view.nodes.by_id()
-        return data_warnings(
-            DataChange(self._before, after, self._stored, self.find, kept, nodes, self._overlapping)
-        )
+        states = self._before, after, self._stored, self.find
+        return data_warnings(DataChange(*states, kept, nodes, self._updated, self._overlapping))
 
     def _kept(self) -> list[Volume]:
         """Return the stack's anonymous volumes, and its other data that no other stack uses."""
@@ -324,6 +328,6 @@ def check_update(view: View, old: Service, new: Service) -> None:
             if finding := notes.constrained_standby(row, rules, nodes.values()):
                 warn(finding)
     anonymous = [row for row in rows if data_kind(row).is_anonymous]
-    change = DataChange({name: old}, {name: new}, find, find, anonymous, nodes)
+    change = DataChange({name: old}, {name: new}, find, find, anonymous, nodes, [name])
     for finding in data_warnings(change):
         warn(finding)

@@ -96,3 +96,46 @@ def test_every_risk_reaches_every_client_through_every_manager():
                 await check(swarm.client(name))
 
     run(main, 1)
+
+
+PG = "/var/lib/postgresql/data"
+TWO = {"deploy": {"replicas": 2}}
+START_FIRST = {"deploy": {"update_config": {"order": "start-first"}}}
+DB = {"image": "built:1", "volumes": [f"pg:{PG}"]}
+WEB = {"image": "web:1", "volumes": ["up:/uploads"], "environment": {"UPLOAD_DIR": "/uploads/a"}}
+
+
+async def risks(scene, services, **options):
+    found = await shown(scene, services, {"pg": {}, "up": {}}, **options)
+    return " ".join(one.code for one in found if is_risk(one))
+
+
+@simulated
+async def test_edits_that_endanger_mounted_data_are_risks(scene):
+    services = {"db": DB, "web": WEB}
+    assert await risks(scene, {"db": DB | TWO}, dry_run=True) == "ConcurrentWriters"
+    assert await risks(scene, {"web": WEB | TWO}, dry_run=True) == ""
+    assert await risks(scene, services) == ""
+    for name, edit, expected in [
+        ("db", TWO, "ConcurrentWriters"),
+        ("web", TWO, "ConcurrentWriters"),
+        ("web", START_FIRST, "ConcurrentWriters"),
+        ("web", TWO | {"volumes": ["up:/uploads:ro"]}, ""),
+        ("db", {"volumes": ["pg:/var/lib/postgresql/other"]}, "MountMoved"),
+        ("web", {"volumes": ["up:/media"]}, "MountMoved"),
+        ("web", {"volumes": ["up:/uploads/", "up:/media"]}, ""),
+        ("web", {"volumes": ["up:/media"], "environment": {"UPLOAD_DIR": "/media/a"}}, ""),
+        ("web", {"environment": {"UPLOAD_DIR": "/uploads/b"}}, "DataDirectoryChanged"),
+        ("db", {"environment": {"PGDATA": f"{PG}/new"}}, "DataDirectoryChanged"),
+        ("db", {"environment": {"PGDATA": "/srv/pg"}}, "DataDirectoryChanged"),
+        ("db", {"command": f"postgres -D {PG}/new"}, "DataDirectoryChanged"),
+        ("db", {"environment": {"PGDATA": f"{PG}/"}}, ""),
+        ("db", {"volumes": ["pg:/pg"], "environment": {"PGDATA": "/pg"}}, ""),
+    ]:
+        edited = services | {name: services[name] | edit}
+        assert await risks(scene, edited, dry_run=True) == expected, edit
+    renamed = {"db": DB, "site": WEB | TWO | {"volumes": ["up:/media"]}}
+    assert await risks(scene, renamed, dry_run=True) == "MountMoved ConcurrentWriters"
+    edited = {"db": DB | TWO | {"environment": {"PGDATA": f"{PG}/new"}}, "web": renamed["site"]}
+    assert await risks(scene, edited)
+    assert await risks(scene, edited) == ""

@@ -95,6 +95,7 @@ def violations(history: History) -> Iterator[Violation]:
             yield from itertools.islice(_missing(history, uses, losses), 1)
         yield from itertools.islice(_deleted(history, uses, losses), 1)
         yield from itertools.islice(_two_writers(history, uses), 1)
+        yield from itertools.islice(_added_writer(history, uses), 1)
         yield from itertools.islice(_leftover_ignored(history, data, uses), 1)
     every_use = sorted(itertools.chain(*by_data.values()), key=lambda use: use.task.started_s)
     yield from _other_data(history, every_use)
@@ -307,6 +308,26 @@ def _two_writers(history: History, uses: list[Use]) -> Iterator[Violation]:
                 ),
                 Excuse(later.names, "RunsOverlap"),
             )
+
+
+def _added_writer(history: History, uses: list[Use]) -> Iterator[Violation]:
+    """A command lets two tasks of a service write to data that only one has written to."""
+    for earlier, later in itertools.combinations((use for use in uses if use.writes_s), 2):
+        task, at_s = later.task, later.task.started_s
+        is_same = (earlier.task.stack, earlier.task.service) == (task.stack, task.service)
+        is_overlapping = at_s < earlier.task.ended_s and earlier.file in later.found
+        if not (is_same and is_overlapping and task.stack == STACK):
+            continue
+        for period in history.between(at_s, at_s):
+            state = period.before
+            old = state.is_certain and state.file and state.file.service(later.service.key)
+            was_alone = old and old.role == "server" and state.replicas(old) == 1 and not old.order
+            had_data = was_alone and later.mount in old.mounts and uses[0].writes_s
+            if had_data and uses[0].writes_s[0] < period.started_s and period.command:
+                message = f"{later} writes to {later.data.name}, which had one writer"
+                excuse = Excuse(later.names, "ConcurrentWriters")
+                yield Violation(1, "added-writer", at_s, message, excuse=excuse)
+        return
 
 
 def _may_share(history: History, one: Use, other: Use) -> bool:

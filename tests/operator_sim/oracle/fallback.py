@@ -1,12 +1,14 @@
 """Promises 1 and 2: the previous version returns only if the failed one has left its data alone.
 
 A flawed version converts data by writing to it while no working version does. Only a later
-command, or `failure_action: rollback`, may then start an earlier version on it.
+command, or `failure_action: rollback`, may then start an earlier version on it. After
+`StaysDown`, that command must report a risk.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import pairwise
 
 from tests.operator_sim.oracle.data import Use, uses_by_data
 from tests.operator_sim.oracle.history import History, findings_of
@@ -22,6 +24,7 @@ def violations(history: History) -> Iterator[Violation]:
                 message = f"{old} is an earlier version, and runs on data that {failed} converted"
                 yield Violation(1, "old-version-on-converted-data", old.task.started_s, message)
                 break
+        yield from _requested_returns(history, uses)
     yield from _needless_outages(history, list(by_data.values()))
 
 
@@ -44,6 +47,19 @@ def _returns(history: History, old: Use, failed: Use) -> bool:
         if wanted.failure_action == "rollback" or not period.after.flaw(wanted):
             return False
     return True
+
+
+def _requested_returns(history: History, uses: list[Use]) -> Iterator[Violation]:
+    for failure, period in pairwise(history.periods):
+        earlier = [one.service for one in uses if one.task.started_s < failure.started_s]
+        for use in uses if period.command and history.is_undisturbed(period) else ():
+            at_s, names = use.task.started_s, (f"{use.task.stack}_{use.task.service}",)
+            is_old = use.service in earlier and not use.service.flaw
+            lines = findings_of(failure.result) if period.started_s < at_s < period.ended_s else ()
+            if is_old and any(Excuse(names, "StaysDown").code_in(one.text) for one in lines):
+                message = f"{use} is the earlier version of a service that had to stay down"
+                excuse = Excuse(names, "OldVersionOnChangedData")
+                yield Violation(1, "old-version-requested", at_s, message, excuse=excuse)
 
 
 def _needless_outages(history: History, groups: list[list[Use]]) -> Iterator[Violation]:

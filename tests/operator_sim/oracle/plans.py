@@ -77,13 +77,20 @@ def _planned_tasks(history: History, period: Period) -> Iterator[Violation]:
         names = (name, *(data.name for _, data in history.mounts_of(task)))
         note, lines = Excuse(names, "VolumeMoves VolumeConverted"), period.result.plan.lines
         is_planned = name in forecasts or any(note.code_in(one.text) for one in lines)
-        if is_server and task.ended_s < period.ended_s and not is_planned:
+        is_expected = is_planned or _has_replacement(history, task, period.started_s)
+        if is_server and task.ended_s < period.ended_s and not is_expected:
             message = f"task {task.id} of {name} was stopped, which the plan did not say"
             has_host_port = any(one.is_host_port and one.mounts for one in period.file.active)
             facts = circumstances("stopped", host_port_and_volume=has_host_port)
             yield Violation(5, "plan-differs", task.ended_s, message, facts)
             return
     yield from _planned_node(history, period, forecasts)
+
+
+def _has_replacement(history: History, task: Task, at_s: float) -> bool:
+    """Return whether a newer task of its slot already runs, as after a drain with start-first."""
+    newer = (one for one in history.running(at_s) if one.started_s > task.started_s)
+    return any((x.stack, x.service, x.slot) == (task.stack, task.service, task.slot) for x in newer)
 
 
 def _planned_node(history: History, period: Period, forecasts: dict) -> Iterator[Violation]:

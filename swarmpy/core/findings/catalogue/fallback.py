@@ -7,6 +7,12 @@ STAYS_DOWN = warning(
     "{object} stays down, because the failed version may have converted its data: {changes}",
     "if the previous version can use that data, run: {command}",
 )
+OLD_VERSION_ON_CHANGED_DATA = risk(
+    "OldVersionOnChangedData",
+    "an earlier version of {object} starts on data that the failed version may have converted: "
+    "{changes_text}",
+    "if it cannot use that data, restore a backup or deploy a corrected version",
+)
 MIGRATION_SKIPPED = risk(
     "MigrationSkipped",
     "the selected services await {objects}, which has changed and does not run",

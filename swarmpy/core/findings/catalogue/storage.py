@@ -15,6 +15,24 @@ DATA_HIDDEN = risk(
     "to keep using them, remove the new mount and copy them first",
     meaning="A new mount hides the files that a service had at that path.",
 )
+MOUNT_MOVED = risk(
+    "MountMoved",
+    "{object} no longer finds its data at {path}, because {previous} is now mounted at {target}",
+    "unless the new version looks there, mount it as before",
+)
+DATA_DIRECTORY_CHANGED = risk(
+    "DataDirectoryChanged",
+    "{object} starts empty or on other data, because {setting} no longer points to {path}; its "
+    "earlier data stays in {previous}",
+    "to keep using that, restore the setting, or stop the service and move the files",
+)
+CONCURRENT_WRITERS = risk(
+    "ConcurrentWriters",
+    "several tasks of {object} can write to {source} at {path} at once, which corrupts a database",
+    "unless they can share these files, {remedy_text}",
+    meaning="Replicas or start-first updates let several tasks write to a database, or to data "
+    "that had one writer.",
+)
 ANONYMOUS_DATA_LEFT = risk(
     "AnonymousDataLeft",
     "{path} of {object} starts empty, or on other data; the data of its anonymous volume stays in "

@@ -63,9 +63,9 @@ class Follower:
     def finish(self, reports: Sequence[DeliveryReport], *, is_described: bool = True) -> None:
         """The sources of a stored revision are not described, and have their files already."""
         source, state = self.source, self.state
+        if reports and not any(x.is_data for x in reports) and (self.travels or self._tree.entries):
+            self.plan.unwritten.add(self.path)
         if self.travels:
-            if reports and not any(one.is_data for one in reports):
-                self.plan.unwritten.add(self.path)
             return
         is_known = self.query is not None and bool(reports or self._created)
         if not self._is_data:

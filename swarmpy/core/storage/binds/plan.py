@@ -61,7 +61,7 @@ class BindPlan:
     replaced: list[Source] = field(default_factory=list)
     """The sources that travel, and that had a directory before."""
     unwritten: set[str] = field(default_factory=set)
-    """Those of their directories that hold no data."""
+    """The directories that hold the project's files, and no data."""
 
     def findings_for(self, updated: Container[str]) -> Iterator[Finding]:
         """Yield the findings. A missing source is a risk only for the `updated` services."""

@@ -117,6 +117,11 @@ class Intent:
     check_index: int
     expiring: dict[str, Expiry]
 
+    def report(self, finding: Finding) -> None:
+        """Pass a finding to the origin, unless it is about a directory that no task has written."""
+        if self.binds is None or finding.facts.get("previous") not in self.binds.unwritten:
+            self.origin.findings.append(finding)
+
 
 async def deploy(
     ctx: ManagerContext, broker: StorageBroker | None, request: DeployStackRequest, origin: Origin
@@ -124,6 +129,7 @@ async def deploy(
     """Without the leader's `broker`, no node is asked, and bind mounts stay as they are."""
     with reported_to(origin.findings.append):
         intent = await resolve(ctx, broker, request, origin)
+    with reported_to(intent.report):
         if request.dry_run:
             response = await ctx.dry_run(partial(plan, ctx, intent), origin)
         else:
@@ -166,8 +172,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
         )
     updated = {one.name for _, one in planned.update_services}
     for finding in (*(binds.findings_for(updated) if binds else ()), *preview.findings()):
-        if binds is None or finding.facts.get("previous") not in binds.unwritten:
-            warn(finding)
+        warn(finding)
     stack = record_colocation(tx, stack.id, spec, preview)
     is_needed = request.dry_run or may_change_order(planned)
     forecasts = forecast_tasks(tx, stack, planned, preview, ctx.now_ms) if is_needed else []

@@ -9,7 +9,7 @@ from dataclasses import replace
 from swarmpy.core.auth.pod_security import may_inspect
 from swarmpy.core.container.images import validate_digests
 from swarmpy.core.findings.catalogue.traffic import STOPS_FIRST
-from swarmpy.core.model.service import phase
+from swarmpy.core.model.service import has_unfinished_update, phase
 from swarmpy.core.model.volumes import mount_sources
 from swarmpy.core.scheduler.colocation import located_data
 from swarmpy.core.stack.forecast import ClusterSnapshot, forecast
@@ -168,7 +168,13 @@ def forecast_tasks(
 
 def preview_data(tx: Transaction, spec: StackSpec, survey: Survey) -> Preview:
     """Return where the data of a stack that is written to `tx` will be. Raises as `check`."""
-    preview = Preview(tx.view, spec, survey, (deepcopy(row) for _, row in tx.volumes.written()))
+    updated = {
+        new.spec.name
+        for old, new in tx.services.written()
+        if old and (old.spec_version != new.spec_version or has_unfinished_update(old))
+    }
+    volumes = (deepcopy(row) for _, row in tx.volumes.written())
+    preview = Preview(tx.view, spec, survey, volumes, updated)
     preview.apply_backup_settings(stacks_after(tx))
     preview.check()
     for row in preview.adopted():
