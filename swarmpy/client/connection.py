@@ -201,14 +201,14 @@ class Connection:
                 yield item
 
     async def converse(
-        self, pick: Both[Q, A], frames: Callable[[], AsyncIterator[Q]]
+        self, pick: Both[Q, A], frames: Callable[[], AsyncIterator[Q]], *, writes: bool = True
     ) -> AsyncGenerator[A, None]:
         """Make a bidirectional streaming call that sends `frames()`. It starts at most once."""
 
         def begin(stub: ControlAsyncStub) -> Stream[Q, A]:
             return pick(stub)(frames(), metadata=self._metadata)
 
-        async with aclosing(self._open(begin, repeatable=False)) as items:
+        async with aclosing(self._open(begin, repeatable=False, writes=writes)) as items:
             async for item in items:
                 yield item
 
@@ -245,14 +245,18 @@ class Connection:
     # --- retries and links
 
     async def _open(
-        self, begin: Callable[[ControlAsyncStub], Stream[Q, A]], *, repeatable: bool
+        self,
+        begin: Callable[[ControlAsyncStub], Stream[Q, A]],
+        *,
+        repeatable: bool,
+        writes: bool = False,
     ) -> AsyncGenerator[A, None]:
         async def attempt() -> AsyncGenerator[A, None]:
             async with self._connected(verified=not repeatable) as link:
                 call = begin(link.stub)
                 items = aiter(call)
                 try:
-                    with convert_grpc_errors() if repeatable else _errors_after_sending():
+                    with _errors_after_sending() if writes else convert_grpc_errors():
                         item = await link.receive(anext(items, None))
                     while item is not None:
                         yield item

@@ -324,7 +324,8 @@ class StreamCalls(Calls):
         async def frames() -> AsyncIterator[ProxyRequest]:
             yield request
 
-        return self._connection.converse(lambda c: c.Proxy, frames)
+        writes = request.method not in {"GET", "HEAD", "OPTIONS"}
+        return self._connection.converse(lambda c: c.Proxy, frames, writes=writes)
 
     async def port_forward(
         self, ref: str, port: int, data: AsyncIterable[bytes]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Annotated
 
 import typer
@@ -14,6 +16,7 @@ from swarmpy.cli.output.push_progress import push_with_progress
 from swarmpy.cli.output.table import Columns, format_size
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.service import NO_STACK
+from swarmpy.errors import PermissionDenied
 from swarmpy.pb.images_pb2 import PushedImage
 
 app = group_app(
@@ -36,7 +39,7 @@ def push(
     Only the layers that the swarm lacks are sent. Two nodes keep a copy, and other nodes fetch it
     from them. Running services keep their version until they are deployed or updated again.
     """
-    with SyncClient.connect() as client:
+    with SyncClient.connect() as client, _suggesting_namespace(namespace):
         render.echo(client.run(push_with_progress(client.client, image, namespace)).content_id)
 
 
@@ -82,10 +85,20 @@ def rm(
     ] = False,
 ) -> None:
     """Remove pushed images from the swarm and its nodes."""
-    with SyncClient.connect() as client:
+    with SyncClient.connect() as client, _suggesting_namespace(namespace):
         for image in images:
             client.remove_pushed_image(image, namespace=namespace, force=force)
             render.echo(image)
+
+
+@contextmanager
+def _suggesting_namespace(namespace: str) -> Iterator[None]:
+    try:
+        yield
+    except PermissionDenied as error:
+        if namespace == NO_STACK:
+            error.remedy = f"name your namespace with --namespace, or {error.remedy}"
+        raise
 
 
 def _short_id(image: PushedImage) -> str:

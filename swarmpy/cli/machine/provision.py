@@ -12,7 +12,7 @@ from swarmpy import SyncClient, __version__
 from swarmpy.cli.commands.access.context import warn_if_overridden
 from swarmpy.cli.commands.access.public_addresses import record_public_address
 from swarmpy.cli.machine import inventory
-from swarmpy.cli.machine.host import Host, HostFacts, log_in, report, secret_line
+from swarmpy.cli.machine.host import STATE_DIR, Host, HostFacts, log_in, report, secret_line
 from swarmpy.cli.machine.package import Package
 from swarmpy.cli.output import render
 from swarmpy.client import contexts
@@ -49,7 +49,7 @@ def init(address: SshAddress, name: str, setup: Setup) -> None:
     existing = contexts.load().contexts.get(name)
     report(address, "Checking the host")
     with log_in(address) as host:
-        facts = host.facts()
+        facts = inspect_host(host)
         if existing is not None:
             _check_replaceable(existing, address, facts.node)
         if facts.node is None:
@@ -94,7 +94,7 @@ def add(address: SshAddress, role: NodeRole.ValueType | None, setup: Setup) -> N
         swarm, cluster_id = client.nodes(), client.cluster().id
         report(address, "Checking the host")
         with log_in(address) as host:
-            facts = host.facts()
+            facts = inspect_host(host)
             if facts.node is None:
                 _check_version(swarm)
                 _install(host, facts, setup)
@@ -113,6 +113,18 @@ def add(address: SshAddress, role: NodeRole.ValueType | None, setup: Setup) -> N
     render.echo(f"✔ {address.host} is a {_role_name(node.role)} of the swarm")
     if is_manager and managers == 2:
         render.warn("with two managers, the swarm needs both to accept changes; add a third")
+
+
+def inspect_host(host: Host) -> HostFacts:
+    """Return the host's facts. Raises WrongState if it has a node, but no program to run it."""
+    facts = host.facts()
+    if facts.node is not None and not host.run("command -v swarmpy || true").strip():
+        raise WrongState(
+            f"{host.address.host} has the state of a node in {STATE_DIR}, but no swarmpy command",
+            remedy="run install.sh there to keep that node, or move the directory away to start a "
+            "new one, and repeat this command",
+        )
+    return facts
 
 
 def _check_replaceable(existing: Context, address: SshAddress, node: Subject | None) -> None:

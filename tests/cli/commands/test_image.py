@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarmpy.cli.output.push_progress import ProgressBar
-from swarmpy.errors import InUse
+from swarmpy.errors import InUse, PermissionDenied
 from swarmpy.pb.control_pb2 import DeployStackRequest
 from tests.client.served import served, with_docker
 from tests.images import SampleImage, install_docker
@@ -164,3 +164,10 @@ def test_a_plan_pushes_nothing_to_a_registry_and_predicts_the_digest(
         == dict(last_deployment(endpoint).image_digests)
         == {"r.example/app": "sha256:0123456789abcdef" + "0" * 48}
     )
+
+
+@pytest.mark.parametrize("flags", [[], ["-n", "shop"]])
+def test_a_denial_in_the_default_namespace_suggests_the_flag(run, endpoint, flags):
+    endpoint.failures["RemovePushedImage"] = [PermissionDenied("denied", remedy="ask for a role")]
+    errors = run("image", "rm", "app:1", *flags).stderr
+    assert ("ask for a role" in errors, "--namespace" in errors) == (True, not flags)

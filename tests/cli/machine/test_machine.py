@@ -7,11 +7,14 @@ import subprocess
 import sys
 import tomllib
 import zipfile
+from types import SimpleNamespace
 
 import pytest
 
 from swarmpy.cli.machine.package import PACKAGE_DIR, WHEEL_NAME, build_wheel
+from swarmpy.cli.machine.provision import inspect_host
 from swarmpy.cli.machine.upgrade import next_node
+from swarmpy.errors import WrongState
 from swarmpy.pb.control_pb2 import ListNodesResponse
 
 
@@ -74,3 +77,16 @@ def test_pip_installs_the_wheel_with_the_projects_entry_point(tmp_path):
     project = tomllib.loads((PACKAGE_DIR.parent / "pyproject.toml").read_text())["project"]
     module, function = project["scripts"]["swarmpy"].split(":")
     assert f"from {module} import {function}" in (tmp_path / "site/bin/swarmpy").read_text()
+
+
+def test_leftover_state_without_the_command_is_refused_with_a_remedy(tmp_path):
+    def run(script):
+        return subprocess.check_output(["/bin/sh", "-c", script], env={"PATH": tmp_path}, text=True)
+
+    facts = SimpleNamespace(node="a node")
+    host = SimpleNamespace(facts=lambda: facts, run=run, address=SimpleNamespace(host="a"))
+    with pytest.raises(WrongState, match="/var/lib/swarmpy") as caught:
+        inspect_host(host)
+    assert "install.sh" in caught.value.remedy
+    (tmp_path / "swarmpy").touch(0o755)
+    assert inspect_host(host) is facts

@@ -126,6 +126,8 @@ async def test_nothing_but_the_pod_is_reached():
         for port in ("81", "0", "99999", "none"):
             assert await site(f"{ROOT}/pods/web:{port}/proxy/") == 400
         assert await site(f"{ROOT}/services/alias/proxy/") == 503
+        assert b"no endpoints" in site.body
+        assert b"applied" not in site.body
         assert await site("/api/v1/namespaces/a/pods/web/proxy/") == 404
         assert await site(f"{POD}/", headers={"upgrade": "SPDY/3.1"}) == 405
         assert await site(f"{POD}/a b") == 400
