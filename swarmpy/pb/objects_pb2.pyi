@@ -4388,11 +4388,14 @@ class NetworkPolicy(_message.Message):
     UPDATED_AT_MS_FIELD_NUMBER: _builtins.int
     SPEC_FIELD_NUMBER: _builtins.int
     STACK_ID_FIELD_NUMBER: _builtins.int
+    COVERS_ROUTES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
     updated_at_ms: _builtins.int
     stack_id: _builtins.str
+    covers_routes: _builtins.bool
+    """It also applies to the ingress router of a task's own node. Unset for rules from before 0.5."""
     @_builtins.property
     def spec(self) -> _specs_pb2.NetworkPolicySpec: ...
     def __init__(
@@ -4404,10 +4407,11 @@ class NetworkPolicy(_message.Message):
         updated_at_ms: _builtins.int = ...,
         spec: _specs_pb2.NetworkPolicySpec | None = ...,
         stack_id: _builtins.str = ...,
+        covers_routes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "id", b"id", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["covers_routes", b"covers_routes", "created_at_ms", b"created_at_ms", "id", b"id", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

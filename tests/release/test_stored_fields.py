@@ -28,6 +28,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "GitCommit.findings": "they are only displayed",
     "GitCommit.holds": "it compares the sentences in `risks`",
     "GitSource.accepted": "it compares the sentences in `accepted_risks`",
+    "NetworkPolicy.covers_routes": "it exempts the router of a task's own node",
     "StackSpec.colocate": "it spreads the stack's new tasks",
     "Stack.colocate": "it spreads the stack's new tasks",
     "Stack.colocate_by_default": "it spreads the stack's new tasks",

@@ -20,7 +20,7 @@ from swarmpy.core.model.task import is_live
 from swarmpy.pb.dispatcher_pb2 import Guard, Opening, OpenPort
 from swarmpy.pb.objects_pb2 import NetworkPolicy, Service, Stack, Task
 from swarmpy.pb.specs_pb2 import PolicyPeer, PolicyPort, PolicyRule
-from swarmpy.pb.types_pb2 import Protocol
+from swarmpy.pb.types_pb2 import PROTOCOL_TCP, Protocol
 
 STACK_NAME = "kubernetes.io/metadata.name"
 """The label that every stack has, like every Kubernetes namespace."""
@@ -161,6 +161,28 @@ def is_selected(policies: Iterable[NetworkPolicy], service: Service) -> bool:
     """Return whether one of these policies applies to a service's new tasks."""
     group = LabelGroup(service.stack_id, {}, labels_of(service.spec.task))
     return any(applies_to(policy, group) for policy in policies)
+
+
+def admits_address(policy: NetworkPolicy, address: str, service: Service, port: int | str) -> bool:
+    """Return whether a host may connect to a TCP port, by number or name. "" means every host."""
+    named = {one.name: one.target for one in service.spec.endpoint.ports if one.name}
+    number = named.get(port, 0) if isinstance(port, str) else port
+    try:
+        host = ipaddress.IPv4Network(address)
+    except ValueError:
+        host = ipaddress.IPv4Network(ANY_ADDRESS)
+
+    def has_port(one: PolicyPort) -> bool:
+        if one.name:
+            return one.name == port or named.get(one.name) == number
+        return one.port <= number <= (one.last_port or one.port or PORT_MAX)
+
+    return any(
+        host.subnet_of(ipaddress.IPv4Network(subnet))
+        for rule in policy.spec.ingress
+        if not rule.ports or any(x.protocol == PROTOCOL_TCP and has_port(x) for x in rule.ports)
+        for subnet in _subnets(rule.peers, ())
+    )
 
 
 def _is_peer(rule: PolicyRule, stack_id: str, group: LabelGroup) -> bool:

@@ -31,7 +31,7 @@ from swarmpy.pb.http_pb2 import (
 )
 from swarmpy.pb.specs_pb2 import AcmeExternalAccount, AcmeSettings, ClusterSpec
 
-_HTPASSWD = re.compile(
+HTPASSWD = re.compile(
     r"[^:\s]+:(\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}"
     r"|\$apr1\$[^$\s]{1,8}\$[./A-Za-z0-9]{22}"
     r"|\$5\$(rounds=\d+\$)?[^$\s]{1,16}\$[./A-Za-z0-9]{43}"
@@ -118,7 +118,7 @@ def _check_users(auth: BasicAuth, errors: ErrorList) -> None:
     if not auth.users:
         errors.add("users", "is empty", "at least one user", "add an htpasswd line")
     for i, user in enumerate(auth.users):
-        if not _HTPASSWD.fullmatch(user):
+        if not HTPASSWD.fullmatch(user):
             expected = "NAME:HASH with bcrypt, APR1, or SHA-256 or SHA-512 crypt"
             name = user.partition(":")[0]
             errors.add(

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+import re
 
 from swarmpy.core.findings.catalogue.kubernetes_routes import (
     INGRESS_BLOCKED,
+    INGRESS_CLASS_UNDEFINED,
+    INGRESS_LACKS_OBJECT,
+    INGRESS_LACKS_USERS,
     INGRESS_UNPROTECTED,
     NO_GATEWAY_CONTROLLER,
 )
@@ -17,6 +20,8 @@ from swarmpy.core.model.kubernetes.kubernetes_object import (
     Object,
     key_of,
 )
+from swarmpy.core.routes.filter import restrictions
+from swarmpy.core.validation.route import HTPASSWD
 from swarmpy.kubernetes.controllers.stored import content, decoded, default_class, native_name
 from swarmpy.kubernetes.decode.classes import BUILT_IN_CONTROLLERS, NGINX_CONTROLLER
 from swarmpy.kubernetes.decode.ingress import NGINX, TO_HTTPS
@@ -27,6 +32,7 @@ from swarmpy.kubernetes.decode.stored import decode_object
 from swarmpy.manager.kubernetes.interface import Derivation, ObjectSet
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import KubernetesObject
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -34,10 +40,15 @@ from swarmpy.rpc.call_warnings import warn
 
 GROUP = "networking.k8s.io"
 DEFAULT_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
+_PRIVATE_CLASS = re.compile(r"internal|private|intranet|vpn|tailscale|\blan\b")
 
 
 def derive_ingress(row: KubernetesObject, objects: ObjectSet) -> Derivation:
-    """Return the routes. Without its credentials, a protected Ingress has none."""
+    """Return the routes.
+
+    If a restriction cannot take effect, they have no backends. They then respond with 503, and keep
+    their requests from less specific routes.
+    """
     obj, builder = content(row), decoded(row).builder
     controller = _controller_of(obj, objects)
     if controller not in BUILT_IN_CONTROLLERS:
@@ -45,29 +56,63 @@ def derive_ingress(row: KubernetesObject, objects: ObjectSet) -> Derivation:
         return Derivation(ApplyObjectsRequest(), warnings=(warning,))
     if controller == NGINX_CONTROLLER:
         builder = decode_object({**obj, "spec": {**obj["spec"], "ingressClassName": NGINX}}).builder
-    result = Derivation(request := builder.unresolved_request())
+    request = builder.unresolved_request()
     routes = [route for stack in request.stacks for route in stack.routes]
     serving = _serving_routes(row, objects)
     if serving and key_of(row) not in objects.written:
         _postpone_redirect(routes, serving)
-    if builder.ingress_restrictions:
-        # Release 0.4 served it. A blocked route keeps its requests from a less specific one.
-        kind = INGRESS_UNPROTECTED if serving else INGRESS_BLOCKED
-        finding = kind(native_name(row), annotations=", ".join(builder.ingress_restrictions))
-        result = replace(result, waiting=sentence(finding), warnings=(sentence(finding),))
-        for route in () if serving else routes:
-            route.ClearField("backends")
+    problems, warnings = _check_support(row, objects, is_serving=bool(serving))
+    requires = []
     for protected in builder.basic_auth_routes:
-        name = protected.secret.removeprefix(f"{row.namespace}_")
-        read = AccessQuestion(verb="get", resource="secrets", namespace=row.namespace, name=name)
-        result = replace(result, requires=(read,))
-        secret = objects.get("", "Secret", row.namespace, name)
+        key = protected.secret.removeprefix(f"{row.namespace}_")
+        read = AccessQuestion(verb="get", resource="secrets", namespace=row.namespace, name=key)
+        requires.append(read)
+        secret = objects.get("", "Secret", row.namespace, key)
         specs = decoded(secret).builder.stacks[row.namespace].secrets if secret else ()
-        if not any(spec.entries.get(AUTH_KEY, b"").strip() for spec in specs):
-            waiting = f'secret "{name}" with the key "{AUTH_KEY}" not found'
-            return replace(result, request=ApplyObjectsRequest(), waiting=waiting)
-        add_basic_auth([*request.stacks, StackSpec(secrets=specs)], [protected])
-    return result
+        users = b" ".join(spec.entries.get(AUTH_KEY, b"") for spec in specs).split()
+        if users and all(HTPASSWD.fullmatch(user.decode(errors="replace")) for user in users):
+            add_basic_auth([*request.stacks, StackSpec(secrets=specs)], [protected])
+        else:
+            problems.append(INGRESS_LACKS_USERS(native_name(row), secret=key))
+    for route in routes:
+        if any(one.code != INGRESS_UNPROTECTED.code for one in problems):
+            route.ClearField("backends")
+        elif restrictions(route.filters):
+            warnings += _missing_objects(row, route, objects)
+    return Derivation(
+        request,
+        waiting="; ".join(map(sentence, problems)),
+        warnings=[*problems, *warnings],
+        requires=requires,
+    )
+
+
+def _check_support(
+    row: KubernetesObject, objects: ObjectSet, *, is_serving: bool
+) -> tuple[list[Finding], list[Finding]]:
+    """Return the problems and the warnings about an Ingress's annotations and class."""
+    obj, name, warnings = content(row), native_name(row), []
+    unsupported = list(decoded(row).builder.ingress_restrictions)
+    if (wanted := _class_name(obj)) not in {"", NGINX, "swarmpy"} and not _class_of(obj, objects):
+        if _PRIVATE_CLASS.search(wanted):
+            unsupported.append(f"the undefined class {wanted}")
+        else:
+            warnings.append(INGRESS_CLASS_UNDEFINED(name, name=wanted))
+    kind = INGRESS_UNPROTECTED if is_serving else INGRESS_BLOCKED  # Release 0.4 served it.
+    return [kind(name, annotations=", ".join(unsupported))] if unsupported else [], warnings
+
+
+def _missing_objects(row: KubernetesObject, route: RouteSpec, objects: ObjectSet) -> list[Finding]:
+    view, service, secret = objects.view, route.backends[0].service, route.tls.secret
+    natives = view.services.by("name", service)
+    return [
+        INGRESS_LACKS_OBJECT(native_name(row), kind=kind, name=name)
+        for kind, name, is_native in (
+            ("Service", service, any(one.spec.endpoint.ports for one in natives)),
+            ("Secret", secret, not secret or bool(view.secrets.by("family", secret))),
+        )
+        if not (is_native or objects.get("", kind, row.namespace, name.partition("_")[2]))
+    ]
 
 
 def check_ingress_change(obj: Object, old: Object, objects: ObjectSet) -> None:
@@ -114,10 +159,13 @@ def _controller_of(ingress: Object, objects: ObjectSet) -> str:
     )
 
 
-def _class_of(ingress: Object, objects: ObjectSet) -> Object | None:
+def _class_name(ingress: Object) -> str:
     annotations = section_at(ingress, ("metadata", "annotations"))
-    name = section_at(ingress, ("spec",)).get("ingressClassName") or annotations.get(CLASS)
-    if not name:
+    return section_at(ingress, ("spec",)).get("ingressClassName") or annotations.get(CLASS) or ""
+
+
+def _class_of(ingress: Object, objects: ObjectSet) -> Object | None:
+    if not (name := _class_name(ingress)):
         return default_class(objects, GROUP, "IngressClass", DEFAULT_ANNOTATION)
     row = objects.get(GROUP, "IngressClass", "", name)
     return None if row is None else content(row)

@@ -105,6 +105,8 @@ def read_ingress_options(item: Reader, namespace: str) -> IngressOptions:
         elif name == UNSUPPORTED_FEATURES:
             message = f"the routes use {annotations.text(name)}, which an Ingress cannot express"
             annotations.error(name, message, remedy="change the routes where they were defined")
+        elif short == "auth-secret" and not annotations.has(f"{NGINX}auth-type"):
+            options.restrictions += [name] if annotations.text(name) else []
         elif name == CLASS or short in SECONDARY_ANNOTATIONS:
             pass
         elif short in READERS:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.routes.reports.explain import explain_url
 from swarmpy.core.routes.reports.stats import merge_reports
 from swarmpy.core.routes.table import IngressTable, ingress_table
@@ -19,6 +20,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.dispatcher.certificates import server_certificates
 from swarmpy.manager.health.certificates import certificate_states
 from swarmpy.manager.leader import LeaderState
+from swarmpy.manager.queries.route_policies import policy_problems
 from swarmpy.manager.queries.route_status import problems_of_route
 from swarmpy.pb.control_pb2 import (
     CreateNetworkRequest,
@@ -71,6 +73,9 @@ class Routes:
         """Explain how a request is routed, and report the state of its possible upstreams."""
         view = await self._ctx.read()
         explanation = explain_url(request, self._table(view))
+        if explanation.routes and (route := view.routes.find(explanation.routes[0].id)):
+            for finding in policy_problems(view, route):
+                explanation.summary += f", but {sentence(finding)}"
         candidate_ids = {upstream.id for pool in explanation.pools for upstream in pool.upstreams}
         if candidate_ids:
             nodes = (await self._leader_state().ingress.run()).nodes

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from swarmpy.core.model.node import is_drained
+from swarmpy.manager.queries.route_policies import route_for_node
 from swarmpy.manager.queries.selectors import cluster_settings, served_routes
 from swarmpy.pb.http_pb2 import IngressSettings
 from swarmpy.pb.objects_pb2 import Node, Route
@@ -20,7 +21,7 @@ def ingress_assignments(
     """Yield the routes, and the settings unless they are the defaults."""
     routes = served_routes(view)
     for route in routes:
-        yield ("routes", route.id), route
+        yield ("routes", route.id), route_for_node(view, route, node)
     proxies = cluster_settings(view).trusted_proxies
     drains = is_drained(node)
     if routes and (proxies or drains):

@@ -31,7 +31,7 @@ TABLES = (
 )  # fmt: skip
 BROADCAST_TABLES = frozenset(
     {"secrets", "networks", "clusters", "routes", "certificates", "pushed_images",
-     "registry_credentials"}
+     "registry_credentials", "network_policies"}
 )  # fmt: skip
 """Tables that rarely change, and whose changes wake every session. Secrets are included because
 routers serve certificates from secrets that none of their tasks references.
@@ -144,6 +144,7 @@ class SessionRegistry:
         view = self._ctx.store.view
         affected = self.balancers.update(view, commits)
         wake_all = any(map(_affects_all, commits)) or _has_new_referenced_config(view, families)
+        wake_all = wake_all or _changes_policy_targets(view, commits)
         stopping = newly_stopping(tasks)
         keys = {("networks", network_id) for network_id in affected.policy_networks}
         keys.update(
@@ -235,6 +236,15 @@ def _affects_all(commit: Commit) -> bool:
             old is None or new is None or old.spec != new.spec
             for _, _, old, new in commit.of({"accounts"})
         )
+    )
+
+
+def _changes_policy_targets(view: View, commits: Sequence[Commit]) -> bool:
+    """Return whether other network policies may now apply to a route's backends."""
+    return bool(len(view.network_policies) and len(view.routes)) and any(
+        view.network_policies.by("stack_id", (new or old).stack_id)
+        and not (old and new and old.spec == new.spec)
+        for _, _, old, new in changes_of(commits, "services", "load_balancers")
     )
 
 

@@ -319,13 +319,16 @@ class _Summary:
             add_problems(self._view, stored, self._snapshot.now_ms, self.problems)
 
     def add_waiting_workloads(self) -> None:
-        """Add the Kubernetes workloads that have not taken effect, and so may have no service."""
+        """Add the workloads and Ingresses that wait, and so may have no service or route."""
         for row in self._view.kubernetes_objects:
             if (
                 row.waiting
                 and not row.tombstone
                 and is_built_in(row.group, row.resource)
-                and RESOURCES[row.resource].is_workload
+                and (
+                    RESOURCES[row.resource].is_workload
+                    or (row.kind == "Ingress" and not row.derived)
+                )
                 and self._snapshot.now_ms - row.updated_at_ms >= STARTUP_GRACE_MS
                 and self._allows(object_permission(verb, row) for verb in READ)
             ):

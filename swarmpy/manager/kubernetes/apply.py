@@ -10,6 +10,7 @@ from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.fields import outermost, set_fields
 from swarmpy.core.model.kubernetes.first_release_pods import is_same_template
 from swarmpy.core.model.kubernetes.kubernetes_object import FORMAT, display_name, object_of
+from swarmpy.core.routes.filter import restrictions
 from swarmpy.core.stack.services import FIELDS as POLICY_FIELDS
 from swarmpy.errors import AlreadyExists, InvalidInput
 from swarmpy.manager.api.objects import apply_request
@@ -33,6 +34,7 @@ from swarmpy.manager.kubernetes.derived import (
     request_hash,
     request_to_apply,
     set_parts,
+    specs_in,
 )
 from swarmpy.manager.kubernetes.interface import (
     Derivation,
@@ -88,6 +90,19 @@ def set_waiting(
         )
         apply_actions(tx, [RecordEvent(event)], ctx.ids, ctx.now_ms)
     row.waiting = message
+
+
+def unprotected_routes(view: View, row: KubernetesObject, derivation: Derivation) -> list[str]:
+    """Return the ids of an Ingress's serving routes that lack a restriction of a derivation."""
+    wanted = [spec for _, spec in specs_in(derivation.request or ApplyObjectsRequest())]
+    needed = [one for spec in wanted for one in restrictions(spec.filters)]
+    is_blocked = not all(spec.backends for spec in wanted)
+    return [
+        route.id
+        for part in owned_parts(row)
+        for route in native_rows(view, part)
+        if route.spec.backends and (is_blocked or any(x not in route.spec.filters for x in needed))
+    ]
 
 
 @dataclass(slots=True)

@@ -31,7 +31,13 @@ from swarmpy.manager.auth.admission import admit
 from swarmpy.manager.auth.namespaces import name_of
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.base import wait_for_either
-from swarmpy.manager.kubernetes.apply import NativeChanges, has_finalizers, needs_apply, set_waiting
+from swarmpy.manager.kubernetes.apply import (
+    NativeChanges,
+    has_finalizers,
+    needs_apply,
+    set_waiting,
+    unprotected_routes,
+)
 from swarmpy.manager.kubernetes.authors import MIGRATED
 from swarmpy.manager.kubernetes.derived import (
     KIND_OF_TABLE,
@@ -293,10 +299,22 @@ class KubernetesController:
         native.write()
 
     async def _report(self, row: KubernetesObject, message: str, reason: str) -> None:
+        """Record a failure. Routes that lack a restriction because of it respond with 503."""
+        view, route_ids = self._ctx.store.view, []
+        if row.kind == "Ingress":
+            with suppress(Exception):  # this may be the failure that is reported
+                route_ids = unprotected_routes(
+                    view, row, self._backend.derive(row, ObjectSet(view))
+                )
+
         def decide(tx: Transaction, edited: KubernetesObject) -> None:
             set_waiting(self._ctx, tx, edited, message, reason)
+            for route_id in filter(tx.routes.find, route_ids):
+                edited.derived_hash = ""
+                with tx.routes.edit(route_id) as route:
+                    route.spec.ClearField("backends")
 
-        if row.waiting != message:
+        if row.waiting != message or route_ids:
             await self._ctx.write(partial(self._if_unchanged, row, decide))
 
 

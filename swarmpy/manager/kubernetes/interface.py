@@ -16,6 +16,7 @@ from swarmpy.core.model.kubernetes.kubernetes_object import Object, key_of, obje
 from swarmpy.core.storage.standby.quota import PoolLimit
 from swarmpy.pb.access_pb2 import AccessQuestion
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
+from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.objects_pb2 import ClaimState, KubernetesObject, ResourceDefaults, Service, Volume
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -101,7 +102,7 @@ class Derivation:
     """
     reason: str = "Waiting"
     """The reason of that event."""
-    warnings: Sequence[str] = ()
+    warnings: Sequence[Finding | str] = ()
     """Returned to the client that writes the object."""
     requires: Sequence[AccessQuestion] = ()
     """Additional permissions that its authors need, such as `get` on a Secret whose values the

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator
 from functools import partial
 
 from swarmpy.core.findings.catalogue.traffic import WILDCARD_NEEDS_DNS_PROVIDER
+from swarmpy.core.findings.finding import sentence
 from swarmpy.core.model.file_versions import newest_of
 from swarmpy.core.routes.hosts.dns_challenge import is_wildcard, missing_provider
 from swarmpy.core.routes.hosts.host_certificates import certificates_in_use
@@ -14,6 +15,7 @@ from swarmpy.core.validation.errors import ErrorList
 from swarmpy.errors import InvalidInput
 from swarmpy.manager.dispatcher.certificates import CHAIN_KEY, PRIVATE_KEY_KEY
 from swarmpy.manager.queries.manual_endpoints import manual_backends, manual_endpoints
+from swarmpy.manager.queries.route_policies import policy_problems
 from swarmpy.manager.queries.selectors import selected_tasks, served_routes
 from swarmpy.pb.http_pb2 import RouteSpec
 from swarmpy.pb.objects_pb2 import LoadBalancer, Route, Service, Task
@@ -29,6 +31,7 @@ def problems_of_route(view: View, route: Route, now_s: float) -> list[str]:
     return [
         *(owner.waiting for owner in owners if owner.waiting),
         *configuration_problems(view, route, now_s),
+        *map(sentence, policy_problems(view, route)),
         *endpoint_problems(route, partial(_target, view), partial(_selected, view)),
     ]
 

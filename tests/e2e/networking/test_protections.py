@@ -110,3 +110,36 @@ def test_protections_work_or_fail_visibly(make_hosts, tmp_path):
 
     cluster.swarmpy(first, "kubectl", "delete", "-f", str(tmp_path / "policy.yaml"))
     check_listeners(first, second, outsider)
+
+
+ROUTED = """
+services:
+  db:
+    image: swarmpy/hello:1
+    labels: {app: db}
+    x-swarmpy: {ingress: [{host: db.test, port: 80}]}
+"""
+
+
+def test_a_policy_has_the_same_effect_on_every_router(make_hosts, tmp_path):
+    first, second = hosts = make_hosts(2)
+    cluster, file = Cluster(hosts), tmp_path / "file.yaml"
+    cluster.init(first)
+    cluster.join(second, "worker")
+    file.write_text(ROUTED)
+    cluster.swarmpy(first, "stack", "deploy", "-c", str(file), "t")
+
+    def expect(status):
+        curl = ("curl", "-sm2", "-o/dev/null", "-w%{http_code}", "-HHost: db.test")
+        until(
+            lambda: {first.exec(*curl, one.address, check=False) for one in hosts} == {status},
+            WAIT_S,
+            f"status {status} from both nodes",
+        )
+
+    for cidr, status in (("198.51.100.0/24", "503"), (f"{NET}.0/24", "200")):
+        rule = json.dumps([{"from": [{"ipBlock": {"cidr": cidr}}]}])
+        file.write_text(POLICY.replace("policyTypes: [Ingress]", f"ingress: {rule}"))
+        applied = cluster.swarmpy(first, "kubectl", "apply", "-f", str(file))
+        assert ("503" in applied.stderr) == (status == "503")
+        expect(status)

@@ -26,3 +26,20 @@ NO_GATEWAY_CONTROLLER = warning(
     "use an Ingress, or install a controller and name its Gateway in spec.parentRefs "
     "(docs/guides/operators.md)",
 )
+INGRESS_LACKS_USERS = warning(
+    "IngressLacksUsers",
+    'Ingress {object} responds with 503, because the Secret "{secret}" is missing or has no valid '
+    'key "auth"',
+    "store the output of htpasswd -nB under that key",
+)
+INGRESS_LACKS_OBJECT = warning(
+    "IngressLacksObject",
+    "Ingress {object} needs the {kind} {name}, which does not exist",
+    "create it, or correct the name",
+)
+INGRESS_CLASS_UNDEFINED = warning(
+    "IngressClassUndefined",
+    "the IngressClass {name} does not exist, so the built-in router serves Ingress {objects} on "
+    "the public ports of every node",
+    "install its controller, or use the class swarmpy",
+)

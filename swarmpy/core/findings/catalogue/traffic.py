@@ -96,3 +96,23 @@ NOT_LISTENING = warning(
     "{object}: {reason_text}",
     meaning="A task runs, but does not listen on a port that is published or routed to it.",
 )
+_ALLOW_LIST = "restrict clients with the route's allow or the Ingress's allowlist-source-range"
+_ADMIT_NODES = f"add an ipBlock with the nodes' addresses, and {_ALLOW_LIST}"
+ROUTE_DENIED = warning(
+    "RouteDenied",
+    "route {object} responds with 503 on the nodes {addresses_text}, because network policy "
+    "{policies} does not admit their ingress routers",
+    _ADMIT_NODES,
+)
+ROUTE_BYPASSES_POLICY = warning(
+    "RouteBypassesPolicy",
+    "on the nodes {addresses_text}, route {object} reaches local tasks despite network policy "
+    "{policies}, and cannot reach other tasks",
+    _ADMIT_NODES,
+)
+POLICY_ADMITS_ALL_CLIENTS = warning(
+    "PolicyAdmitsAllClients",
+    "network policies do not restrict the clients of route {objects}, because the ingress connects "
+    "from the nodes' addresses",
+    _ALLOW_LIST,
+)

@@ -40,6 +40,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries.git_sources import stop_following
 from swarmpy.manager.queries.image_pins import record_platforms
+from swarmpy.manager.queries.route_policies import policy_warnings
 from swarmpy.manager.queries.route_status import rivals_of, validate_route_certificates
 from swarmpy.manager.queries.service_revisions import record_revision, reopen_verdict
 from swarmpy.manager.queries.stack_state import (
@@ -133,6 +134,8 @@ class StackChanges:
         deferral = Deferral(self.tx, spec, stack_id, planned, is_wanted=defer_removal)
         _write(self.ctx, self.tx, deferral.immediate, stack_id, self.reason, digests)
         deferral.write(self.ctx.ids)
+        for finding in policy_warnings(self.tx, stack_id):
+            warn(finding)
         if spec.routes:
             _write_route_claims(self.tx, stack_id, self.ctx.now_ms)
         for service_id, _ in planned.update_services if reruns.verdict_of else ():
@@ -238,8 +241,20 @@ def _write(
         with tx.cron_jobs.edit(cron_job_id) as changed:
             cron_jobs.set_spec(changed, cron_job_spec, ctx.now_ms)
     _write_rules(tx, planned.objects)
+    _cover_routes(tx)
     _mark_removing(tx, planned)
     apply_actions(tx, planned.delete, ctx.ids, ctx.now_ms)
+
+
+def _cover_routes(tx: Transaction) -> None:
+    """End the exemption of local routers for the policies that get new ingress rules."""
+    for old, new in tx.network_policies.written():
+        if not old or any(
+            getattr(old.spec, name) != getattr(new.spec, name)
+            for name in ("tasks", "ingress", "limits_ingress")
+        ):
+            with tx.network_policies.edit(new.id) as policy:
+                policy.covers_routes = True
 
 
 def _order(
