@@ -122,6 +122,12 @@ def test_omitted_router_does_not_fall_through(load: Load, rule: str) -> None:
     assert blocked.priority > public.priority
 
 
+def test_omitted_router_keeps_its_path_from_other_stacks(load: Load) -> None:
+    rule = "http.routers.r.rule=Host(`a.example`) && PathPrefix(`/admin`)"
+    [blocked] = load(compose(rule, USE)).spec.routes
+    assert (blocked.matches[0].path, list(blocked.backends)) == ("/admin", [])
+
+
 def test_restricted_router_with_unusable_rule_omits_broader_routes(load: Load) -> None:
     labels = "http.routers.x.rule=Host(`a.example`) && Query(`a`)", "http.routers.x.middlewares=m"
     assert not load(compose(RULE, *labels)).spec.routes

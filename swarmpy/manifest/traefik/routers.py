@@ -474,7 +474,10 @@ def _prevent_fallthrough(omitted: _Router, routers: Sequence[_Router]) -> None:
         return
     others = [other for other in others if _may_overlap(route.matches, other.route.matches)]
     extension = omitted.owner.labels.service.value(EXTENSION)
-    if not others and not (isinstance(extension, MappingNode) and "ingress" in extension.entries):
+    has_own_routes = isinstance(extension, MappingNode) and "ingress" in extension.entries
+    # Another stack may serve the rest of the host.
+    is_partial = bool(route.backends) and any(one.path.strip("/") for one in route.matches)
+    if not (others or has_own_routes or is_partial):
         return
     priority = min(
         route.priority + any(r.route.priority == route.priority for r in others), PRIORITY_MAX
