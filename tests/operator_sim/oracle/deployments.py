@@ -172,7 +172,7 @@ def _bad(history: History, period: Period, flawed: Service) -> Iterator[Violatio
                 _circumstances(history, period, service)
                 | circumstances(flaw, flawed.role, entry_removed=successor is None),
                 Excuse(
-                    (f"{STACK}_{service.name}",),
+                    tuple(f"{STACK}_{x.name}" for x in (service, removed.get(entry, service))),
                     "StaysDown HandoverWithoutFallback",
                     is_outcome=True,
                 ),

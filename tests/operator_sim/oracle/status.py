@@ -64,11 +64,11 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
     for service in _servers(states[-1]):
         for entry in service.entries:
             slices = (
-                history.requests(entry, start_s - SLICE_S, start_s)
+                _has_failure(history, entry, start_s - SLICE_S, start_s)
                 for start_s in (from_s + offset for offset in range(0, WITHIN_S + 1, SLICE_S))
             )
             is_wanted = all(any(entry in x.entries for x in _servers(state)) for state in states)
-            if not is_wanted or not all(any(one.error for one in sent) for sent in slices):
+            if not is_wanted or not all(slices):
                 continue
             serving = [(state, state.file.serving(entry)) for state in states]
             causes = [
@@ -94,6 +94,12 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
                     f"requests to {entry} have failed for a minute, and status does not say why"
                 )
                 yield Violation(4, "silent-failure", at_s, message, facts)
+
+
+def _has_failure(history: History, entry: str, from_s: float, until_s: float) -> bool:
+    """A request that is held and then gets a task's 500 has not failed before that response."""
+    failed = (one for one in history.requests(entry, 0, until_s) if one.error)
+    return any(from_s <= (x.ended_s if x.error == "500" else x.sent_s) < until_s for x in failed)
 
 
 def _has_failing_tasks(history: History, name: str, at_s: float) -> bool:
