@@ -81,7 +81,9 @@ def replacing_errors(windows: Sequence[Window], update: Replacement) -> Window |
     if not before or not after or after[0].start_ms > update.settled_ms + UNOBSERVED_MAX_MS:
         return None
     old, new = total(*before), total(*after)
-    pauses = (b.start_ms - a.end_ms for a, b in pairwise(x for x in before if x.successes))
+    # An incomplete window gives no rate, but its successes show that there was no pause.
+    active = (x for x in windows if x.successes and before[0].end_ms <= x.end_ms <= old.end_ms)
+    pauses = (b.start_ms - a.end_ms for a, b in pairwise(active))
     pause_ms = max(pauses, default=0)
     during = [x for x in complete if old.end_ms < x.end_ms <= after[0].start_ms]
     if (

@@ -41,6 +41,10 @@ CASES = {
     "an uptime check still passes": (windows(WORKED + steady(0.1), FAILS), 50),
     "every page fails beside a scanner": (windows(WORKED, FAILS + steady(3), steady(9)), 50),
     "little traffic takes longer": (windows(steady(0.2, until_s=3), steady(0.2, 3)), 110),
+    "a router did not report for a while before": (
+        [x._replace(missing_reports=x.end_ms == -150_000) for x in windows(WORKED, FAILS)],
+        50,
+    ),
     "no traffic": (windows(), None),
     "a handful of errors": (windows(WORKED, steady(0.06, 3)), None),
     "a handful of successes": (windows(steady(1, -4, 0), FAILS), None),
