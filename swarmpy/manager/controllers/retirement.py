@@ -20,7 +20,7 @@ from swarmpy.core.model.actions import (
 )
 from swarmpy.core.model.references import networks_of
 from swarmpy.core.model.service import is_restored, phase
-from swarmpy.core.model.task import occupies_slot
+from swarmpy.core.model.task import is_serving, occupies_slot
 from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.scheduler.node_info import build_node_infos
 from swarmpy.core.scheduler.place import Placement, place
@@ -60,10 +60,12 @@ def awaits_successor(view: View, service: Service) -> bool:
     """Return whether a service keeps its old tasks for a port or route that another one takes over.
 
     It waits until the deployed version of that one has succeeded, so also after its rollback,
-    unless that could be waiting too.
+    unless that could be waiting too. A restored version waits only as part of a stack's revision,
+    and only while the service has a task that serves.
     """
-    if not service.retiring_ports or is_restored(service):
+    if not service.retiring_ports:
         return False
+    tasks = view.tasks.by("service_id", service.id)
     name, find = service.spec.name, service_lookup(view).find
     numbers = {port.published for port in service.retiring_ports} - {0}
     routed = {
@@ -80,8 +82,10 @@ def awaits_successor(view: View, service: Service) -> bool:
         and (row := find(spec.name))
         and not (row.retiring_ports or row.removing)
         and all(one.service != name for one in dependencies_of(row, find))
-        and not takes_over_data(row, service, view.tasks.by("service_id", service.id))
+        and not takes_over_data(row, service, tasks)
         for newest in revisions_of(view, service.stack_id)[-1:]
+        if not is_restored(service)
+        or (newest.spec_versions.get(name) == service.spec_version and any(map(is_serving, tasks)))
         for spec in newest.spec.services
     )
 
