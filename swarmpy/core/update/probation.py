@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property
 from math import inf
 
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.pod import crash_loop_message
 from swarmpy.core.model.service import is_current_version, is_job, rules_of, runs_to_completion
@@ -37,6 +38,7 @@ from swarmpy.core.status.crashes import Neighbor, has_crashed, is_healthy_node
 from swarmpy.core.status.replicas import Replicas, ReplicaState
 from swarmpy.core.update.progress import DEFAULT_MONITOR_MS, MAX_RECOVERY_MS, has_health_check
 from swarmpy.core.update.update import stops_at_crashes
+from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_SUCCEEDED, Task, Verdict
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 
@@ -201,7 +203,10 @@ class Probation:
             and task.status.started_at_ms
         ]
         last = max(earlier, key=oldest_first, default=None)
-        if last is None or TASK_STATE_FAILED not in {last.status.state, last.previous.state}:
+        if last is None or not any(
+            one.state == TASK_STATE_FAILED and cause_of(one) != CAUSE_INTERRUPTED
+            for one in (last.status, last.previous)
+        ):
             return inf
         before = last.previous
         before_ms = before.ended_at_ms - before.started_at_ms if before.started_at_ms else 0

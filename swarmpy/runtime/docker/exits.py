@@ -6,6 +6,7 @@ exit that is first seen after a restart therefore counts as interrupted: at wors
 finished just before the restart runs again.
 
 An engine that starts gives exit code 255 to the containers that it lost, as in a power failure.
+That also happens with live restore and without a reboot, if they were killed with the engine.
 
 Exit code 137 can be an OOM kill although `OOMKilled` is false. containerd reports the kill and the
 exit independently, and the engine sets the flag only if the kill arrives first. A late report
@@ -117,7 +118,8 @@ class ExitCauses:
             return SIGNALED
         if code != LOST_CODE and any(event["Action"] == "die" for event in events):
             return ""
-        restarted_s = await self._engine.call("report its start time", self._last_restart_s)
+        read = partial(self._last_restart_s, lost=run if code == LOST_CODE else None)
+        restarted_s = await self._engine.call("report its start time", read)
         at_s = run.started_s if code == LOST_CODE else run.finished_s
         return RESTARTED if at_s < restarted_s else ""
 
@@ -127,16 +129,17 @@ class ExitCauses:
         read = partial(_past_events, run=run, until_s=until_s)
         return await self._engine.call("list a container's events", read)
 
-    def _last_restart_s(self, client: APIClient) -> float:
+    def _last_restart_s(self, client: APIClient, lost: _Run | None) -> float:
         """Return when the last restart that stops containers finished; 0 if that is unknown."""
         scheme, _, path = self._engine.url.partition("://")
         socket_path = Path(path) if scheme == "unix" else None
         started_s = _engine_start_s(client, socket_path)
         if self._live_restore is None or self._live_restore[0] != started_s:
             self._live_restore = started_s, bool(client.info().get("LiveRestoreEnabled"))
-        if not self._live_restore[1]:
+        was_found_dead = lost is not None and lost.finished_s < started_s + EVENT_DELAY_S
+        if was_found_dead or not self._live_restore[1]:
             return started_s
-        # With live restore, containers survive the engine and only a reboot stops them.
+        # With live restore, other containers survive the engine and only a reboot stops them.
         uptime_s = time.clock_gettime(time.CLOCK_BOOTTIME)
         return 0.0 if socket_path is None else self._clock.now() - uptime_s
 

@@ -168,3 +168,14 @@ async def test_exit_code_0_without_events(
     if rebooted:
         engine.finished_s -= time.clock_gettime(time.CLOCK_BOOTTIME) + 60
     assert bool((await ended()).interrupted) is interrupted
+
+
+@pytest.mark.parametrize(
+    ("engine_age_s", "live_restore", "interrupted"),
+    [(-1, False, True), (-1, True, True), (30, True, False), (3600, False, False)],
+    ids=["found dead", "found dead with live restore", "survived the engine", "no restart"],
+)
+async def test_exit_code_255(engine, ended, engine_age_s, live_restore, interrupted):
+    engine.exit_code, engine.live_restore = 255, live_restore
+    engine.engine_started_s = engine.finished_s - engine_age_s
+    assert bool((await ended()).interrupted) is interrupted
