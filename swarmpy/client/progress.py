@@ -13,6 +13,7 @@ from swarmpy.core.model.service import (
     SETTLED_ROLLOUT_STATES,
     dependency_wait,
     is_job,
+    is_skipped,
     is_stalled,
     phase,
     recorded_job_status,
@@ -98,6 +99,10 @@ class ServiceProgress:
     """Why the update has ended before it stopped a task: the new one has no node."""
     is_stalled: bool = field(default=False, kw_only=True)
     """Whether the paused update continues by itself once its obstacle is gone."""
+    is_skipped: bool = field(default=False, kw_only=True)
+    """Whether it is a migration that a rollback restored. It counts as completed without a run."""
+    rollback_command: str = field(default="", kw_only=True, compare=False)
+    """The command that undoes its current version."""
     has_outdated: bool = field(default=False, compare=False)
     """Whether tasks of an earlier version are still there."""
     failing_task_id: str = field(default="", compare=False)
@@ -214,6 +219,8 @@ def progress_of(
         undone=undone,
         unplaceable=rollout.unplaceable if undone or rollout.state == ROLLOUT_STATE_PAUSED else "",
         is_stalled=is_stalled(rollout),
+        is_skipped=is_skipped(service),
+        rollback_command=replicas.rollback_command,
         phase=describe_phase(service),
         canary=rollout.canary if has_canary else None,
         blocked=replicas.blocked,

@@ -482,8 +482,8 @@ def _observed_failure(progress: Progress, volumes: Iterable[Volume]) -> SwarmPyE
             remedy = f"see swarmpy service ps {name} for the cause, then fix it and update again"
         elif service.rollout == ROLLOUT_STATE_PAUSED:
             message = f"the update of {name} is paused: {service.rollout_message}"
-            remedy = f"swarmpy service resume {name} continues it, and swarmpy service rollback "
-            remedy += f"{name} reverts it"
+            remedy = f"swarmpy service resume {name} continues it, and "
+            remedy += f"{service.rollback_command} reverts it"
         elif service.failing:
             message = f"{name} is unhealthy: {service.failing}"
             remedy = f"see swarmpy service ps {name} and swarmpy service logs {name}"

@@ -1366,6 +1366,7 @@ class Service(_message.Message):
     DATA_CHANGED_VERSION_FIELD_NUMBER: _builtins.int
     DATA_CHANGES_FIELD_NUMBER: _builtins.int
     RESTORED_VERSION_FIELD_NUMBER: _builtins.int
+    RELEASED_VERSION_FIELD_NUMBER: _builtins.int
     DEPENDENCIES_FIELD_NUMBER: _builtins.int
     AWAITED_TO_COMPLETION_FIELD_NUMBER: _builtins.int
     STANDALONE_FIELD_NUMBER: _builtins.int
@@ -1413,6 +1414,8 @@ class Service(_message.Message):
     """The newest spec_version of which a deleted task may have changed the data, and its changes."""
     restored_version: _builtins.int
     """the latest spec_version that a rollback produced"""
+    released_version: _builtins.int
+    """The latest spec_version from a deployment that `stack rollback` can undo. It selects a remedy."""
     awaited_to_completion: _builtins.bool
     """another service waits until it has completed"""
     standalone: _builtins.bool
@@ -1523,6 +1526,7 @@ class Service(_message.Message):
         data_changed_version: _builtins.int = ...,
         data_changes: Global___DataChanges | None = ...,
         restored_version: _builtins.int = ...,
+        released_version: _builtins.int = ...,
         dependencies: Global___DependencyStatus | None = ...,
         awaited_to_completion: _builtins.bool = ...,
         standalone: _builtins.bool = ...,
@@ -1538,7 +1542,7 @@ class Service(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["crash_history", b"crash_history", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "image_pins", b"image_pins", "job", b"job", "one_off", b"one_off", "pod_metadata", b"pod_metadata", "previous_spec", b"previous_spec", "resource_defaults", b"resource_defaults", "retirement", b"retirement", "rollout", b"rollout", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "data_changed_version", b"data_changed_version", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocation_error", b"allocation_error", "awaited_to_completion", b"awaited_to_completion", "crash_history", b"crash_history", "created_at_ms", b"created_at_ms", "cron_job_id", b"cron_job_id", "data_changed_version", b"data_changed_version", "data_changes", b"data_changes", "dependencies", b"dependencies", "error_responses", b"error_responses", "gateway_error", b"gateway_error", "id", b"id", "image_pins", b"image_pins", "image_platforms", b"image_platforms", "job", b"job", "job_iteration", b"job_iteration", "loopback_ports", b"loopback_ports", "one_off", b"one_off", "orphaned", b"orphaned", "paused", b"paused", "pod_metadata", b"pod_metadata", "pod_security", b"pod_security", "ports", b"ports", "ports_allocated", b"ports_allocated", "previous_image_digests", b"previous_image_digests", "previous_spec", b"previous_spec", "proven_revision", b"proven_revision", "proven_version", b"proven_version", "released_version", b"released_version", "removing", b"removing", "resource_defaults", b"resource_defaults", "restored_version", b"restored_version", "retirement", b"retirement", "retiring_ports", b"retiring_ports", "revision", b"revision", "rollout", b"rollout", "scheduled_at_ms", b"scheduled_at_ms", "spec", b"spec", "spec_version", b"spec_version", "stack_id", b"stack_id", "standalone", b"standalone", "stopped", b"stopped", "updated_at_ms", b"updated_at_ms", "version", b"version", "virtual_address_error", b"virtual_address_error", "virtual_addresses", b"virtual_addresses", "volume_error", b"volume_error"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

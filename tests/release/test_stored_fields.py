@@ -76,6 +76,7 @@ SAFE_TO_IGNORE: dict[str, str] = {
         ),
         "such a leader assumes that every task which has started has changed its data",
     ),
+    "Service.released_version": "a remedy names `service rollback`, as in that release",
     "Task.last_node_id": "the restart is placed like a new task",
 }
 """New fields and enum values that a manager of the latest release may ignore -> why.

@@ -74,7 +74,7 @@ async def test_changed_data_keeps_the_service_down_until_a_rollback(client, swar
     await deploy(client, app(1, data=True))
     [text] = await fail(client, swarm, app(2, data=True, life_s=0.1))
     assert "/data/row" in text
-    assert text.endswith("swarmpy service rollback shop_web")
+    assert text.endswith("swarmpy stack rollback shop")
     await fail(client, swarm, app(3, data=True, refuse_start="not found"))
     assert serving(swarm) == []
     for task in [one for one in swarm.newest_view().tasks if one.spec_version == 2]:

@@ -4,6 +4,7 @@ import pytest
 
 from swarmpy.errors import CannotBePlaced, NotFound, Unhealthy
 from swarmpy.manager.dispatcher import balancers
+from swarmpy.rpc import call_warnings
 from tests.client.test_wait import simulated
 from tests.simulation.test_fallback import writes
 from tests.simulation.test_verdicts import (
@@ -240,6 +241,32 @@ async def test_no_service_returns_to_data_that_another_one_has_converted(client,
     await release(client, *services(1), worker(1))
     assert "shop_api (it must match shop_web)" in await fail(client, *services(2), bad_worker())
     assert versions(swarm) + serving(swarm, "api") == ["web:2", "worker:1", "api:2"]
+
+
+@simulated
+async def test_the_remedy_for_a_service_that_stays_down_restores_the_whole_release(client, swarm):
+    def services(version, **options):
+        web = needing(app(version, data=True, **options), "worker")
+        return on("m1", web), on("m1", worker(version, data=True))
+
+    writes(swarm)
+    await release(client, *services(1))
+    warnings = []
+    with call_warnings.handled_by(warnings.append):
+        assert "it must match shop_web" in await fail(client, *services(2, life_s=0.1))
+    assert any(text.endswith("run: swarmpy stack rollback shop") for text in warnings)
+    await client.wait_done(await client.return_stack("shop"))
+    assert (versions(swarm), problems(swarm)) == (["web:1", "worker:1"], [])
+
+
+@simulated
+async def test_the_remedy_for_a_separate_update_leaves_the_stack_alone(client, swarm):
+    for version in (1, 2):
+        await release(client, on("m1", app(version)))
+    script(swarm, lambda _: CRASHES | {"exit_after_s": "0.1"})
+    with pytest.raises(Unhealthy) as caught:
+        await client.wait_done(await client.restart("shop_web"))
+    assert "swarmpy service rollback shop_web" in caught.value.remedy
 
 
 def published(spec):

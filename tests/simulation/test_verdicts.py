@@ -333,6 +333,21 @@ async def test_kills_and_reboots_are_not_blamed(client, swarm):
 
 
 @simulated
+async def test_power_cuts_during_a_deployment_do_not_fail_it(client, swarm):
+    spec = on("w1", app(1, healthy_after_s=20))
+    spec.task.containers[0].health_check.test[:] = ["CMD", "true"]
+    spec.task.containers[0].health_check.start_period_s = 60
+    await client.deploy(shop(spec))
+    for _ in range(3):
+        await swarm.run_for(8)
+        await swarm.crash("w1")
+        swarm.restart("w1")
+    await swarm.run_for(8)
+    assert sum(task.status.exit_code == 255 for task in swarm.newest_view().tasks) == 3
+    assert await history(client) == ["in_progress"]
+
+
+@simulated
 async def test_crashes_on_one_of_several_nodes_are_not_blamed(client, swarm):
     await deploy(client, app(1, replicas=3, action=FAILURE_ACTION_ROLLBACK))
     swarm.hosts["w1"].runtime.settings_of = lambda _: CRASHES | {"exit_after_s": "20"}

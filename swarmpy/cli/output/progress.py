@@ -190,6 +190,8 @@ def _first_unconverged(service: ServiceProgress) -> TaskProgress | None:
 def _counts(service: ServiceProgress) -> str:
     if service.waiting_for:
         return f"{service.name}: {_waiting(service)}"
+    if service.is_skipped:
+        return f"{service.name}: not run after a rollback"
     if service.completed and not service.wanted:
         return f"{service.name}: {service.completed}/{service.completed} completed"
     paused = ", paused" if service.rollout == ROLLOUT_STATE_PAUSED else ""
@@ -203,7 +205,7 @@ def _waiting(service: ServiceProgress) -> str:
 
 def _completed(services: Iterable[ServiceProgress]) -> str:
     """A job's completed tasks are left out, because its `running` already counts them."""
-    completed = sum(service.completed for service in services if not service.is_job)
+    completed = sum(one.completed for one in services if not (one.is_job or one.is_skipped))
     return f", {completed} completed" if completed else ""
 
 

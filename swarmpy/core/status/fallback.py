@@ -150,18 +150,11 @@ def blocking_changes(replicas: Replicas) -> DataChanges | None:
 
 def stays_down(replicas: Replicas) -> Finding | None:
     """Return the finding for a service whose data keeps its previous version from returning."""
-    service, name, changes = (
-        replicas.service,
-        replicas.service.spec.name,
-        blocking_changes(replicas),
-    )
-    command = f"swarmpy service rollback {name}"
-    if service.retirement.HasField("data_changes"):
-        stack = next((task.stack_name for task in replicas.all_tasks), "")
-        command = f"swarmpy stack rollback {stack}"
-    elif changes and not _keeps_failing(replicas):
+    service, changes = replicas.service, blocking_changes(replicas)
+    if not changes or not (service.retirement.HasField("data_changes") or _keeps_failing(replicas)):
         return None
-    return STAYS_DOWN(name, changes=describe_changes(changes), command=command) if changes else None
+    command = replicas.rollback_command
+    return STAYS_DOWN(service.spec.name, changes=describe_changes(changes), command=command)
 
 
 def pause_message(replicas: Replicas) -> str:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cached_property
 
+from swarmpy.core.findings.causes import cause_of
 from swarmpy.core.model.events import task_name, termination_reason
 from swarmpy.core.model.node import is_down
 from swarmpy.core.model.pod import CRASH_LOOP_THRESHOLD, crash_loop_message
@@ -45,6 +46,7 @@ from swarmpy.core.model.task import (
     occupies_slot,
     should_run,
 )
+from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
 from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import TASK_STATE_REJECTED, TASK_STATE_STARTING
 
@@ -146,12 +148,13 @@ class Replica:
         return self.state in states and not awaits_handover(self.task)
 
     def crashes(self) -> list[Task]:
-        """Return the tasks of the current version that ended unexpectedly, oldest first."""
+        """Return the tasks of the current version that ended by their own fault, oldest first."""
         return [
             task
             for task in self.history
             if is_current_version(self.service, task)
             and (has_failed(task) or (has_completed(task) and not may_complete(self.service, task)))
+            and cause_of(task.status) != CAUSE_INTERRUPTED
         ]
 
     def failure(self, crashes: Sequence[Task]) -> str:
@@ -289,6 +292,16 @@ class Replicas:
     def restart_hint(self) -> str:
         """The advice if a replica exited with code 0 or failed its health check, or ""."""
         return next(filter(None, (restart_hint(self.service, task) for task in self.tasks)), "")
+
+    @property
+    def rollback_command(self) -> str:
+        """The command that undoes the current version, with the rest of its release."""
+        service, stack = self.service, next((task.stack_name for task in self.all_tasks), "")
+        if stack and (
+            phase(service).is_retiring or service.released_version == service.spec_version
+        ):
+            return f"swarmpy stack rollback {stack}"
+        return f"swarmpy service rollback {service.spec.name}"
 
     def state_of(self, task: Task) -> ReplicaState:
         return replica_state(self.service, task, self.nodes.get(task.node_id))

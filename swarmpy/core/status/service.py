@@ -36,7 +36,7 @@ from swarmpy.core.model.task import (
 )
 from swarmpy.core.orchestrator.depends_on import unmet_dependencies
 from swarmpy.core.orchestrator.restart import BACKOFF_RESET_MS
-from swarmpy.core.status.crashes import crash_problems
+from swarmpy.core.status.crashes import crash_problems, has_crashed
 from swarmpy.core.status.fallback import pause_message
 from swarmpy.core.status.problem import Problem
 from swarmpy.core.status.replicas import Replicas, ReplicaState
@@ -46,6 +46,7 @@ from swarmpy.pb.monitoring_pb2 import SEVERITY_CRITICAL, SEVERITY_WARNING
 from swarmpy.pb.objects_pb2 import (
     JOB_STATE_COMPLETE,
     JOB_STATE_FAILED,
+    REVISION_OUTCOME_FAILED,
     ROLLOUT_STATE_PAUSED,
     ROLLOUT_STATE_ROLLING_BACK,
     ROLLOUT_STATE_UPDATING,
@@ -133,15 +134,25 @@ def service_status(service: Service, lookup: ServiceLookup, now_ms: int) -> Serv
     delay = _dependency_delay(replicas, awaited, lookup, now_ms)
     problems = _problems(replicas, now_ms, "" if replicas.all_tasks else delay)
     name = service.spec.name
-    if not problems and (verdict := lookup.verdict_of(service)).has_crash_loop:
+    if all(problem.reason == "TasksPending" for problem in problems) and _has_failed_by_crashes(
+        replicas, verdict := lookup.verdict_of(service)
+    ):
         remedy = f"swarmpy service logs {name}; then deploy a corrected version, or roll back"
         problems.append(Problem(SEVERITY_WARNING, "TasksFailing", verdict.message, remedy))
     if not any(problem.reason.startswith("Tasks") for problem in problems):
         problems += crash_problems(replicas, now_ms)
     if delay and replicas.all_tasks:
-        remedy = f"correct the dependency and deploy again, or: swarmpy service rollback {name}"
+        remedy = f"correct the dependency and deploy again, or: {replicas.rollback_command}"
         problems.append(Problem(SEVERITY_WARNING, "UpdateBlocked", delay, remedy))
     return ServiceStatus(replicas, problems, *_state(replicas, problems, awaited))
+
+
+def _has_failed_by_crashes(replicas: Replicas, verdict: Verdict) -> bool:
+    """A version that has made way for its predecessor is pending, which would hide its crashes."""
+    if replicas.pending and verdict.outcome == REVISION_OUTCOME_FAILED:
+        crashes = (task for replica in replicas.slots for task in replica.crashes())
+        return not verdict.is_unplaceable and any(map(has_crashed, crashes))
+    return verdict.has_crash_loop
 
 
 def _state(
@@ -372,7 +383,7 @@ def _dependency_delay(
 def _rollout_problems(replicas: Replicas) -> Iterator[Problem]:
     rollout, name = replicas.service.rollout, replicas.service.spec.name
     if rollout.state == ROLLOUT_STATE_PAUSED:
-        remedy = f"deploy a corrected version, or: swarmpy service rollback {name}"
+        remedy = f"deploy a corrected version, or: {replicas.rollback_command}"
         yield Problem(SEVERITY_WARNING, "RolloutPaused", pause_message(replicas), remedy)
     elif reports_rollback(replicas.service):
         remedy = f"see swarmpy events {name}; then deploy a corrected version, or the previous one"

@@ -46,3 +46,24 @@ services:
     assert all(text in previous for text in ("the previous version", "shop_web", "shop_api"))
     assert new == "the new version of shop_report (a cron job)"
     assert "failure_action" not in run("stack", "export", "shop").stdout
+
+
+def test_a_failed_migration_is_not_printed_as_completed(run, tmp_path):
+    def deploy(code):
+        path = tmp_path / "compose.yaml"
+        path.write_text(f"""
+services:
+  web:
+    image: "web:{code}"
+    depends_on: {{migrate: {{condition: service_completed_successfully}}}}
+  migrate:
+    image: "web:{code}"
+    restart: "no"
+    labels: {{fake.exit_after_s: '1', fake.exit_code: '{code}'}}
+""")
+        return run("stack", "deploy", "-c", str(path), "shop").stdout
+
+    assert "shop_migrate: 1/1 completed" in deploy(0)
+    output = deploy(1)
+    assert "shop_migrate: not run after a rollback" in output
+    assert "completed" not in output

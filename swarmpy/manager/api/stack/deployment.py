@@ -15,6 +15,7 @@ from swarmpy.core.findings.catalogue.rollout import KUBERNETES_OBJECT_REPLACED
 from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import refuse, unsilenced
 from swarmpy.core.model.file_versions import newest_of
+from swarmpy.core.stack.history import is_good
 from swarmpy.core.stack.manual_changes import undone_scales, with_suspensions
 from swarmpy.core.stack.plan import StackPlan
 from swarmpy.core.stack.reruns import Reruns
@@ -252,6 +253,13 @@ def _with_deployed_content(view: View, spec: StackSpec, kept: Sequence[ObjectNam
     return filled
 
 
+def _mark_released(tx: Transaction, stack_id: str) -> None:
+    for old in tx.view.services.by("stack_id", stack_id):
+        if (tx.services.find(old.id) or old).spec_version != old.spec_version:
+            with tx.services.edit(old.id) as service:
+                service.released_version = service.spec_version
+
+
 def _apply(
     changes: StackChanges, stack: Stack, spec: StackSpec, digests: Mapping[str, str], intent: Intent
 ) -> StackPlan:
@@ -280,6 +288,8 @@ def _apply(
         ),
         defer_removal=not request.remove_now,
     )
+    if not request.revision and any(is_good(row) and not row.rolled_back for row in revisions):
+        _mark_released(tx, stack.id)
     planned = pin_cron_jobs(tx, planned, digests)
     if request.services:
         planned = partial_deployment.with_stopped_dependencies(view, stack.id, spec, planned)
