@@ -103,7 +103,6 @@ class LoadedStackCalls(ImageCalls, StackCalls):
                 self.deploy,
                 reason=reason,
                 take_over=take_over,
-                rollback_on_failure=loaded.rollback_on_failure and not no_rollback,
                 migration_timeout_s=migration_timeout_s,
             )
         )
@@ -115,6 +114,7 @@ class LoadedStackCalls(ImageCalls, StackCalls):
             bind_sources=loaded.bind_sources,
             allow_empty_secrets=allow_empty_secrets,
             remove_now=remove_now,
+            rollback_on_failure=loaded.rollback_on_failure and not no_rollback,
             services=services,
             fail_on=fail_on,
             on_finding=on_finding,
