@@ -16,7 +16,16 @@ from tests.client.test_wait import simulated
 from tests.operator_sim.oracle import check
 from tests.operator_sim.scenario import File, Mount, Scenario, Service, Step, with_versions
 from tests.operator_sim.simulated import simulate
-from tests.simulation.test_verdicts import app, deploy, serving, shop
+from tests.simulation.test_verdicts import (
+    CRASHES,
+    app,
+    deploy,
+    history,
+    problems,
+    script,
+    serving,
+    shop,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -183,3 +192,16 @@ def test_a_commit_that_restores_the_old_version_is_held(rename):
     assert "an earlier version of shop_web" in run.results[2].commit.hold
     assert run.results[2].command.exit_code == 0
     assert check(run) == []
+
+
+@simulated
+async def test_a_version_that_recovers_beside_its_data_succeeds_again(client, swarm):
+    writes(swarm)
+    await deploy(client, app(1, data=True))
+    script(swarm, lambda _: CRASHES)
+    await deploy(client, app(2, data=True))
+    await swarm.run_for(45)
+    assert (await history(client))[1] == "failed"
+    script(swarm, lambda _: {})
+    await swarm.run_for(90)
+    assert (await history(client), problems(swarm)) == (["succeeded", "succeeded"], [])

@@ -213,18 +213,6 @@ async def test_a_rollback_does_not_wait_for_the_restart_of_a_crashed_task(client
 
 
 @simulated
-async def test_a_version_that_recovers_beside_its_data_succeeds_again(client, swarm):
-    await deploy(client, app(1, data=True))
-    script(swarm, lambda _: CRASHES)
-    await deploy(client, app(2, data=True))
-    await swarm.run_for(45)
-    assert (await history(client))[1] == "failed"
-    script(swarm, lambda _: {})
-    await swarm.run_for(90)
-    assert (await history(client), problems(swarm)) == (["succeeded", "succeeded"], [])
-
-
-@simulated
 async def test_a_version_that_no_longer_starts_is_rolled_back_late(client, swarm):
     await deploy(client, app(1, action=FAILURE_ACTION_ROLLBACK))
     script(swarm, lambda _: CRASHES | {"exit_after_s": "20"})
