@@ -5,6 +5,7 @@ import pytest
 from swarmpy.agent.offline.files import AssignmentFiles
 from swarmpy.core.container import offline_start
 from swarmpy.core.orchestrator import replacement
+from swarmpy.core.stack.rollback import Rollback
 from swarmpy.core.status import service as service_status
 from swarmpy.core.storage import affinity, anonymous, host_paths, notes
 from swarmpy.core.storage.leases import decision
@@ -21,6 +22,7 @@ from swarmpy.pb.objects_pb2 import VOLUME_BINDING_PER_NODE
 from tests.operator_sim.generate import generate, without_commits
 from tests.operator_sim.known_failures import name_of
 from tests.operator_sim.oracle import check
+from tests.operator_sim.scenario import to_json
 from tests.operator_sim.simulated import simulate
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -50,7 +52,9 @@ GUARDS = {
     "a standby holds a start after a boot": (1, offline_start, "volume_hold", lambda *_: None),
     "a node stores its assignments": (6, AssignmentFiles, "load", lambda _: None),
     "traffic is held": (2, balancers, "hold_s", lambda *_: 0.0),
-    "the previous version returns": (2, replacement, "previous_version", lambda *_: None),
+    "the previous version returns": (
+        2, replacement, "previous_version", lambda *_: None, Rollback, "steps", lambda _: [],
+    ),
     "a crash loop fails its revision": (2, probation, "has_crashed", lambda _: False),
     "a lost dependency excuses crashes": (2, probation.Probation, "calm_since_ms", lambda *_: 0),
     "retention follows keep": (
@@ -65,6 +69,18 @@ GUARDS = {
         lambda tx, stack, *specs: deployment.deployment_pruning(tx.view, stack.id, *specs),
     ),
 }  # fmt: skip
+
+NEEDS = {
+    HOLD: ['"commit"'],
+    "a standby holds a start after a boot": ['"standby"', '"number": 110'],
+    "a node stores its assignments": ['"@managers"'],
+    "a crash loop fails its revision": ['"late-crash"'],
+    "a lost dependency excuses crashes": ['"needs"'],
+    "retention follows keep": ['"backup"'],
+    "a standby takes over": ['"standby": "auto"'],
+    "a stack removes only its own services": ['"apply"'],
+}
+"""Scenarios whose JSON lacks one of these are skipped, since they hardly reach the safeguard."""
 
 
 def test_every_part_of_a_safeguard_exists():
@@ -81,7 +97,7 @@ def test_a_seed_fails_without_the_safeguard(guard, monkeypatch):
 
     def breaks_promise(seed):
         scenario = generate(seed) if guard == HOLD else without_commits(seed)
-        if guard == HOLD and not any(step.commit for step in scenario.steps):
+        if not all(word in to_json(scenario) for word in NEEDS.get(guard, ())):
             return False
         found = check(simulate(scenario))
         return any(one.promise == promise and not name_of(one) for one in found)
