@@ -182,7 +182,7 @@ class _FailureKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FailureKi
     """a task has no node or no port"""
     FAILURE_KIND_ROLLED_BACK: _FailureKind.ValueType  # 3
     FAILURE_KIND_PAUSED: _FailureKind.ValueType  # 4
-    """a user has paused the service's updates"""
+    """a user has paused the service's updates, or stopped what they await"""
     FAILURE_KIND_DEPENDENCY: _FailureKind.ValueType  # 5
     """a service in its depends_on has not reached its condition"""
 
@@ -195,7 +195,7 @@ FAILURE_KIND_UNPLACEABLE: FailureKind.ValueType  # 2
 """a task has no node or no port"""
 FAILURE_KIND_ROLLED_BACK: FailureKind.ValueType  # 3
 FAILURE_KIND_PAUSED: FailureKind.ValueType  # 4
-"""a user has paused the service's updates"""
+"""a user has paused the service's updates, or stopped what they await"""
 FAILURE_KIND_DEPENDENCY: FailureKind.ValueType  # 5
 """a service in its depends_on has not reached its condition"""
 Global___FailureKind: _TypeAlias = FailureKind  # noqa: Y015

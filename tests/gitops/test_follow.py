@@ -207,6 +207,23 @@ async def test_a_commit_that_needs_a_stopped_service_is_a_problem(team):
 
 
 @simulated()
+async def test_a_stack_stops_and_starts_after_its_migration_was_rolled_back(team):
+    text = """
+    services:
+      migrate:
+        {image: migrate, restart: 'no', labels: {fake.exit_after_s: '1', fake.exit_code: '%s'}}
+      web: {image: 'web:%s', depends_on: {migrate: {condition: service_completed_successfully}}}
+    """
+    team.push("Add", text % (0, 1))
+    await team.run(FOLLOW)
+    team.push("Release 2", text % (1, 2))
+    await team.run("stack follow shop --now", 4)
+    await team.run("stack stop shop")
+    await team.run("stack start shop")
+    assert "web:1" in team.images()
+
+
+@simulated()
 async def test_pause_stop_and_rm_also_end_a_commit_that_is_being_loaded(team):
     checkout = team.git.checkout
 

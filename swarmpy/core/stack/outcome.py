@@ -144,7 +144,9 @@ def _with_failure(
     elif service.spec_version != version:
         kind = FAILURE_KIND_ROLLED_BACK
     elif service.paused or wait:
-        kind = FAILURE_KIND_PAUSED if service.paused else FAILURE_KIND_DEPENDENCY
+        awaited = filter(None, map(state.services.get, wait.waiting_for if wait else ()))
+        is_held = service.paused or any(phase(row).is_stopped for row in awaited)
+        kind = FAILURE_KIND_PAUSED if is_held else FAILURE_KIND_DEPENDENCY
     task_id = wait.failed_task_id if wait else failing_task_id(state.tasks[service.id], version)
     failure = DeploymentFailure(kind=kind, service=service.spec.name, task_id=task_id)
     return replace(found, failure=failure)

@@ -116,6 +116,8 @@ class Rollback:
         failure = self._revision.failure
         is_named = entry.name == failure.service and failure.kind != FAILURE_KIND_PAUSED
         is_own = self._is_failing(service) and not dependency_wait(service)
+        if failure.kind == FAILURE_KIND_PAUSED:  # that verdict stays until the update succeeds
+            is_own &= service.rollout.state == ROLLOUT_STATE_PAUSED
         return (is_named or is_own) and not entry.was_healthy
 
     def _is_left(self, entry: ChangedService, service: Service) -> bool:
