@@ -5,7 +5,7 @@ services open{} - The stack's services: &service
   pre_start open[] - Init containers of each task: &container
     volumes open[] - Volumes and host paths to mount:
       x-swarmpy closed - SwarmPy's settings for this mount:
-        data: enum(local,shared,disposable) - The data policy of this mount.
+        data: enum(local,shared,disposable,project) - The data policy of this mount.
     configs open[] - Configs to mount: &reference
       x-swarmpy closed - SwarmPy's settings for this file:
         key: text - Mounts only this key.
@@ -13,7 +13,7 @@ services open{} - The stack's services: &service
         update: enum(roll,live) - Whether new content starts a rolling update or replaces the file in place.
     secrets open[] - Secrets to mount: *reference
     x-swarmpy open - SwarmPy's settings for this container: &container_extension
-      data: enum(local,shared,disposable){} - The data policy for each mount path in the container.
+      data: enum(local,shared,disposable,project){} - The data policy for each mount path in the container.
       environment_from closed[] - Variables from configs and secrets:
         config: text - The config to read.
         secret: text - The secret to read.
@@ -195,7 +195,7 @@ volumes open{} - The stack's volumes:
     retain boolean|closed - With false, a volume of scope slot is deleted with its replica:
       when_deleted: enum(retain,delete) - What happens to the volume when its service is removed.
       when_scaled: enum(retain,delete) - What happens to the volume when its service is scaled down.
-    backup boolean|closed - Backs up the volume on a schedule:
+    backup boolean|closed - Backs up the volume on a schedule: &backup
       schedule: text - When to back up, as for a cron job. The default is @daily.
       time_zone: text - The schedule's IANA time zone. The default is UTC.
       repository: text - The repository's name, if it is not the default one.
@@ -224,6 +224,9 @@ configs open{} - The stack's configs: &content
     decrypt: boolean - Decrypts content that sops encrypted. The default for a secret is true.
 secrets open{} - The stack's secrets: *content
 x-swarmpy closed - SwarmPy's settings for this stack:
+  backup boolean|closed - Backs up the stack's volumes and project directories:
+    <<: *backup
+    paths: text[] - Other host paths to include. It needs an administrator.
   colocate: boolean - Whether the services prefer one node. The default for a new stack is true.
   share_paths_with: text[] - The stacks whose host paths this one also writes to on purpose.
   silence: text[] - The codes of warnings and notes that are not reported.

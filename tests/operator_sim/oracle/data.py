@@ -318,6 +318,8 @@ def _added_writer(history: History, uses: list[Use]) -> Iterator[Violation]:
         is_overlapping = at_s < earlier.task.ended_s and earlier.file in later.found
         if not (is_same and is_overlapping and task.stack == STACK):
             continue
+        if not _may_share(history, earlier, later):
+            continue  # `_two_writers` reports that
         for period in history.between(at_s, at_s):
             state = period.before
             old = state.is_certain and state.file and state.file.service(later.service.key)
