@@ -32,14 +32,17 @@ def gateway_problems(status: ServiceStatus, now_ms: int) -> list[Problem]:
     """Return the problem, unless it has another cause. Anyone can send requests: not critical."""
     tasks, nodes = status.replicas.tasks, status.replicas.nodes
     cause, counts = _CAUSES.get(status.service.gateway_error), status.service.error_responses
-    if not (cause or counts.errors) or not status.replicas.ready or status.state in _EXPLAINING:
+    if not (cause or counts.errors) or not status.replicas.ready:
+        return []
+    is_settling = any(0 <= now_ms - readiness_since_ms(task) < SETTLE_MS for task in tasks)
+    # A slow update explains a few 502s, but not lasting error responses.
+    is_slow_update = not cause and status.state == ServiceState.UPDATING
+    if (is_settling or status.state in _EXPLAINING) and not is_slow_update:
         return []
     used = [nodes[key] for key in {task.node_id for task in tasks} if key in nodes]
-    if (
-        any(0 <= now_ms - readiness_since_ms(task) < SETTLE_MS for task in tasks)
-        or any(one.severity == SEVERITY_CRITICAL for node in used for one in node_problems(node))
-        or any(x.description.missing_addresses or has_broken_path(x.id, nodes) for x in used)
-    ):
+    if any(
+        one.severity == SEVERITY_CRITICAL for node in used for one in node_problems(node)
+    ) or any(x.description.missing_addresses or has_broken_path(x.id, nodes) for x in used):
         return []
     if not cause:
         kind = "503 from its tasks" if counts.unavailable >= counts.errors else "a 5xx response"
