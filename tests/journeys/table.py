@@ -115,7 +115,7 @@ JOURNEYS = [
         "all-pages-500-after-writing",
         responses.write_and_fail,
         Promise.DATA | Promise.STATUS,
-        swarmpy=Outcome(Availability.RECOVERS, worker_release=2),
+        swarmpy=Outcome(Availability.RECOVERS),
         compose=None,
         edits=[ROUTE],
     ),
