@@ -22,6 +22,7 @@ class GitSourceCalls(Calls):
         *,
         action: Literal["check", "deploy", "pause", "resume", "stop"] = "check",
         approve: str = "",
+        allow_build: bool | None = None,
     ) -> FollowStackResponse:
         """Let a stack follow a repository, change that, or poll now. It waits for no rollout.
 
@@ -46,6 +47,7 @@ class GitSourceCalls(Calls):
             spec=spec,
             secrets=secrets,
             approve=approve,
+            allow_build=allow_build,
         )
         return await self._connection.write(lambda c: c.FollowStack, request, extra_s=_FETCH_S)
 

@@ -2422,10 +2422,13 @@ class FollowStackRequest(_message.Message):
     SPEC_FIELD_NUMBER: _builtins.int
     SECRETS_FIELD_NUMBER: _builtins.int
     APPROVE_FIELD_NUMBER: _builtins.int
+    ALLOW_BUILD_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     action: Global___FollowAction.ValueType
     approve: _builtins.str
     """With DEPLOY: a prefix of the newest commit's id. Accepts its risks, or its missing images."""
+    allow_build: _builtins.bool
+    """sets GitSource.build_allowed; only for administrators"""
     @_builtins.property
     def spec(self) -> _git_pb2.GitSourceSpec:
         """With either of these, the caller becomes the owner. Nothing is stored if the repository cannot
@@ -2442,12 +2445,15 @@ class FollowStackRequest(_message.Message):
         spec: _git_pb2.GitSourceSpec | None = ...,
         secrets: _git_pb2.GitSecrets | None = ...,
         approve: _builtins.str = ...,
+        allow_build: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build", "allow_build", b"allow_build", "secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "approve", b"approve", "secrets", b"secrets", "spec", b"spec", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build", "action", b"action", "allow_build", b"allow_build", "approve", b"approve", "secrets", b"secrets", "spec", b"spec", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__allow_build: _TypeAlias = _typing.Literal["allow_build"]  # noqa: Y015
+    _WhichOneofArgType__allow_build: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__allow_build) -> _WhichOneofReturnType__allow_build | None: ...
 
 Global___FollowStackRequest: _TypeAlias = FollowStackRequest  # noqa: Y015
 

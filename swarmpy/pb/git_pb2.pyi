@@ -67,6 +67,9 @@ class GitSourceSpec(_message.Message):
     PATHS_FIELD_NUMBER: _builtins.int
     PROFILES_FIELD_NUMBER: _builtins.int
     INTERVAL_S_FIELD_NUMBER: _builtins.int
+    WATCH_IMAGES_FIELD_NUMBER: _builtins.int
+    SKIP_PRE_RELEASES_FIELD_NUMBER: _builtins.int
+    BUILD_FIELD_NUMBER: _builtins.int
     url: _builtins.str
     """without credentials"""
     branch: _builtins.str
@@ -75,6 +78,14 @@ class GitSourceSpec(_message.Message):
     """a pattern such as "v1.*"; the highest version is deployed"""
     interval_s: _builtins.int
     """0: one minute"""
+    watch_images: _builtins.bool
+    """In a request, these keep their value if unset. A new source watches images and builds.
+    deploy a moved tag of a service with pull_policy: always
+    """
+    skip_pre_releases: _builtins.bool
+    """with tag: ignore versions such as v1.1.0rc1"""
+    build: _builtins.bool
+    """build a service that has `build`, instead of pulling its image"""
     @_builtins.property
     def paths(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Compose files, or one directory with a Compose file or Kubernetes manifests. They are relative
@@ -92,12 +103,26 @@ class GitSourceSpec(_message.Message):
         paths: _abc.Iterable[_builtins.str] | None = ...,
         profiles: _abc.Iterable[_builtins.str] | None = ...,
         interval_s: _builtins.int = ...,
+        watch_images: _builtins.bool | None = ...,
+        skip_pre_releases: _builtins.bool | None = ...,
+        build: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_build", b"_build", "_skip_pre_releases", b"_skip_pre_releases", "_watch_images", b"_watch_images", "build", b"build", "skip_pre_releases", b"skip_pre_releases", "watch_images", b"watch_images"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["branch", b"branch", "interval_s", b"interval_s", "paths", b"paths", "profiles", b"profiles", "tag", b"tag", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_build", b"_build", "_skip_pre_releases", b"_skip_pre_releases", "_watch_images", b"_watch_images", "branch", b"branch", "build", b"build", "interval_s", b"interval_s", "paths", b"paths", "profiles", b"profiles", "skip_pre_releases", b"skip_pre_releases", "tag", b"tag", "url", b"url", "watch_images", b"watch_images"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__build: _TypeAlias = _typing.Literal["build"]  # noqa: Y015
+    _WhichOneofArgType__build: _TypeAlias = _typing.Literal["_build", b"_build"]  # noqa: Y015
+    _WhichOneofReturnType__skip_pre_releases: _TypeAlias = _typing.Literal["skip_pre_releases"]  # noqa: Y015
+    _WhichOneofArgType__skip_pre_releases: _TypeAlias = _typing.Literal["_skip_pre_releases", b"_skip_pre_releases"]  # noqa: Y015
+    _WhichOneofReturnType__watch_images: _TypeAlias = _typing.Literal["watch_images"]  # noqa: Y015
+    _WhichOneofArgType__watch_images: _TypeAlias = _typing.Literal["_watch_images", b"_watch_images"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__build) -> _WhichOneofReturnType__build | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__skip_pre_releases) -> _WhichOneofReturnType__skip_pre_releases | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__watch_images) -> _WhichOneofReturnType__watch_images | None: ...
 
 Global___GitSourceSpec: _TypeAlias = GitSourceSpec  # noqa: Y015
 
@@ -366,6 +391,7 @@ class GitSource(_message.Message):
     OWNER_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
+    BUILD_ALLOWED_FIELD_NUMBER: _builtins.int
     COMMITS_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     REMEDY_FIELD_NUMBER: _builtins.int
@@ -387,6 +413,8 @@ class GitSource(_message.Message):
     generation: _builtins.int
     """counts the changes by users"""
     paused: _builtins.bool
+    build_allowed: _builtins.bool
+    """an administrator lets it build although the owner is a member"""
     error: _builtins.str
     """why the last poll failed"""
     remedy: _builtins.str
@@ -434,6 +462,7 @@ class GitSource(_message.Message):
         owner: Global___GitOwner | None = ...,
         generation: _builtins.int = ...,
         paused: _builtins.bool = ...,
+        build_allowed: _builtins.bool = ...,
         commits: _abc.Iterable[Global___GitCommit] | None = ...,
         error: _builtins.str = ...,
         remedy: _builtins.str = ...,
@@ -446,7 +475,7 @@ class GitSource(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner", "secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "accepted_risks", b"accepted_risks", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "accepted_risks", b"accepted_risks", "build_allowed", b"build_allowed", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

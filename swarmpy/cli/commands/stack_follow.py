@@ -59,6 +59,10 @@ def _option(help_text: str, *names: str, metavar: str = "FILE") -> Any:
     return typer.Option(*names, metavar=metavar, help=help_text)
 
 
+def _switch(name: str, help_text: str) -> Any:
+    return typer.Option(f"--{name}/--no-{name}", help=help_text, show_default=False)
+
+
 @dataclass(frozen=True, slots=True)
 class FollowFlags(WaitFlags):
     branch: Annotated[
@@ -84,6 +88,20 @@ class FollowFlags(WaitFlags):
     every: Annotated[
         float | None,
         typer.Option(parser=duration_s, metavar="DURATION", help="Poll interval. Default: 1m."),
+    ] = None
+    pre_releases: Annotated[
+        bool | None, _switch("pre-releases", "With --tag, include v1.1.0rc1. Default: on.")
+    ] = None
+    watch_images: Annotated[
+        bool | None,
+        _switch("watch-images", "With pull_policy: always, deploy a moved tag. Default: on."),
+    ] = None
+    build: Annotated[
+        bool | None, _switch("build", "Build the services that have `build`. Default: on.")
+    ] = None
+    allow_build: Annotated[
+        bool | None,
+        _switch("allow-build", "Administrators: trust the stack's members with the build node."),
     ] = None
     token_file: Annotated[
         str | None, _option("Read an HTTP token from this file, or - for stdin.")
@@ -155,7 +173,7 @@ def follow(
     secrets = _secrets(flags)
     with SyncClient.connect() as client:
         spec = _spec(client, stack, url, flags)
-        if not (chosen or spec or secrets):
+        if not (chosen or spec or secrets or flags.allow_build is not None):
             source = _source(client, stack)
             if flags.output is Format.TABLE:
                 show_source(source, truncate=False)
@@ -172,7 +190,14 @@ def follow(
             if flags.resume
             else action
         )
-        response = client.follow_stack(stack, spec, secrets, action=action, approve=flags.approve)
+        response = client.follow_stack(
+            stack,
+            spec,
+            secrets,
+            action=action,
+            approve=flags.approve,
+            allow_build=flags.allow_build,
+        )
         render.echo(
             f"{stack} follows nothing, and keeps running"
             if flags.stop
@@ -196,11 +221,16 @@ def _spec(
 ) -> GitSourceSpec | None:
     """Return the spec that the arguments describe, or None if they change nothing in it."""
     settings = (url, flags.branch, flags.tag, flags.paths, flags.profiles, flags.every)
-    if all(value is None for value in settings):
+    skips = None if flags.pre_releases is None else not flags.pre_releases
+    switches = GitSourceSpec(
+        watch_images=flags.watch_images, skip_pre_releases=skips, build=flags.build
+    )
+    if all(value is None for value in settings) and not switches.ListFields():
         return None
     spec = _source(client, stack).spec if url is None else GitSourceSpec(url=url)
     if flags.branch is not None or flags.tag is not None:
         spec.branch, spec.tag = flags.branch or "", flags.tag or ""
+    spec.MergeFrom(switches)
     spec.paths[:] = flags.paths or list(spec.paths)
     spec.profiles[:] = flags.profiles or list(spec.profiles)
     if flags.every is not None:

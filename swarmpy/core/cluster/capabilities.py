@@ -242,6 +242,14 @@ NATIVE_SUB_PATHS: Final = _register_for_tasks(
     "mount a sub-path of a volume outside a Kubernetes pod",
     lambda spec: not follows_kubernetes_rules(spec) and has_sub_paths(spec),
 )
+GIT_SETTINGS: Final = _register(
+    "git-settings",
+    "change these settings of a stack that follows a Git repository",
+    fields=(
+        "GitSourceSpec.watch_images", "GitSourceSpec.skip_pre_releases", "GitSourceSpec.build",
+        "GitSource.build_allowed", "FollowStackRequest.allow_build",
+    ),
+)  # fmt: skip
 GIT_SOURCES: Final = _register(
     "git-sources",
     "follow a Git repository",

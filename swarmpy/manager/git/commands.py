@@ -5,17 +5,19 @@ from __future__ import annotations
 from copy import deepcopy
 
 from swarmpy.core.auth.rbac import EVERYTHING
+from swarmpy.core.cluster.capabilities import GIT_SETTINGS
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, parse_url, title, validate
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.errors import InvalidInput, NotFound, StateConflict, WrongState
+from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, StateConflict, WrongState
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.attempt import Attempt, SourceChanged, save
 from swarmpy.manager.git.owner import calling_user
 from swarmpy.manager.git.poller import Poller, earlier_approval, is_newest
 from swarmpy.manager.git.status import for_response
+from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.control_pb2 import (
     FOLLOW_ACTION_CHECK,
     FOLLOW_ACTION_DEPLOY,
@@ -40,7 +42,7 @@ async def follow_stack(
     has_settings = request.HasField("spec") or request.HasField("secrets")
     response = FollowStackResponse()
     if request.action in {FOLLOW_ACTION_PAUSE, FOLLOW_ACTION_STOP}:
-        if has_settings:
+        if has_settings or request.HasField("allow_build"):
             raise InvalidInput("settings were given with pause or stop", remedy="use two commands")
         await ctx.write(lambda tx: _pause_or_stop(tx, request))
     elif request.action in {FOLLOW_ACTION_CHECK, FOLLOW_ACTION_DEPLOY, FOLLOW_ACTION_RESUME}:
@@ -48,6 +50,10 @@ async def follow_stack(
             if not (stored.version or request.HasField("spec")):
                 raise _not_followed(request.stack)
             source = _with_settings(ctx, stored, request) if has_settings else deepcopy(stored)
+            if request.HasField("allow_build"):
+                if not caller_may(ctx.store.view, EVERYTHING):
+                    raise PermissionDenied("only an administrator may allow or forbid builds")
+                source.build_allowed = request.allow_build
             source.paused &= request.action != FOLLOW_ACTION_RESUME
             source.generation += 1
             try:
@@ -87,8 +93,12 @@ def _with_settings(
     source, owner = deepcopy(stored), calling_user()
     if not stored.version:
         source = GitSource(id=ctx.ids.new_id(), format=FORMAT, name=request.stack)
+        if not managers_lacking(ctx.store.view, ctx.node_id, GIT_SETTINGS):
+            source.spec.watch_images = source.spec.build = True
     if request.HasField("spec"):
-        source.spec.CopyFrom(request.spec)
+        for name in ("url", "branch", "tag", "paths", "profiles", "interval_s"):
+            source.spec.ClearField(name)
+        source.spec.MergeFrom(request.spec)
     if (
         owner != stored.owner
         and stored.secrets.ByteSize()
@@ -114,7 +124,7 @@ def _inputs(source: GitSource) -> tuple[object, ...]:
     """Return what a commit's deployment depends on, besides the commit."""
     spec, secrets = source.spec, source.secrets
     files = [*spec.paths], [*spec.profiles], dict(secrets.files)
-    return spec.url, spec.branch, spec.tag, secrets.variables, files
+    return spec.url, spec.branch, spec.tag, spec.build, secrets.variables, files
 
 
 async def _poll(

@@ -38,8 +38,9 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RemoveUserRequest": "name namespace",
     },
     "Checked in gitops/; each commit is admitted like a direct write of this account.": {
-        "FollowStackRequest": "stack action spec secrets approve",
-        "GitSourceSpec": "url branch tag paths profiles interval_s",
+        "FollowStackRequest": "stack action spec secrets approve allow_build",
+        "GitSourceSpec": "url branch tag paths profiles interval_s watch_images "
+        "skip_pre_releases build",
         "GitSecrets": "token username ssh_key host_keys variables sops_key files",
     },
     "Copied into the service of a one-off task, which is admitted like a direct write.": {
