@@ -1,7 +1,7 @@
-"""The promises that SwarmPy breaks today. docs/guarantees.md tells users about each.
+"""The promises that SwarmPy breaks today. Each is also in tests/tidy/guarantee_limits.toml.
 
 Every entry has a shrunk scenario, examples/NAME.json. Its test fails once that no longer shows the
-failure: then delete the entry and its row on that page, and keep the example.
+failure: then delete it from both lists, and keep the example.
 """
 
 from __future__ import annotations

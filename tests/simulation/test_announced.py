@@ -1,4 +1,4 @@
-"""The exceptions of docs/guarantees.md are announced to those who meet them, and only to them."""
+"""The limits of the guarantees are announced to those who meet them, and only to them."""
 
 import pytest
 
