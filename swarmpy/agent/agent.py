@@ -424,6 +424,11 @@ class Agent:
         """Hand standby volumes over or keep them here. Call it while the whole node still runs."""
         return [] if self._leases is None else await self._leases.before_stop()
 
+    async def stop_for_shutdown(self) -> None:
+        """Stop all containers, dependents first, so that the next agent starts them again."""
+        if self._worker is not None:
+            await self._worker.stop_for_shutdown(has_peers=len(self.membership.picture.members) > 1)
+
     async def before_restart(self) -> None:
         """Release the leases of volumes. Call it while the whole node still runs."""
         if self._leases is not None:

@@ -46,7 +46,7 @@ async def run(state_dir: Path) -> bool:
     with lock_state_dir(settings.state_dir):
         settings, faults = await asyncio.to_thread(config.apply_or_keep, settings, LocalDisk())
         unit = systemd.unit_of(settings.state_dir).name if supervisor.is_systemd else ""
-        node = Node(settings, unit, supervisor.notify_ready, faults)
+        node = Node(settings, unit, supervisor.notify, faults)
         if supervisor.supports_restart:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(RESTART_SIGNAL, node.restart_requested.set)

@@ -14,6 +14,7 @@ from swarmpy.agent.agent import Agent
 from swarmpy.agent.network.listeners import NodeListeners
 from swarmpy.agent.usage import host_memory
 from swarmpy.core.network.reserved_ports import GOSSIP
+from swarmpy.daemon import systemd
 from swarmpy.daemon.addresses import AddressWatch, is_on_host
 from swarmpy.daemon.clock import SystemClock
 from swarmpy.daemon.dashboard.relay import TlsDashboardRelay
@@ -25,6 +26,7 @@ from swarmpy.daemon.keys.node_keys import open_identity, open_node, stored_ident
 from swarmpy.daemon.keys.renewal import Renewal
 from swarmpy.daemon.known_managers import KnownManagers
 from swarmpy.daemon.lifecycle import stop_report
+from swarmpy.daemon.lifecycle.processes import STOP_TIMEOUT_S
 from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.backends import (
     backup_engine_factory,
@@ -74,18 +76,15 @@ class Node:
         self,
         settings: Settings,
         unit: str,
-        on_listening: Callable[[], None],
+        notify: Callable[[str], None],
         config_faults: Sequence[NodeFault],
     ) -> None:
-        """`on_listening` is called when the local socket first accepts connections.
-
-        `unit` is the systemd unit that runs this daemon, or "".
-        """
+        """`unit` is the systemd unit that runs this daemon, or "". `notify` reports to systemd."""
         self._settings = settings
         self.restart_requested = asyncio.Event()
         self._unit = unit
         self._config_faults = config_faults
-        self._on_listening = on_listening
+        self._notify = notify
         self._agent: Agent | None = None
         self._traffic: TrafficLink
         """Set once the addresses are known."""
@@ -332,7 +331,7 @@ class Node:
     async def _report_listening(self) -> None:
         while not is_listening(self._settings.socket_path):
             await self._clock.sleep(LISTENING_POLL_S)
-        self._on_listening()
+        self._notify("READY=1")
 
     def _dns_server(self) -> DnsClient | None:
         """Return the DNS server for containers. Plain processes use the host's resolver instead."""
@@ -351,6 +350,14 @@ class Node:
             (log.warning if note.is_warning else log.info)("volume_at_stop", outcome=note.text)
         if notes:
             stop_report.write(self._settings.state_dir, notes)
+        if agent and systemd.is_available() and await asyncio.to_thread(systemd.is_shutting_down):
+            log.info("host_shutting_down")
+            async with TaskGroup() as group:
+                stopping = group.create_task(agent.stop_for_shutdown())
+                while not stopping.done():  # grace periods can exceed the unit's stop timeout
+                    self._notify(f"EXTEND_TIMEOUT_USEC={STOP_TIMEOUT_S * 1e6:.0f}")
+                    await asyncio.wait([stopping], timeout=STOP_TIMEOUT_S / 3)
+            log.info("tasks_stopped")
 
     async def _report_serving(self, agent: Agent) -> None:
         """Keep the node from being ready while it does not serve all ports."""

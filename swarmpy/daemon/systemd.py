@@ -39,6 +39,16 @@ def is_available() -> bool:
     return Path("/run/systemd/system").is_dir() and os.geteuid() == 0
 
 
+def is_shutting_down() -> bool:
+    """Return whether systemd is stopping the host, for a reboot or a poweroff."""
+    argv = ("systemctl", "is-system-running")
+    try:
+        result = subprocess.run(argv, capture_output=True, timeout=10, check=False)
+    except (OSError, subprocess.TimeoutExpired):
+        return False
+    return result.stdout.strip() == b"stopping"
+
+
 def unit_of(state_dir: Path) -> Path:
     """Return the path of the unit that runs, or would run, the node in a state directory."""
     state_dir = state_dir.resolve()

@@ -62,6 +62,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "NodeDescription.policy_obstacle": "tasks are placed there, and status reports that",
     "Task.needs_policies": "the task is placed on any node, and status reports that",
     "Mount.selinux": "the source keeps its label, as it did in that release",
+    "Task.needs": "it is set only in assignments",
+    "TaskStatus.host_shutdown": "the stop uses up a restart attempt, as it did in that release",
     "Task.may_force_start": "it is set only in assignments",
     "NodeDescription.has_placeholders": "the node gets no restarts until its address is back",
     "Task.skips_image_health_check": "it is set only in assignments",

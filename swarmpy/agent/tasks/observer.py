@@ -15,6 +15,7 @@ from typing import Any
 import structlog
 
 from swarmpy.agent.swarm_time import SwarmTime
+from swarmpy.core.container.messages import SHUT_DOWN
 from swarmpy.core.container.port_readiness import PortCheck, check_ports, needs_check
 from swarmpy.core.container.state import Container, Listeners
 from swarmpy.core.container.step import (
@@ -133,11 +134,17 @@ class TaskObserver:
         container = await self.call_engine("inspect", self._runtime.inspect(self._task_id))
         if container and self.healthy_run_id and container.run_id == self.healthy_run_id:
             container = replace(container, healthy=container.running and not container.unhealthy)
-        self.update(container=container)
+        self.update(container=container and self._with_cause(container))
 
     async def _inspect_pod(self) -> None:
         found = await self.call_engine("inspect", self._runtime.inspect_pod(self._task_id))
-        self.update(pod=replace(self.observed.pod, containers=found or {}))
+        containers = {name: self._with_cause(one) for name, one in (found or {}).items()}
+        self.update(pod=replace(self.observed.pod, containers=containers))
+
+    def _with_cause(self, container: Container) -> Container:
+        if container.exit is None or not self.observed.status.host_shutdown:
+            return container
+        return replace(container, exit=replace(container.exit, interrupted=SHUT_DOWN))
 
     async def check_mounts(self, check: Coroutine[Any, Any, str]) -> None:
         """Record why the task must wait before it starts; nothing if the engine fails."""

@@ -22,6 +22,7 @@ from swarmpy.agent.tasks.checkpoint import TaskCheckpoints
 from swarmpy.agent.tasks.data_observer import DataObserver
 from swarmpy.agent.tasks.dependencies import DependencyCache, prepare
 from swarmpy.agent.tasks.drain import RequestCheck
+from swarmpy.agent.tasks.host_shutdown import carry_mark
 from swarmpy.agent.tasks.observer import TaskObserver, watch_container
 from swarmpy.agent.tasks.pod_executor import PodExecutor
 from swarmpy.agent.tasks.prober import Target, attempt
@@ -67,6 +68,7 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_READY,
     TASK_STATE_REMOVE,
     TASK_STATE_RUNNING,
+    TASK_STATE_SHUTDOWN,
     TASK_STATE_STARTING,
     TaskState,
 )
@@ -137,6 +139,8 @@ class TaskRunner:
         """The task's files and networks are known to exist. A reboot loses them."""
         self._is_disk_failing = False
         self._was_reopened = False
+        self._shutdown: asyncio.Event | None = None
+        """Exists once the task is to stop for a host shutdown, and is set when it has."""
         self._wakeup = asyncio.Event()
         self._data = DataObserver()
         self._requests = RequestCheck(context.read_connections)
@@ -206,6 +210,14 @@ class TaskRunner:
         wanted.desired_state = TASK_STATE_REMOVE
         self.assign(wanted)
         self._unassigned = True
+
+    def stop_for_shutdown(self) -> asyncio.Event:
+        """Stop the containers and start none. Return an event that is set when none runs."""
+        self._shutdown = asyncio.Event()
+        if self._unassigned and not self._containers():  # `run` may have returned
+            self._shutdown.set()
+        self.wake()
+        return self._shutdown
 
     def mark_unrouted(self) -> None:
         """Record that no node routes new traffic to the task, so it may stop."""
@@ -283,7 +295,8 @@ class TaskRunner:
         if self._dirty:
             self._dirty = not self._try_checkpoint(self.status)
         has_dependencies = not self._context.dependencies.missing(self._task)
-        await self._observer.refresh(self._task, has_dependencies=has_dependencies)
+        shutdown = self._shutdown
+        await self._observer.refresh(self._target(), has_dependencies=has_dependencies)
         if self._task.volumes and self._context.leases is not None:
             await self._context.leases.observed(self._task, self._containers())
         offline = self._context.offline
@@ -296,18 +309,45 @@ class TaskRunner:
             offline_since_ms=self._offline_since_ms(),
             policy_wait_reason=self._context.policy_wait_reason(self._task),
         )
-        if needs_drain(self._task, observed := self._observer.observed):
+        if needs_drain(self._target(), observed := self._observer.observed):
             check = self._requests.traffic(self._task, observed, self._context.time.now_ms())
             self._observer.update(**(await check)._asdict())
-        step = next_step(self._task, self._observer.observed, self._context.time.now_ms())
-        if isinstance(step, Stop) and should_stop(self._task):
+        step = next_step(self._target(), self._observer.observed, self._context.time.now_ms())
+        if isinstance(step, Stop) and should_stop(self._target()):
             self._requests.end()
+        if self._shutdown:  # if it was requested during the inspection, inspect again
+            return self._shutdown_step(step, shutdown) if shutdown else Wait(0)
         if step == Idle() and (has_dependencies or not offline.had_leader):
             return self._reopen() or step
         if isinstance(step, GUARDED_STEPS) and offline.is_cold(self._task.id):
             return self._cold_start(step)
         is_unprepared = isinstance(step, Restart) and has_dependencies and not self._is_prepared
         return Prepare() if is_unprepared else step
+
+    def _target(self) -> Task:
+        """Return the task with the desired state that its containers are to reach."""
+        if self._shutdown is None:
+            return self._task
+        task = self.task
+        task.desired_state = max(task.desired_state, TASK_STATE_SHUTDOWN)
+        return task
+
+    def _shutdown_step(self, step: Step, stopped: asyncio.Event) -> Step:
+        """Follow an ordinary stop, but mark the task first, and do not report its end."""
+        running = [one.name for one in self._containers() if one.running]
+        status, now_ms = self.task.status, self._context.time.now_ms()
+        if not (running or self.is_starting):
+            stopped.set()
+        if should_stop(self._task) or status.state > TASK_STATE_RUNNING:
+            return step
+        if running and not status.host_shutdown:
+            status.host_shutdown, status.message = True, "its host is shutting down"
+            if status.state == TASK_STATE_RUNNING and not status.unready:
+                status.unready, status.readiness_since_ms = True, now_ms
+            return Report(status)
+        if running == [SANDBOX]:
+            return AwaitExit() if self._observer.observed.pod.busy else Stop(0, container=SANDBOX)
+        return step if running else Wait(now_ms + HOLD_CHECK_MS)
 
     def _offline_since_ms(self) -> int | None:
         """On a full disk, no replacement could be recorded, so the task restarts in place too."""
@@ -398,7 +438,7 @@ class TaskRunner:
             while not working.done():
                 await self._wakeup.wait()
                 self._wakeup.clear()
-                if should_stop(self._task):
+                if should_stop(self._target()):
                     working.cancel()
                     break
         self._observer.invalidate()
@@ -517,9 +557,14 @@ class TaskRunner:
 
     async def _report(self, status: TaskStatus) -> None:
         """Checkpoint a status, then send it. Only a new state waits for a failing disk."""
+        if self.status.host_shutdown and self._shutdown is None:
+            is_running = any(one.running for one in self._containers())
+            has_started = is_running or bool(self._observer.observed.refused)
+            carry_mark(self.status, status, has_started=has_started)
         if status.has_anonymous_volumes and status.state != self.status.state:
             self._context.inventory_due.set()
         is_recoverable = status.state in RECOVERABLE_STATES and not status.containers
+        is_recoverable &= not (status.host_shutdown or self.status.host_shutdown)
         if not is_recoverable and not self._try_checkpoint(status):
             if status.state != self.status.state:
                 await self._wait_for_wakeup(DISK_RETRY_S)
@@ -535,6 +580,7 @@ class TaskRunner:
             )
         if status.offline_restarts.count > self.status.offline_restarts.count:
             self._observer.update(failed="")  # that was the reason to stop the previous run
+            self._observer.invalidate()
         self._observer.update(status=status)
         self._context.changed.set()
         self._context.reporter.report(self._task.id, status)

@@ -14,6 +14,7 @@ import structlog
 
 from swarmpy.agent.network.routes import RouteSync
 from swarmpy.agent.storage.volumes.inventory import VolumeSync
+from swarmpy.agent.tasks.host_shutdown import stop_in_order
 from swarmpy.agent.tasks.stopping import by_task, stop_task
 from swarmpy.agent.tasks.task_runner import RunnerContext, TaskRunner
 from swarmpy.core.container.state import Container
@@ -61,6 +62,7 @@ class Worker:
         self._orphans: set[str] = set()
         """Ids of the unassigned tasks whose containers are being removed."""
         self._version = 0
+        self._is_shutting_down = False
         self._group: TaskGroup | None = None
         self._sweep_due = asyncio.Event()
         self.files_due = asyncio.Event()
@@ -76,6 +78,10 @@ class Worker:
                     self._context.reporter.report(task.id, task.status)
             self._context.changed.set()
             await self._sweep()
+
+    async def stop_for_shutdown(self, *, has_peers: bool) -> None:
+        self._is_shutting_down = True
+        await stop_in_order(self._runners.values(), has_peers=has_peers)
 
     async def tasks_changed(self) -> list[Task]:
         """Wait until a task has changed since the last call, then return all tasks."""
@@ -249,6 +255,8 @@ class Worker:
         assert self._group is not None, "assignments arrive only while the worker runs"
         self._context.overlays.add_task(task)
         runner = TaskRunner(task, self._context)
+        if self._is_shutting_down:
+            runner.stop_for_shutdown()
         self._runners[task.id] = self._context.gate.tasks[task.id] = runner
         self._group.create_task(self._run(task.id, runner), name=f"task {task.id}")
         self.task_added.set()

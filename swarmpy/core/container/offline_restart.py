@@ -114,7 +114,7 @@ def record_exit(
 ) -> OfflineRestarts | None:
     """Return the record of a run's exit; None if the restart policy allows no further restart."""
     policy, before = task.spec.restart, status.offline_restarts
-    attempts_ms = [*task.previous.attempts_ms, *before.attempts_ms]
+    attempts_ms = [] if status.host_shutdown else [*task.previous.attempts_ms, *before.attempts_ms]
     is_complete = not failed and policy.condition != RESTART_CONDITION_ANY
     if is_complete or policy_refusal(policy, attempts_ms, now_ms):
         return None

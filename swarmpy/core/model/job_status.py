@@ -151,6 +151,8 @@ def _backoff_limit_error(service: Service, tasks: Iterable[Task]) -> str:
         return ""
     failed = [task for task in tasks if has_failed(task) and is_current_version(service, task)]
     failed = [task for task in failed if not is_unstarted_pod(task)]
+    if limit:  # with 0, the job must not run twice
+        failed = [task for task in failed if not task.status.host_shutdown]
     if len(failed) <= limit:
         return ""
     last = max(failed, key=lambda task: task.status.since_ms)

@@ -183,7 +183,8 @@ def _run_once_event(service: Service, task: Task) -> Iterator[Action]:
 def _as_previous_attempt(terminated: _TerminatedTask, wait_ms: int) -> PreviousAttempt:
     task, limit = terminated.task, terminated.task.spec.restart.max_attempts
     runs = task.status.offline_restarts.count + (task.status.state != TASK_STATE_REJECTED)
-    attempts_ms = [*_attempts_ms(task, terminated.earlier), since_ms(task)]
+    attempts_ms = list(_attempts_ms(task, terminated.earlier))
+    attempts_ms += [] if task.status.host_shutdown else [since_ms(task)]
     return PreviousAttempt(
         task_id=task.id,
         restarts=task.previous.restarts + runs,
@@ -202,13 +203,14 @@ def _as_previous_attempt(terminated: _TerminatedTask, wait_ms: int) -> PreviousA
 def _earlier_attempts(task: Task, older: Iterable[Task]) -> list[Task]:
     """Return the earlier terminated tasks that count for this task's policy, oldest first.
 
-    Tasks that a manager stopped are not failures and are excluded.
+    Tasks that a manager or a host shutdown stopped are not failures and are excluded.
     """
     return [
         other
         for other in older
         if (other.spec_version, other.job_iteration) == (task.spec_version, task.job_iteration)
         and (has_failed(other) or has_completed(other))
+        and not other.status.host_shutdown
     ]
 
 
@@ -219,7 +221,8 @@ def _bare_reason(service: Service, task: Task) -> str:
 
 def _no_restart_reason(task: Task, before: list[Task]) -> str:
     """Return why the policy does not allow another restart, or ""."""
-    return policy_refusal(task.spec.restart, _attempts_ms(task, before), since_ms(task))
+    attempts_ms = () if task.status.host_shutdown else _attempts_ms(task, before)
+    return policy_refusal(task.spec.restart, attempts_ms, since_ms(task))
 
 
 def _attempts_ms(task: Task, before: Iterable[Task]) -> Iterator[int]:
@@ -254,7 +257,7 @@ def _restart_event(task: Task, wait_ms: int, failures: int) -> Action:
     streak = "" if failures == 1 else f" ({failures} times in a row)"
     when = f"in {events.format_ms_as_seconds(wait_ms)}" if wait_ms else "now"
     message = f"{events.termination_reason(task)}{streak}; restarting {when}"
-    failed = has_failed(task)
+    failed = has_failed(task) and not task.status.host_shutdown
     return events.task_event(task, "TaskFailed" if failed else "TaskEnded", message, warning=failed)
 
 

@@ -66,13 +66,16 @@ def is_healthy_node(node: Node | None) -> bool:
 
 def new_crash(old: Task, new: Task) -> str:
     """Describe the crash that a task's new status shows, or return ""."""
-    if not new.status.containers:
+    if new.status.host_shutdown or not new.status.containers:
         is_new = has_crashed(new) and not has_failed(old)
         return _describe(new, "", new.status.error, cause_of(new.status)) if is_new else ""
     known_ms = {one.name: one.finished_at_ms for one in old.status.containers}
     for one in new.status.containers:
         exit_cause = describe_exit_code(one.exit_code) if one.exit_code else ""
         text = one.killed_because or (OUT_OF_MEMORY if one.oom_killed else exit_cause)
+        was_offline = 0 < one.finished_at_ms <= new.status.offline_restarts.restarted_at_ms
+        if old.status.host_shutdown or was_offline:
+            continue  # a restart has erased the cause, which may be a reboot
         if text and one.finished_at_ms != known_ms.get(one.name, 0):
             cause = cause_of(one) or cause_in(text)
             if not _is_from_outside(cause, one.exit_code):

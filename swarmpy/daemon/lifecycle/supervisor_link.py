@@ -23,12 +23,12 @@ class SupervisorLink:
             linux.set_parent_death_signal(signal.SIGKILL)
             signal.signal(signal.SIGQUIT, signal.SIG_DFL)  # a shell ignores it in background jobs
 
-    def notify_ready(self) -> None:
-        """Report to systemd that startup has finished. Source: sd_notify(3)."""
+    def notify(self, state: str) -> None:
+        """Report a state such as READY=1 to systemd. Source: sd_notify(3)."""
         address = self._notify_socket
         if address:
             with (
                 socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock,
                 contextlib.suppress(OSError),
             ):
-                sock.sendto(b"READY=1", "\0" + address[1:] if address[0] == "@" else address)
+                sock.sendto(state.encode(), "\0" + address[1:] if address[0] == "@" else address)

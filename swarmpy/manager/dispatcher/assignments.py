@@ -23,6 +23,7 @@ from swarmpy.core.model.file_versions import (
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import is_job, is_one_off, runs_to_completion
 from swarmpy.core.model.volumes import data_kind, engine_name, has_identity
+from swarmpy.core.orchestrator.depends_on import dependencies_of
 from swarmpy.core.routes.role import is_ingress_node
 from swarmpy.core.storage.volumes.identity import with_discarded
 from swarmpy.manager.dispatcher.balancers import Balancers
@@ -31,6 +32,7 @@ from swarmpy.manager.dispatcher.ingress import ingress_assignments
 from swarmpy.manager.dispatcher.task_tokens import TaskTokens
 from swarmpy.manager.images.queries import namespace_of_service, with_pushed_images
 from swarmpy.manager.queries.deleted_files import deleted_file
+from swarmpy.manager.queries.service_status import service_lookup
 from swarmpy.pb.dispatcher_pb2 import (
     Assignment,
     AssignmentDiff,
@@ -135,16 +137,23 @@ def _as_assigned(task: Task, view: View) -> Task:
     service = view.services.find(task.service_id)
     volumes = filter(None, map(view.volumes.find, task.volumes.values()))
     ban = offline_restart_ban(task, service, volumes) if service else "its service was removed"
-    if not ban:
+    has_drain = service is not None and service.spec.endpoint.HasField("drain_timeout_s")
+    if not (ban or has_drain or (service and service.spec.depends_on)):
         return assigned
-    banned = Task()
-    banned.CopyFrom(assigned)
-    banned.offline_restart_ban = ban
-    banned.may_force_start = service is not None and not runs_once(service)
-    banned.skips_image_health_check = service is not None and (
-        is_job(service) or is_one_off(service) or runs_to_completion(service)
-    )
-    return banned
+    copy = Task(offline_restart_ban=ban)
+    if service is not None:  # for a host shutdown
+        copy.needs[:] = sorted(
+            {x.service for x in dependencies_of(service, service_lookup(view).find)}
+        )
+        if has_drain:
+            copy.drain_timeout_s = service.spec.endpoint.drain_timeout_s
+    copy.MergeFrom(assigned)
+    if ban and service is not None:
+        copy.may_force_start = not runs_once(service)
+        copy.skips_image_health_check = (
+            is_job(service) or is_one_off(service) or runs_to_completion(service)
+        )
+    return copy
 
 
 def _without_host_paths(task: Task) -> Task:

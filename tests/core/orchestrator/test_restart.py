@@ -234,3 +234,14 @@ def test_the_event_gives_the_cause_and_the_restart_delay() -> None:
 def test_enough_history_is_kept_to_evaluate_the_policy(policy: RestartPolicy, kept: int) -> None:
     assert history_needed(policy) == kept
     assert delay_ms(policy, kept) == delay_ms(policy, kept + 1)
+
+
+@pytest.mark.parametrize("job", [False, True])
+@pytest.mark.parametrize("crashed", [0, 2])
+def test_a_host_shutdown_uses_up_no_attempt(job: bool, crashed: int) -> None:
+    owner = web(RestartPolicy(max_attempts=1), job=job)
+    owner.spec.job.backoff_limit = 1
+    rows = history(owner, [NOW_MS - 2000, NOW_MS - 1000, NOW_MS])
+    for index, row in enumerate(rows):
+        row.status.host_shutdown = index != crashed
+    assert delay_of(restart(owner, rows, NOW_MS)) is not None
