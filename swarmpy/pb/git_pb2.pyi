@@ -256,6 +256,8 @@ class GitCommit(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     SPEC_VERSIONS_FIELD_NUMBER: _builtins.int
     WAITS_FOR_IMAGE_FIELD_NUMBER: _builtins.int
+    BUILD_LOG_FIELD_NUMBER: _builtins.int
+    PENDING_BUILD_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     ref: _builtins.str
     """"refs/heads/main", "refs/tags/v1.2" """
@@ -270,6 +272,10 @@ class GitCommit(_message.Message):
     revision: _builtins.int
     """the stack revision that it added or repeated; 0 for Kubernetes manifests"""
     waits_for_image: _builtins.bool
+    build_log: _builtins.str
+    """the end of a failed build's output, without stored values"""
+    pending_build: _builtins.str
+    """identifies the build that it waits for"""
     @_builtins.property
     def findings(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
         """the 20 most severe ones; only the newest commit has them"""
@@ -308,10 +314,12 @@ class GitCommit(_message.Message):
         revision: _builtins.int = ...,
         spec_versions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         waits_for_image: _builtins.bool = ...,
+        build_log: _builtins.str = ...,
+        pending_build: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "holds", b"holds", "id", b"id", "message", b"message", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "waits_for_image", b"waits_for_image"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["build_log", b"build_log", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "holds", b"holds", "id", b"id", "message", b"message", "pending_build", b"pending_build", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "waits_for_image", b"waits_for_image"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -41,6 +41,7 @@ class PushedImage(_message.Message):
     SUPERSEDED_FIELD_NUMBER: _builtins.int
     BUILT_FIELD_NUMBER: _builtins.int
     STACK_ID_FIELD_NUMBER: _builtins.int
+    BUILD_HASHES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -74,6 +75,10 @@ class PushedImage(_message.Message):
     def pending_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the nodes that the leader has asked to fetch a copy"""
 
+    @_builtins.property
+    def build_hashes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of the inputs of the latest builds from Git that gave it"""
+
     def __init__(
         self,
         *,
@@ -93,10 +98,11 @@ class PushedImage(_message.Message):
         superseded: _builtins.bool = ...,
         built: _builtins.bool = ...,
         stack_id: _builtins.str = ...,
+        build_hashes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["platform", b"platform"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["built", b"built", "content_id", b"content_id", "created_at_ms", b"created_at_ms", "id", b"id", "layers", b"layers", "name", b"name", "namespace", b"namespace", "node_ids", b"node_ids", "pending_node_ids", b"pending_node_ids", "platform", b"platform", "pushed_at_ms", b"pushed_at_ms", "size_bytes", b"size_bytes", "stack_id", b"stack_id", "superseded", b"superseded", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["build_hashes", b"build_hashes", "built", b"built", "content_id", b"content_id", "created_at_ms", b"created_at_ms", "id", b"id", "layers", b"layers", "name", b"name", "namespace", b"namespace", "node_ids", b"node_ids", "pending_node_ids", b"pending_node_ids", "platform", b"platform", "pushed_at_ms", b"pushed_at_ms", "size_bytes", b"size_bytes", "stack_id", b"stack_id", "superseded", b"superseded", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -194,6 +194,11 @@ EXTENDED_SCHEDULES: Final = _register(
 FORWARD_AUTH: Final = _register(
     "forward-auth", "use forward authentication", fields=("HttpFilter.forward_auth",)
 )
+GIT_BUILDS: Final = _register(
+    "git-builds",
+    "build the images of a Git commit",
+    fields=("GitCommit.build_log", "GitCommit.pending_build", "PushedImage.build_hashes"),
+)
 HOOK_USERS: Final = _register_for_tasks(
     "hook-users",
     "run a hook as another user or with privileges",
