@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import cached_property
+from weakref import WeakValueDictionary
 
 from swarmpy.client.cron_jobs import CronJobCalls
 from swarmpy.client.services import ServiceCalls
@@ -78,6 +79,11 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
         """Images take turns, so that a shared layer is sent once and TMPDIR holds one archive."""
         return asyncio.Lock()
 
+    @cached_property
+    def _image_locks(self) -> WeakValueDictionary[str, asyncio.Lock]:
+        """By image id. If services share an image, one exports it and the others use the cache."""
+        return WeakValueDictionary()
+
     async def push_image(
         self,
         image: str,
@@ -113,16 +119,17 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
         validate_name(namespace, repository or image)
         nodes = await self.visible_nodes() if nodes is None else nodes
         local = await LocalImage.inspect(image, nodes)
-        cached = await local.cached_offer() if built else None
-        # An abandoned call is audited with an unknown outcome, so try only what should succeed.
-        if (
-            cached
-            and await self._has_image(namespace, parse_config(cached.config).content_id)
-            and (result := await push_without_layers(self._connection, start(cached)))
-        ):
-            return result
-        async with self._exporting, local.export() as (archive, offer):
-            return await upload(self._connection, start(offer), archive, on_progress)
+        async with self._image_locks.setdefault(local.id, asyncio.Lock()):
+            cached = await local.cached_offer() if built else None
+            # An abandoned call is audited with an unknown outcome, so try only what should succeed.
+            if (
+                cached
+                and await self._has_image(namespace, parse_config(cached.config).content_id)
+                and (result := await push_without_layers(self._connection, start(cached)))
+            ):
+                return result
+            async with self._exporting, local.export() as (archive, offer):
+                return await upload(self._connection, start(offer), archive, on_progress)
 
     async def _has_image(self, namespace: str, content_id: str) -> bool:
         try:
@@ -149,9 +156,10 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
         validate_name(namespace, repository or image)
         nodes = await self.visible_nodes() if nodes is None else nodes
         local = await LocalImage.inspect(image, nodes)
-        if (offer := await local.cached_offer()) is None:
-            async with self._exporting, local.export() as (_, fresh):
-                offer = fresh
+        async with self._image_locks.setdefault(local.id, asyncio.Lock()):
+            if (offer := await local.cached_offer()) is None:
+                async with self._exporting, local.export() as (_, fresh):
+                    offer = fresh
         config = parse_config(offer.config)
         preview = PushedImage(
             namespace=namespace,

@@ -227,6 +227,7 @@ async def test_a_copy_in_the_engine_needs_no_export_until_it_is_pruned(swarm):
 async def test_concurrent_pushes_send_a_layer_once(swarm):
     results = await asyncio.gather(*(swarm.push(ONE, name, built=True) for name in ("x", "y")))
     assert sorted(result.sent_bytes > 0 for result in results) == [False, True]
+    assert exports(swarm) == 1
 
 
 async def test_a_task_gets_the_pinned_content_after_the_tag_has_moved(swarm):
