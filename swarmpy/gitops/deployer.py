@@ -7,16 +7,18 @@ import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import copy_context
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
+from swarmpy.core.container.images import always_pulled
 from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, lookup_request
-from swarmpy.core.stack.git_source import short_id, title
+from swarmpy.core.stack.git_source import content_hash, short_id, title
 from swarmpy.errors import InvalidInput, InvalidManifest, NotFound
-from swarmpy.gitops.manifests import LeaderObjects, load_manifests
+from swarmpy.gitops.manifests import LeaderObjects, load_manifests, reject_kustomization
 from swarmpy.kubernetes.update.resource import fetch_kinds
 from swarmpy.manager.context import Executor
 from swarmpy.manager.git.interface import ControlCalls, LoadedCommit
@@ -50,6 +52,10 @@ class Repositories(Protocol):
 
     async def head(self, source: GitSource, managers: Collection[str] | None, /) -> GitCommit: ...
 
+    async def earlier(
+        self, source: GitSource, managers: Collection[str] | None, /
+    ) -> list[GitCommit]: ...
+
     def checkout(
         self, source: GitSource, commit: GitCommit, managers: Collection[str] | None, /
     ) -> AbstractAsyncContextManager[tuple[Path, list[str]]]:
@@ -65,6 +71,9 @@ class GitDeployer:
 
     async def head(self, source: GitSource, managers: Collection[str] | None) -> GitCommit:
         return await self._repositories.head(source, managers)
+
+    async def earlier(self, source: GitSource, managers: Collection[str] | None) -> list[GitCommit]:
+        return await self._repositories.earlier(source, managers)
 
     async def load(
         self,
@@ -98,7 +107,11 @@ class GitDeployer:
                 )
             )  # fmt: skip
             ignored = await confined(lambda: list(_ignored_overrides(paths)))
-        return _ComposeCommit(calls, loaded, title(commit), [*ignored, *loaded.findings])
+        spec = deepcopy(loaded.spec)
+        spec.ClearField("source")  # it has the comments
+        commit.content_hash = content_hash(spec, *loaded.bind_sources)
+        commit.images.update({image: "" for one in spec.services for image in always_pulled(one)})
+        return _ComposeCommit(calls, loaded, commit, [*ignored, *loaded.findings], spec.silence[:])
 
     async def _confined(self, checkout: Checkout, work: Callable[[], T]) -> T:
         context = copy_context()
@@ -124,6 +137,7 @@ def _prepare(source: GitSource, checkout: Checkout) -> list[Path]:
         except (FileExistsError, IsADirectoryError, NotADirectoryError) as error:
             raise InvalidInput(f"cannot add the stored file {name}: {error.strerror}") from None
     paths = [checkout.root / system_path(path) for path in source.spec.paths or ["."]]
+    reject_kustomization(paths)
     found = list(filter(is_file, (paths[0] / name for name in DEFAULT_FILES)))
     if len(paths) == 1 and not is_file(paths[0]) and paths[0].is_dir():
         paths = found[:1] or (paths if source.spec.paths else [paths[0] / DEFAULT_FILES[0]])
@@ -139,6 +153,7 @@ def _variables(source: GitSource, commit: GitCommit) -> dict[str, str]:
     fixed = {
         "GIT_COMMIT": commit.id,
         "GIT_COMMIT_SHORT": short_id(commit),
+        "GIT_COMMIT_SHORT8": commit.id[:8],
         "GIT_REF": re.sub("^refs/(heads|tags)/", "", commit.ref),
         "PWD": ".",
     }
@@ -150,19 +165,22 @@ def _variables(source: GitSource, commit: GitCommit) -> dict[str, str]:
 
 
 def _ignored_overrides(paths: Sequence[Path]) -> Iterator[Finding]:
-    override = paths[0].with_suffix(f".override{paths[0].suffix}")
-    if len(paths) == 1 and is_file(override):
-        yield OVERRIDE_NOT_READ(name_of(override))
+    names = DEFAULT_FILES if paths[0].name in DEFAULT_FILES else [paths[0].name]
+    for stem in sorted({Path(name).stem for name in names}):
+        for path in (paths[0].with_name(f"{stem}.override.{end}") for end in ("yaml", "yml")):
+            if path not in paths and is_file(path):
+                yield OVERRIDE_NOT_READ(name_of(path))
 
 
 @dataclass(frozen=True, slots=True)
 class _ComposeCommit:
-    """Implements LoadedCommit. An image that the stack already runs keeps its digest."""
+    """Implements LoadedCommit. A running image keeps its digest, unless the commit has one."""
 
     calls: ControlCalls
     loaded: LoadedStack
-    reason: str
+    commit: GitCommit
     findings: Sequence[Finding]
+    silence: Sequence[str]
 
     async def _look_up_images(self) -> ResolveImagesResponse:
         spec, call = self.loaded.spec, self.calls.call
@@ -173,18 +191,17 @@ class _ComposeCommit:
                 jobs = (await call("ListCronJobs", ListCronJobsRequest(stack=spec.name))).cron_jobs
         request, kept = lookup_request(spec, (), deployed, [one.cron_job for one in jobs])
         found: ResolveImagesResponse = await call("ResolveImages", request)
-        found.digests.update(kept)
+        found.digests.update(kept | {name: pin for name, pin in self.commit.images.items() if pin})
         return found
 
-    async def missing_images(self) -> list[str]:
-        found = await self._look_up_images()
-        return [f"image {name}: {error}" for name, error in sorted(found.errors.items())]
+    async def missing_images(self) -> dict[str, str]:
+        return dict((await self._look_up_images()).errors)
 
     async def deploy(self, *, dry_run: bool) -> DeployStackResponse:
         found = await self._look_up_images()
         request = DeployStackRequest(
             spec=self.loaded.spec,
-            reason=self.reason,
+            reason=title(self.commit),
             dry_run=dry_run,
             image_digests=found.digests,
             bind_sources=self.loaded.bind_sources,

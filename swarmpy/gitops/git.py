@@ -22,6 +22,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 from typing import Final
+from urllib.parse import urljoin
 
 from swarmpy.core.auth.audit import printable
 from swarmpy.core.findings.catalogue.git import DELETED_TAG
@@ -34,6 +35,7 @@ from swarmpy.core.stack.git_source import (
     parse_url,
 )
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
+from swarmpy.gitops.versions import highest_first
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.rpc.address import join_address, source_address
@@ -47,6 +49,8 @@ FILES_MAX: Final = 100_000
 OUTPUT_MAX_BYTES: Final = 32 << 20
 MEMORY_MAX_BYTES: Final = 2 << 30
 SUBJECT_MAX_CHARS: Final = 100
+REDIRECTS_MAX: Final = 3
+HISTORY_DEPTH: Final = 50
 FETCHES_MAX: Final = 4
 """Checkouts at a time, which limits the disk space in use."""
 
@@ -56,9 +60,8 @@ _CONFIG: Final = {
     "fetch.unpackLimit": "1",  # one file, which the size limit then applies to
     "gc.auto": "0",
     "maintenance.auto": "false",
-    "http.followRedirects": "false",
+    "http.followRedirects": "false",  # git would send the token to any host
     "pack.threads": "1",
-    "versionsort.suffix": "-",  # v2.0-rc1 precedes v2.0
 }
 _SSH_OPTIONS: Final = (
     "BatchMode=yes", "IdentitiesOnly=yes", "IdentityAgent=none", "CheckHostIP=no",
@@ -76,6 +79,35 @@ class GitProgram:
         self._fetches = asyncio.Semaphore(FETCHES_MAX)
 
     async def head(self, source: GitSource, managers: Collection[str] | None) -> GitCommit:
+        for head in await self._refs(source, managers):
+            return head
+        raise WrongState(
+            f"{source.spec.url} has no commit on {followed_ref(source.spec)}",
+            remedy=f"push one, or: swarmpy stack follow {source.name} --branch NAME",
+        )
+
+    async def earlier(self, source: GitSource, managers: Collection[str] | None) -> list[GitCommit]:
+        head, last = source.commits[-1], last_deployed(source)
+        if source.spec.tag:
+            tags = await self._refs(source, managers)
+            ranks = {one.ref: rank for rank, one in enumerate(tags)}
+            return tags[
+                ranks.get(head.ref, len(tags)) + 1 : ranks.get(last.ref, 0) if last else None
+            ]
+        async with self._fetches, self._session(source, managers, FETCH_TIMEOUT_S) as git:
+            await _download(git, head, head.ref, HISTORY_DEPTH)
+            output = await git.run("rev-list", "--topo-order", "--reverse", "--parents", head.id)
+        first_parents: dict[str, str] = {}  # of the deployed commit's descendants
+        for child, *parents in map(str.split, output.decode().splitlines()):
+            if not last or any(one == last.id or one in first_parents for one in parents):
+                first_parents[child] = "".join(parents[:1])
+        found, commit_id = [], head.id
+        while (commit_id := first_parents.get(commit_id, "")) in first_parents:
+            found.append(GitCommit(id=commit_id, ref=head.ref))
+        return found
+
+    async def _refs(self, source: GitSource, managers: Collection[str] | None) -> list[GitCommit]:
+        """Return the commit of the branch, or those of the tags with the highest version first."""
         spec = source.spec
         pattern = (
             f"refs/tags/{spec.tag}"
@@ -86,22 +118,17 @@ class GitProgram:
         )
         async with self._session(source, managers, POLL_TIMEOUT_S) as git:
             kinds = ["--tags"] if spec.tag else ["--heads"] if spec.branch else ["--symref"]
-            output = await git.run(
-                "ls-remote", *kinds, "--sort=-v:refname", "--", git.url, pattern, pattern + "^{}"
-            )
+            output = await git.run("ls-remote", *kinds, "--", git.url, pattern, pattern + "^{}")
         ids = dict(line.split("\t")[::-1] for line in output.decode(errors="replace").splitlines())
         if default := re.match(rb"ref: (refs/heads/[!-~]+)\tHEAD\n", output):
             pattern = default[1].decode()
             ids = {pattern: ids["HEAD"]}
-        for ref, commit_id in ids.items():
-            if fnmatchcase(ref, pattern) and not ref.endswith("^{}"):
-                head = GitCommit(id=ids.get(ref + "^{}", commit_id), ref=ref)
-                head.holds.extend(_deleted_tag(source, pattern, ids))
-                return head
-        raise WrongState(
-            f"{spec.url} has no commit on {followed_ref(spec)}",
-            remedy=f"push one, or: swarmpy stack follow {source.name} --branch NAME",
-        )
+        refs = [ref for ref in ids if fnmatchcase(ref, pattern) and not ref.endswith("^{}")]
+        holds = _deleted_tag(source, pattern, ids)
+        return [
+            GitCommit(id=ids.get(ref + "^{}", ids[ref]), ref=ref, holds=holds)
+            for ref in (highest_first(refs, spec) if spec.tag else refs)
+        ]
 
     @asynccontextmanager
     async def checkout(
@@ -139,16 +166,18 @@ def _deleted_tag(source: GitSource, pattern: str, refs: Collection[str]) -> list
     return [DELETED_TAG(ref.removeprefix("refs/tags/"))] if is_deleted else []
 
 
-async def _fetch(git: _Session, commit: GitCommit) -> list[str]:
-    """Write a commit's files to "tree", set its subject, and return the paths of its submodules."""
+async def _download(git: _Session, commit: GitCommit, wanted: str, depth: int) -> None:
     kind = "sha256" if len(commit.id) == 64 else "sha1"
     await git.run("init", "--quiet", "--bare", "--template=", f"--object-format={kind}")
-    await git.run("fetch", "--quiet", "--depth=1", "--no-tags", "--", git.url, commit.ref)
-    found = await git.run("log", "-1", "--format=%H %s", "FETCH_HEAD^{commit}")
-    commit.id, _, subject = (
-        found.decode(errors="replace").strip().partition(" ")
-    )  # it may have moved
-    commit.subject = printable(subject[:SUBJECT_MAX_CHARS])
+    await git.run("fetch", "--quiet", f"--depth={depth}", "--no-tags", "--", git.url, wanted)
+
+
+async def _fetch(git: _Session, commit: GitCommit) -> list[str]:
+    """Write a commit's files to "tree", set its subject and author, and return its submodules."""
+    await _download(git, commit, commit.id if commit.is_earlier else commit.ref, 1)
+    found = await git.run("log", "-1", "--format=%H%n%an%n%s", "FETCH_HEAD^{commit}")
+    commit.id, *texts = found.decode(errors="replace").split("\n")[:3]  # the ref may have moved
+    commit.author, commit.subject = (printable(text[:SUBJECT_MAX_CHARS]) for text in texts)
     listing = await git.run("ls-tree", "-r", "-t", "-l", "-z", commit.id)
     entries = [entry.split(None, 4) for entry in listing.split(b"\0")[:-1]]
     size_bytes = sum(int(size) for _, _, _, size, _ in entries if size.isdigit())
@@ -179,6 +208,7 @@ class _Session:
     def __init__(self, source: GitSource, directory: Path) -> None:
         self._source = source
         self._environment: dict[str, str] = {}
+        self._redirects = 0
         self.directory = directory
         self.url = source.spec.url
 
@@ -228,8 +258,19 @@ class _Session:
             "GIT_SSH_COMMAND": shlex.join(ssh),
             "GIT_SSH_VARIANT": "ssh",
             "GIT_TERMINAL_PROMPT": "0",
+            "GIT_TRACE_CURL": str(self.directory / "headers"),  # git redacts the token
+            "GIT_TRACE_CURL_NO_DATA": "1",
             "HOME": str(self.directory),
         }
+        if managers is not None and remote.scheme.startswith("http"):
+            # An older git silently ignores this option, or all options in the environment.
+            needed = (2, 37) if "http.curloptResolve" in dict(config) else (2, 31)
+            if tuple(map(int, re.findall(rb"\d+", await self.run("version")))) < needed:
+                raise WrongState(
+                    f"the leader's git is older than {needed[0]}.{needed[1]}, so it cannot "
+                    "restrict a member's repository to the address that was checked",
+                    remedy="upgrade git on every manager, or use an SSH URL",
+                )
 
     @asynccontextmanager
     async def time_limit(self, timeout_s: float | None) -> AsyncIterator[None]:
@@ -241,6 +282,7 @@ class _Session:
 
     async def run(self, *arguments: str) -> bytes:
         """Return the output of a git command. Raises WrongState, or InvalidInput past a limit."""
+        (self.directory / "headers").write_bytes(b"")
         limits = f"--fsize={COMMIT_MAX_BYTES}", f"--data={MEMORY_MAX_BYTES}", "--core=0"
         process = await asyncio.create_subprocess_exec(
             *("prlimit", *limits, "git", *arguments),
@@ -277,14 +319,36 @@ class _Session:
         is_cut = arguments[0] == "ls-tree" and len(output.result()) > OUTPUT_MAX_BYTES
         if is_cut or any(pack.stat().st_size >= COMMIT_MAX_BYTES for pack in packs):
             raise _too_large()
+        if (url := self.url) in arguments and self._follow_redirect():
+            return await self.run(*(self.url if one == url else one for one in arguments))
         raise self._failure(errors.result()[:4096].decode(errors="replace"))
+
+    def _follow_redirect(self) -> bool:
+        """Change `url` if the last command was redirected. Raises WrongState for another origin."""
+        with (self.directory / "headers").open(errors="replace") as file:
+            match = re.search(r"(?i)<= Recv header: location: *(\S+)/info/refs", file.read(1 << 20))
+        if match is None or self._redirects == REDIRECTS_MAX:
+            return False
+        own = self._source.spec.url
+        try:
+            target = parse_url(url := urljoin(f"{own}/info/refs", match[1]))
+        except (InvalidInput, ValueError):
+            return False
+        if target[:3] != parse_url(own)[:3]:
+            raise WrongState(
+                f"{own} redirects to another origin, which must not get its credentials",
+                remedy=f"if you trust it: swarmpy stack follow {self._source.name} {url}",
+            )
+        self.url = self.url.removesuffix(parse_url(self.url).path) + target.path
+        self._redirects += 1
+        return True
 
     def _failure(self, output: str) -> WrongState:
         source, token = self._source, self._source.secrets.token
         text = output.replace(token, "(token)") if token else output
         text = " ".join(text.replace("@", "").split()).partition(" Please make sure")[0]
         command = f"swarmpy stack follow {source.name}"
-        remedy = "check the URL, which must not redirect, and that every manager can reach it"
+        remedy = "check the URL, and that every manager can reach it"
         if "could not read Username" in text or "Authentication failed" in text:
             text = "the server refuses the token" if token else "the server requires a token"
             remedy = f"pass one that may read the repository: {command} --token-file FILE"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
@@ -12,7 +13,7 @@ from typing import Any
 from swarmpy.client.streams import Changes, _to_changes
 from swarmpy.core.findings.catalogue.git import EMPTY_SECRET_KEY, UNREPLACED_VARIABLE
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE as KUBERNETES_TABLE
-from swarmpy.core.stack.git_source import is_named_in, title
+from swarmpy.core.stack.git_source import content_hash, is_named_in, title
 from swarmpy.errors import InvalidManifest
 from swarmpy.kubernetes.decode.load import MANIFEST_EXTENSIONS
 from swarmpy.kubernetes.encode.kind import ResourceType
@@ -51,7 +52,7 @@ def load_manifests(
     """Raises InvalidManifest, also for an object of another namespace than the stack's."""
     values = _Variables({name: value for name, value in variables.items() if name != "PWD"})
     loaded = read_manifests(
-        _texts(directory),
+        list(_texts(directory)),
         namespace=source.name,
         rewrite=values.substitute,
         stored_kinds=lambda: kinds,
@@ -72,7 +73,20 @@ def load_manifests(
     )
     unset = (UNREPLACED_VARIABLE(name, file=file) for name, file in sorted(values.unset))
     findings = [*loaded.findings, *unset, *empty]
+    objects = (json.dumps(one.object, sort_keys=True).encode() for one in loaded.documents)
+    commit.content_hash = content_hash(*sorted(objects))
     return KubernetesCommit(calls, source.name, commit, loaded.documents, findings)
+
+
+def reject_kustomization(paths: Iterable[Path]) -> None:
+    for path in paths:
+        if path.name in {"kustomization.yaml", "kustomization.yml", "Kustomization"}:
+            directory = Path(name_of(path)).parent
+            raise InvalidManifest(
+                f"{name_of(path)}: Kustomize is not run, so this file would have no effect",
+                remedy="commit the rendered manifests, and follow them with --path rendered: "
+                f"mkdir -p rendered && kubectl kustomize {directory} > rendered/all.yaml",
+            )
 
 
 class _Variables:
@@ -109,6 +123,7 @@ def _texts(directory: Path) -> Iterator[tuple[str, str]]:
     size_bytes = 0
     for parent, directories, files in os.walk(directory):
         directories[:] = sorted(name for name in directories if not name.startswith("."))
+        reject_kustomization(Path(parent, name) for name in files)
         names = [name for name in sorted(files) if Path(name).suffix in MANIFEST_EXTENSIONS]
         names += (name for name in directories if is_refused(Path(parent, name)))  # to report it
         for path in (Path(parent, name) for name in names if not name.startswith(".")):
@@ -129,14 +144,14 @@ class KubernetesCommit:
     commit: GitCommit
     documents: Sequence[Document]
     findings: Sequence[Finding]
+    silence: Sequence[str] = ()
 
-    async def missing_images(self) -> list[str]:
+    async def missing_images(self) -> dict[str, str]:
         """Only images that are named after the commit count. Others are pulled until they exist."""
         images = {image for one in self.documents for image in _images(one.object)}
         wanted = [image for image in images if is_named_in(self.commit, image)]
         request = ResolveImagesRequest(images=wanted, namespace=self.stack)
-        found = await self.calls.call("ResolveImages", request)
-        return [f"image {name}: {error}" for name, error in sorted(found.errors.items())]
+        return dict((await self.calls.call("ResolveImages", request)).errors)
 
     async def deploy(self, *, dry_run: bool) -> DeployStackResponse:
         options = WriteOptions(dry_run, reason=title(self.commit), lenient=True)

@@ -241,6 +241,26 @@ class GitCommit(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ImagesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ID_FIELD_NUMBER: _builtins.int
     REF_FIELD_NUMBER: _builtins.int
     SUBJECT_FIELD_NUMBER: _builtins.int
@@ -258,6 +278,13 @@ class GitCommit(_message.Message):
     WAITS_FOR_IMAGE_FIELD_NUMBER: _builtins.int
     BUILD_LOG_FIELD_NUMBER: _builtins.int
     PENDING_BUILD_FIELD_NUMBER: _builtins.int
+    AUTHOR_FIELD_NUMBER: _builtins.int
+    CONTENT_HASH_FIELD_NUMBER: _builtins.int
+    UNCHANGED_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
+    MOVED_IMAGES_FIELD_NUMBER: _builtins.int
+    NEW_DIGEST_FIELD_NUMBER: _builtins.int
+    IS_EARLIER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     ref: _builtins.str
     """"refs/heads/main", "refs/tags/v1.2" """
@@ -276,9 +303,18 @@ class GitCommit(_message.Message):
     """the end of a failed build's output, without stored values"""
     pending_build: _builtins.str
     """identifies the build that it waits for"""
+    author: _builtins.str
+    content_hash: _builtins.bytes
+    """of the loaded stack; no response has it, because it covers secrets"""
+    unchanged: _builtins.bool
+    """it deployed nothing, and has its predecessor's revision and deployed_at_ms"""
+    new_digest: _builtins.str
+    """set if this is its only difference from a release that succeeded"""
+    is_earlier: _builtins.bool
+    """it was fetched by its id, because it was not the newest commit"""
     @_builtins.property
     def findings(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
-        """the 20 most severe ones; only the newest commit has them"""
+        """the 20 most severe ones"""
 
     @_builtins.property
     def holds(self) -> _containers.RepeatedCompositeFieldContainer[_findings_pb2.Finding]:
@@ -295,6 +331,14 @@ class GitCommit(_message.Message):
     @_builtins.property
     def spec_versions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
         """Kubernetes: service name -> its version with this commit"""
+
+    @_builtins.property
+    def images(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """each with pull_policy: always -> its deployed digest, if known"""
+
+    @_builtins.property
+    def moved_images(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """it was deployed only because these tags had moved"""
 
     def __init__(
         self,
@@ -316,10 +360,17 @@ class GitCommit(_message.Message):
         waits_for_image: _builtins.bool = ...,
         build_log: _builtins.str = ...,
         pending_build: _builtins.str = ...,
+        author: _builtins.str = ...,
+        content_hash: _builtins.bytes = ...,
+        unchanged: _builtins.bool = ...,
+        images: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        moved_images: _abc.Iterable[_builtins.str] | None = ...,
+        new_digest: _builtins.str = ...,
+        is_earlier: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["build_log", b"build_log", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "holds", b"holds", "id", b"id", "message", b"message", "pending_build", b"pending_build", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "waits_for_image", b"waits_for_image"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["author", b"author", "build_log", b"build_log", "content_hash", b"content_hash", "deployed_at_ms", b"deployed_at_ms", "findings", b"findings", "holds", b"holds", "id", b"id", "images", b"images", "is_earlier", b"is_earlier", "message", b"message", "moved_images", b"moved_images", "new_digest", b"new_digest", "pending_build", b"pending_build", "plan", b"plan", "ref", b"ref", "remedy", b"remedy", "revision", b"revision", "risks", b"risks", "seen_at_ms", b"seen_at_ms", "spec_versions", b"spec_versions", "state", b"state", "subject", b"subject", "unchanged", b"unchanged", "waits_for_image", b"waits_for_image"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -408,6 +459,7 @@ class GitSource(_message.Message):
     ACCEPTED_RISKS_FIELD_NUMBER: _builtins.int
     OBJECTS_FIELD_NUMBER: _builtins.int
     DROPPED_OBJECTS_FIELD_NUMBER: _builtins.int
+    FAILED_DIGESTS_FIELD_NUMBER: _builtins.int
     DRIFT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
@@ -455,6 +507,10 @@ class GitSource(_message.Message):
     def dropped_objects(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """deleted when the deployed commit has succeeded"""
 
+    @_builtins.property
+    def failed_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """only an approval deploys one of them again"""
+
     def __init__(
         self,
         *,
@@ -479,11 +535,12 @@ class GitSource(_message.Message):
         accepted_risks: _abc.Iterable[_builtins.str] | None = ...,
         objects: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         dropped_objects: _abc.Iterable[_builtins.str] | None = ...,
+        failed_digests: _abc.Iterable[_builtins.str] | None = ...,
         drift: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner", "secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "accepted_risks", b"accepted_risks", "build_allowed", b"build_allowed", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "accepted_risks", b"accepted_risks", "build_allowed", b"build_allowed", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failed_digests", b"failed_digests", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 
+from swarmpy.core.stack.git_source import last_deployed
 from swarmpy.errors import WrongState
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 
@@ -31,6 +32,11 @@ class FakeGit:
         if source.spec.url not in self.heads:
             raise WrongState(f"cannot read {source.spec.url}", remedy="check the URL")
         return GitCommit(id=self.heads[source.spec.url], ref="refs/heads/main")
+
+    async def earlier(self, source: GitSource, _: Collection[str] | None, /) -> list[GitCommit]:
+        ids, head, last = list(self._commits), source.commits[-1], last_deployed(source)
+        between = ids[ids.index(last.id) + 1 if last else 0 : ids.index(head.id)]
+        return [GitCommit(id=one, ref=head.ref) for one in reversed(between)]
 
     @asynccontextmanager
     async def checkout(

@@ -77,12 +77,18 @@ def git_daemon(repository, address=LOOPBACK):
 
 
 @contextmanager
-def http_server(repository, address=LOOPBACK):
+def http_server(repository, address=LOOPBACK, redirects=()):
     """Yield the URL, and the fields of GitSecrets that it needs."""
     expected = "Basic " + base64.b64encode(f"git:{TOKEN}".encode()).decode()
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
+            name, _, rest = self.path[1:].partition("/")
+            if name in redirects:
+                self.wfile.write(
+                    f"HTTP/1.0 301 Moved\r\nLocation: {redirects[name]}/{rest}\r\n\r\n".encode()
+                )
+                return
             if self.headers["Authorization"] != expected:
                 self.wfile.write(b"HTTP/1.0 401 No\r\nWWW-Authenticate: Basic\r\n\r\n")
                 return

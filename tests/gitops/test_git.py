@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from swarmpy.core.stack.git_source import validate
+from swarmpy.core.stack.git_source import title, validate
 from swarmpy.errors import InvalidInput, PermissionDenied, WrongState
 from swarmpy.gitops import git as git_module
 from swarmpy.gitops.deployer import GitDeployer
 from swarmpy.gitops.git import GitProgram
+from swarmpy.gitops.versions import highest_first
 from swarmpy.manifest.checkout import Checkout
 from swarmpy.pb.control_pb2 import ListServicesResponse, ListStacksResponse
 from swarmpy.pb.git_pb2 import GitSecrets, GitSource, GitSourceSpec
@@ -57,7 +58,8 @@ async def test_a_commit_is_read_also_after_a_forced_push(git, repository, server
             loaded = await load(git, source_of(url, secrets))
             commit = repository.git("rev-parse", "HEAD")
             assert loaded.loaded.spec.services[0].task.containers[0].labels["c"] == commit
-    assert loaded.reason == rf"commit {commit[:7]} (Rewritten \x1b[31m)"
+    assert title(loaded.commit) == rf"commit {commit[:7]} (Rewritten \x1b[31m)"
+    assert loaded.commit.author == "test"
     assert os.listdir(tmp_path / "state") == []  # noqa: PTH208
 
 
@@ -205,3 +207,93 @@ async def test_only_the_repository_supplies_files_and_variables(git, repository,
         ("/var/lib/swarmpy-git/shop/app/link", [b"text"], False, ""),
         ("/var/lib/swarmpy-git/shop/app/conf", [], True, ""),
     ]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "ascending"),
+    [
+        ("v*", "v1.0.1 ~v1.1.0-alpha ~v1.1.0-alpha.1 ~v1.1.0-alpha.beta ~v1.1.0rc1 v1.1.0 v1.10.0"),
+        ("*", "~1.1.dev3 ~1.1a1 ~1.1b2 ~1.1.0.RC2 ~1.1.0rc10 1.1 1.1.post1 1.1.1"),
+        ("v*", "~v1.0.0-0.3 ~v1.0.0-next.1 v1.0.0 v1.0.0+b-9 v1.0.0+b-10 ~v2-rc1 v2"),
+        ("v*", "v1.0.0 v1.0.0.hotfix1 v1.0.1 v1.1.1 v1.1.1a v1.1.1b v1.1.2"),
+        ("release-*", "release-2024-9-30 release-2024-10-01 release-2024-10-01-2"),
+        ("v*-prod", "v1.9-prod ~v1.10-rc1-prod v1.10-prod"),
+    ],
+)
+def test_tags_sort_as_versions(pattern, ascending):
+    """A ~ marks a pre-release."""
+    tags = ascending.replace("~", "").split()
+    assert highest_first(tags, GitSourceSpec(tag=pattern)) == tags[::-1]
+    releases = highest_first(tags, GitSourceSpec(tag=pattern, skip_pre_releases=True))
+    assert releases[::-1] == [tag for tag in ascending.split() if tag[0] != "~"]
+
+
+async def test_earlier_commits_are_on_the_branch_and_newer_than_the_deployed_one(git, repository):
+    ids = [repository.commit(str(n), {"compose.yaml": WEB % f"user: u{n}"}) for n in range(4)]
+    for number, commit in enumerate(ids):
+        repository.git("tag", "-a", "-m", "Release", f"v{number}", commit)
+    side = repository.git("commit-tree", "-p", ids[1], "-m", "Unreviewed", "HEAD^{tree}")
+    repository.git("merge", "-q", "-m", "Merge", side)
+
+    async def earlier(deployed, ref="", **spec):
+        source = source_of(repository.path, **spec)
+        source.commits.add(id=deployed, ref=ref, deployed_at_ms=1)
+        source.commits.append(await git.head(source, None))
+        return await git.earlier(source, None)
+
+    assert [one.id for one in await earlier(ids[1])] == [ids[3], ids[2]]
+    assert await earlier(side) == await earlier("1" * 40) == []
+    assert await earlier(ids[1], "refs/tags/v9", tag="v*") == []
+    [commit] = await earlier(ids[1], "refs/tags/v1", tag="v*")
+    commit.is_earlier, commit.ref = True, "refs/heads/main"
+    async with git.checkout(source_of(repository.path), commit, None) as (root, _):
+        assert (commit.id, "u2" in (root / "compose.yaml").read_text()) == (ids[2], True)
+
+
+@pytest.fixture
+def _members_may_use_loopback(monkeypatch):
+    async def loopback(*_arguments):
+        return "127.0.0.1"
+
+    monkeypatch.setattr(git_module, "_allowed_address", loopback)
+
+
+@pytest.mark.system
+@pytest.mark.usefixtures("_members_may_use_loopback")
+@pytest.mark.parametrize("managers", [None, []])
+async def test_a_redirect_is_followed_only_within_its_origin(git, repository, managers):
+    expected, redirects = repository.commit("First", {"file": "text"}), {}
+    with (
+        http_server(repository, redirects=redirects) as (own, secrets),
+        socket.create_server(("127.0.0.1", 0)) as other,
+    ):
+        url = own if managers is None else own.replace("127.0.0.1", "localhost")
+        away = f"http://127.0.0.1:{other.getsockname()[1]}/shop"
+        redirects |= {"shop1": "/shop2", "shop2": url, "shop3": away, "shop4": "/shop4"}
+        commit = await git.head(source := source_of(url + "1", secrets), managers)
+        async with git.checkout(source, commit, managers) as (root, _):
+            assert (commit.id, (root / "file").read_text()) == (expected, "text")
+        with pytest.raises(WrongState, match="301"):
+            await git.head(source_of(url + "4", secrets), managers)
+        with pytest.raises(WrongState, match="another origin") as raised:
+            await git.head(source_of(url + "3", secrets), managers)
+        assert raised.value.remedy.endswith(away)
+        other.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            other.accept()
+
+
+@pytest.mark.usefixtures("_members_may_use_loopback")
+@pytest.mark.parametrize(
+    ("scheme", "version", "managers", "error"),
+    [("https", "2.34.1", [], "older than 2.37"), ("http", "2.30.2", [], "older than 2.31"),
+     ("https", "2.37.0", [], "no commit"), ("https", "2.34.1", None, "no commit")],
+)  # fmt: skip
+async def test_a_member_needs_a_git_that_can_pin_the_address(
+    git, tmp_path, monkeypatch, scheme, version, managers, error
+):
+    (tmp_path / "git").write_text(f'#!/bin/sh\n[ "$1" != version ] || echo git version {version}')
+    (tmp_path / "git").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    with pytest.raises(WrongState, match=error):
+        await git.head(source_of(f"{scheme}://localhost/shop"), managers)

@@ -61,7 +61,7 @@ async def test_a_risk_that_arises_after_the_plan_holds_the_commit(team):
     await add_repository(team)
     team.push("Add db", DB % "old")
     await team.run(FOLLOW)
-    team.push("Edit the README", README_md="text")
+    team.push("Release 2", DB.replace("image: db", "image: db2") % "old")
     ctx, deploy = team.cluster.leader().daemon.manager._ctx, _ComposeCommit.deploy
 
     def start_backups(tx):

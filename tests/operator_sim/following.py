@@ -59,6 +59,13 @@ class Following:
                 commit.state = "rejected"
         if result.command is None or (result.command.exit_code == 1 and not commit.is_setup):
             result.command = await self._watch(commit, result.started_s)
+        row = commit_row(self._source, commit.id)
+        is_live = commit.state != "failed" and not (self._source or {}).get("drift")
+        if row.get("unchanged") and not is_live:  # the step is meant to deploy its file
+            again = await swarm.swarmpy(commands.approval_line(commit.id), user)
+            result.command = replace(again, started_s=result.command.started_s)
+            commit.state = commit_row(await self.source(), commit.id).get("state", "")
+            commit.is_repeated = True
         if commit.state == "held":
             commit.status = await swarm.swarmpy(["status", "--format", "json"])
             if step.approves:

@@ -103,6 +103,8 @@ class Commit:
     status: Command | None = None
     """`status` while it was held."""
     is_approved: bool = False
+    is_repeated: bool = False
+    """It was equal to a failed or replaced predecessor, so `--approve` had to deploy it."""
     findings: list[Line] = field(default_factory=list)
     """Those of its record, as the CLI prints them."""
 

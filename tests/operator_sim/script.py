@@ -98,7 +98,7 @@ def _commit(index: int, result: StepResult, swarmpy: str) -> Iterator[str]:
     else:
         yield f"sleep {commands.POLL_INTERVAL_S if step.commit == 'poll' else 0}"
         line = shlex.join(commands.NOW_LINE)
-    if commit and commit.is_approved:
+    for _ in range(commit.is_repeated + commit.is_approved if commit else 0):
         yield f"{swarmpy} {line}"
         line = shlex.join(commands.approval_line("ID")).replace("ID", f'"$({git} rev-parse HEAD)"')
     yield _reported(f"{swarmpy} {line}", result)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import posixpath
 from dataclasses import dataclass
+from itertools import groupby
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -41,6 +42,7 @@ from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_HELD,
     COMMIT_STATE_IN_PROGRESS,
     COMMIT_STATE_SUCCEEDED,
+    COMMIT_STATE_SUPERSEDED,
     COMMIT_STATE_WAITING,
     GitCommit,
     GitSecrets,
@@ -287,7 +289,7 @@ def _until_ready(
 def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlags) -> None:
     """Print what became of the newest commit, wait for its outcome, and raise if that is bad."""
     commit = response.source.commits[-1]
-    FindingPrinter().show(response.findings or map(uncoded, response.warnings))
+    FindingPrinter().show(response.findings or commit.findings or map(uncoded, response.warnings))
     if commit.state == COMMIT_STATE_HELD:
         for line in commit.plan:
             render.echo(line)
@@ -301,6 +303,11 @@ def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlag
         show_deployed(deployment.changes)
         for note in older_notes(deployment):
             render.note(note)
+    elif commit.unchanged:
+        render.echo(f"{title(commit)} does not change the stack, so it deploys nothing")
+        if commit.state == COMMIT_STATE_SUPERSEDED and response.source.drift:
+            render.warn(_drift(response.source))
+            return
     if not flags.detach:
         if deployment.services:
             wait(client, deployment, flags)
@@ -319,7 +326,12 @@ def _await_outcome(client: SyncClient, source: GitSource, timeout_s: float) -> N
         )
         source = _source(client, source.name)
         commit = next(
-            (x for x in source.commits if x.deployed_at_ms == commit.deployed_at_ms), commit
+            (
+                x
+                for x in source.commits
+                if (x.id, x.deployed_at_ms) == (commit.id, commit.deployed_at_ms)
+            ),
+            commit,
         )
         if commit.state != COMMIT_STATE_IN_PROGRESS and not is_open:
             break
@@ -355,10 +367,10 @@ def _drift(source: GitSource) -> str:
 
 _COLUMNS: Columns[GitCommit] = {
     "COMMIT": short_id,
-    "SUBJECT": lambda row: row.subject,
+    "SUBJECT": lambda row: "; new image ".join([row.subject, *row.moved_images]),
     "AGE": lambda row: time.age(row.seen_at_ms),
     "REVISION": lambda row: str(row.revision or ""),
-    "OUTCOME": state_name,
+    "OUTCOME": lambda row: state_name(row) + " (no change)" * row.unchanged,
     "MESSAGE": lambda row: "; ".join(row.message.splitlines() or row.risks),
 }
 
@@ -367,7 +379,10 @@ def show_source(source: GitSource, *, truncate: bool) -> None:
     """Print what a stack follows, its latest commits, and what needs attention."""
     render.echo(_heading(source))
     render.show(source.commits, _COLUMNS, Format.TABLE, plain, truncate=truncate)
-    FindingPrinter().show(one for commit in source.commits[-1:] for one in commit.findings)
+    for findings, group in groupby(source.commits, lambda commit: list(commit.findings)):
+        if findings:
+            render.note(f"findings of commit {', '.join(map(short_id, group))}:")
+            FindingPrinter().show(findings)
     for commit in (one for one in source.commits if one.state == COMMIT_STATE_HELD):
         for line in (*commit.plan, f"to deploy this plan: {approval(source)}"):
             render.echo(line)

@@ -179,9 +179,13 @@ def resolvable_images(spec: ServiceSpec) -> list[str]:
 
 def resolvable_cron_images(spec: CronJobSpec) -> set[str]:
     """Like `resolvable_images`. With the pull policy `always`, each run follows the tag instead."""
-    containers = all_containers(spec.job.task)
-    followed = {one.image for one in containers if one.pull_policy == PULL_POLICY_ALWAYS}
-    return set(resolvable_images(spec.job)) - followed
+    return set(resolvable_images(spec.job)) - always_pulled(spec.job)
+
+
+def always_pulled(spec: ServiceSpec) -> set[str]:
+    """Return those of `resolvable_images` that have the pull policy `always`."""
+    images = {x.image for x in all_containers(spec.task) if x.pull_policy == PULL_POLICY_ALWAYS}
+    return images.intersection(resolvable_images(spec))
 
 
 def cron_digests(

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import hashlib
 import posixpath
 import re
 from typing import Final, NamedTuple
+
+from google.protobuf.message import Message
 
 from swarmpy.errors import InvalidInput
 from swarmpy.pb.git_pb2 import CommitState, GitCommit, GitSecrets, GitSource, GitSourceSpec
@@ -143,7 +146,13 @@ def short_id(commit: GitCommit) -> str:
 
 def title(commit: GitCommit) -> str:
     """Return "commit 1a2b3c4 (Fix the cart)"."""
-    return f"commit {short_id(commit)}" + (f" ({commit.subject})" if commit.subject else "")
+    name = f"commit {short_id(commit)}" + (f" ({commit.subject})" if commit.subject else "")
+    return f"{name} with a new {', '.join(commit.moved_images)}" if commit.moved_images else name
+
+
+def content_hash(*parts: Message | bytes) -> bytes:
+    data = (x if isinstance(x, bytes) else x.SerializeToString(deterministic=True) for x in parts)
+    return hashlib.sha256(b"".join(hashlib.sha256(one).digest() for one in data)).digest()
 
 
 def is_named_in(commit: GitCommit, image: str) -> bool:
@@ -157,6 +166,15 @@ def state_name(commit: GitCommit) -> str:
 
 def last_deployed(source: GitSource) -> GitCommit | None:
     return next((commit for commit in reversed(source.commits) if commit.deployed_at_ms), None)
+
+
+def last_release(source: GitSource) -> GitCommit | None:
+    """Like `last_deployed`, but skip the commits that left the stack unchanged."""
+    return next((x for x in reversed(source.commits) if x.deployed_at_ms and not x.unchanged), None)
+
+
+def is_newest(source: GitSource, head: GitCommit) -> bool:
+    return any((one.id, one.ref) == (head.id, head.ref) for one in source.commits[-1:])
 
 
 def approval(source: GitSource) -> str:

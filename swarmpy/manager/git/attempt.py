@@ -7,16 +7,21 @@ and one that was being loaded cannot undo `--pause`, `--stop` or `stack rm`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from copy import deepcopy
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from swarmpy.core.findings.approvals import Approval, holds, stored_sentence, unapproved
-from swarmpy.core.findings.catalogue.git import DELETED_AT_ONCE, POD_MOUNT_DROPPED
+from swarmpy.core.findings.catalogue.git import (
+    DELETED_AT_ONCE,
+    FAILED_IMAGE_SKIPPED,
+    POD_MOUNT_DROPPED,
+)
 from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import unsilenced
 from swarmpy.core.model.kubernetes.kubernetes_object import display_name, key_of
 from swarmpy.core.model.volumes import mount_sources
-from swarmpy.core.stack.git_source import approval, last_deployed
+from swarmpy.core.stack.git_source import approval, is_newest, last_deployed, last_release, short_id
 from swarmpy.core.storage.model import data_of
 from swarmpy.errors import (
     Conflict,
@@ -27,12 +32,20 @@ from swarmpy.errors import (
     PermissionDenied,
     StateConflict,
     SwarmPyError,
+    WrongState,
 )
 from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.git.images import failed_digests, look_up, moved_tags, running_digests
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.git.owner import OwnerCalls
-from swarmpy.manager.git.status import DATA_KINDS, services_of, stored_objects, with_outcomes
+from swarmpy.manager.git.status import (
+    DATA_KINDS,
+    services_of,
+    stored_objects,
+    with_outcomes,
+    withdrawal,
+)
 from swarmpy.pb.control_pb2 import (
     DeployStackRequest,
     DeployStackResponse,
@@ -44,6 +57,7 @@ from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_HELD,
     COMMIT_STATE_IN_PROGRESS,
     COMMIT_STATE_REJECTED,
+    COMMIT_STATE_SUCCEEDED,
     COMMIT_STATE_SUPERSEDED,
     COMMIT_STATE_WAITING,
     GitCommit,
@@ -58,6 +72,9 @@ MESSAGE_MAX_CHARS: Final = 2000
 PLAN_LINES: Final = 20
 _FINAL_ERRORS: Final = (InvalidInput, PermissionDenied, NotFound, StateConflict)
 _SIGNS: Final = {"created": "+", "updated": "~", "removed": "-"}
+
+Retries = Literal["", "rejected", "unchanged", "failed images"]
+"""What a user's command tries again, unlike a poll. Each value includes those before it."""
 
 
 class SourceChanged(SwarmPyError):
@@ -106,9 +123,13 @@ class Attempt:
 
     starts_stopped_services = False
 
-    def __init__(self, ctx: ManagerContext, source: GitSource, commit: GitCommit) -> None:
+    def __init__(
+        self, ctx: ManagerContext, source: GitSource, commit: GitCommit, *, retries: Retries = ""
+    ) -> None:
         self._ctx = ctx
-        self._source = source
+        self._source = with_outcomes(ctx.store.view, source, ctx.now_ms)
+        self._retries = retries
+        self.missing_images: dict[str, str] = {}
         self._commit = commit
         self._head_findings = deepcopy([*commit.holds])
         self._set_holds(())
@@ -144,16 +165,21 @@ class Attempt:
             approved, needs_images = approved and GitCommit(), True
         self._approvals = approved and [self._lasting, Approval(approved.holds, approved.risks)]
         self._file_findings = loaded.findings
+        self.findings, self.silence = [*loaded.findings], loaded.silence
         try:
+            if not await self._is_new_release():
+                return
             plan = await self._deploy(loaded, dry_run=True)
             changes = [
                 f"{_SIGNS[x.action]} {x.kind} {x.name}" for x in plan.changes if x.action in _SIGNS
             ]
             commit.plan[:] = changes[:PLAN_LINES] + ["..."] * (len(changes) > PLAN_LINES)
-            shown = (x for x in unsilenced(self.findings, self.silence) if not x.verbose)
-            commit.findings.extend(merged(shown)[:PLAN_LINES])
+            self._set_findings()
             self._require_accepted()
-            if needs_images and self._ctx.images and (missing := await loaded.missing_images()):
+            if needs_images and self._ctx.images:
+                self.missing_images.update(await loaded.missing_images())
+            if needs_images and self.missing_images:
+                missing = (f"image {x}: {why}" for x, why in sorted(self.missing_images.items()))
                 commit.state, commit.waits_for_image = COMMIT_STATE_WAITING, True
                 commit.message = "; ".join(missing)[:MESSAGE_MAX_CHARS]
                 command = approval(GitSource(name=self._source.name, commits=[commit]))
@@ -171,8 +197,72 @@ class Attempt:
             if commit.state == COMMIT_STATE_WAITING and approved:
                 commit.MergeFrom(GitCommit(holds=approved.holds, risks=approved.risks))
 
+    async def _is_new_release(self) -> bool:
+        """Return whether to deploy the commit. If not, give it the outcome of its predecessor."""
+        commit, source, moved = self._commit, self._source, await self._choose_digests()
+        last, newest = last_deployed(source), source.commits[-1] if source.commits else GitCommit()
+        if self._retries not in {"", "rejected"}:
+            return True
+        is_repeated = (newest.content_hash, newest.images) == (commit.content_hash, commit.images)
+        if newest.state == COMMIT_STATE_REJECTED and is_repeated and not self._retries:
+            raise InvalidInput(newest.message, remedy=newest.remedy)
+        if last is None or await self._content_hash(last) != commit.content_hash:
+            return True
+        if moved:
+            commit.moved_images[:] = moved
+            if len(moved) == 1 and (last.state == COMMIT_STATE_SUCCEEDED or last.new_digest):
+                commit.new_digest = commit.images[moved[0]]
+            return True
+        was_requested = not newest.deployed_at_ms and newest.id == last.id == commit.id
+        if was_requested or unapproved(self.findings, [self._lasting]):
+            return True
+        commit.unchanged, commit.state, commit.message = True, last.state, last.message
+        commit.deployed_at_ms, commit.revision = last.deployed_at_ms, last.revision
+        commit.new_digest = last.new_digest
+        commit.spec_versions.update(last.spec_versions)
+        commit.images.update(last.images)
+        if last.state == COMMIT_STATE_SUCCEEDED and (
+            why := withdrawal(self._ctx.store.view, source)
+        ):
+            commit.state, commit.message = COMMIT_STATE_SUPERSEDED, why
+        return False
+
+    async def _content_hash(self, last: GitCommit) -> bytes:
+        """Return the hash of the deployed commit. If 0.4 recorded it, load it again."""
+        if not last.content_hash:
+            again = self._commit
+            if (last.id, last.ref) != (again.id, again.ref):
+                again = GitCommit(id=last.id, ref=last.ref, is_earlier=True)
+                with suppress(InvalidInput, WrongState):  # a forced push may have removed it
+                    hosts = self._owner.excluded_hosts()
+                    await self._ctx.git_backend().load(self._source, again, hosts, self)
+            last.content_hash = again.content_hash
+            last.images.update(dict.fromkeys(again.images, ""))
+        return last.content_hash
+
+    async def _choose_digests(self) -> list[str]:
+        """Set the digests of the commit's `images`, and return the tags that have moved."""
+        commit, source = self._commit, self._source
+        found = await look_up(self._ctx, source, commit.images if source.spec.watch_images else ())
+        self.missing_images.update(found.errors if self._ctx.images else {})
+        running = running_digests(self._ctx.store.view, source)
+        failed = () if self._retries == "failed images" else failed_digests(source)
+        for image in sorted(commit.images):
+            commit.images[image] = found.digests.get(image) or running.get(image, "")
+            if commit.images[image] in failed and image in running:
+                commit.images[image] = running[image]
+                skipped = FAILED_IMAGE_SKIPPED(image, stack=source.name, commit=short_id(commit))
+                self._head_findings.append(skipped)
+        return moved_tags(self._ctx.store.view, source, found.digests)
+
+    def _set_findings(self) -> None:
+        shown = (x for x in unsilenced(self.findings, self.silence) if not x.verbose)
+        del self._commit.findings[:]
+        self._commit.findings.extend(merged(shown)[:PLAN_LINES])
+
     async def store(self) -> None:
         """Store a commit that was not deployed. Raises SourceChanged."""
+        self._set_findings()
         await self._ctx.write(lambda tx: save(self._ctx, tx, self._with_commit(tx, self._commit)))
 
     def _refuse(self, error: SwarmPyError) -> None:
@@ -213,34 +303,42 @@ class Attempt:
             rows = (row for _, row in tx.services.written() if not row.removing)
             commit.spec_versions.update({row.spec.name: row.spec_version for row in rows})
         source = self._with_commit(tx, commit)
+        used = set(commit.images.values())
+        source.failed_digests[:] = [x for x in failed_digests(self._source) if x not in used]
         source.dropped_objects[:] = [key_of(row) for row in self._dropped()]
         source.objects.clear()
         for one in getattr(result, "results", [])[: len(self._objects)]:
             source.objects[key_of(one.object)] = one.object.generation
-        del source.accepted[:]
-        source.accepted.extend(filter(holds, self._file_findings))
-        source.accepted_risks[:] = map(stored_sentence, source.accepted)
         save(self._ctx, tx, source)
 
     def _with_commit(self, tx: Transaction, commit: GitCommit) -> GitSource:
-        """Return the source with this commit as its newest, and the outcomes of the others."""
+        """Return the source with this commit, and the outcomes of the others."""
         source = with_outcomes(tx.view, self._source, self._ctx.now_ms)
-        commits = list(source.commits)
+        if commit.unchanged and is_newest(source, commit) and source.commits[-1].deployed_at_ms:
+            return source
+        if commit.deployed_at_ms:
+            del source.accepted[:]
+            source.accepted.extend(filter(holds, self._file_findings))
+            source.accepted_risks[:] = map(stored_sentence, source.accepted)
+        commits, later = list(source.commits), []
+        if commit.is_earlier:  # the newest commit continues to wait
+            later.append(deepcopy(commits.pop()))
+            commits = [x for x in commits if x.deployed_at_ms or x.id != commit.id]
         if commits and commits[-1].id == commit.id and not commits[-1].deployed_at_ms:
             commit.seen_at_ms = commits.pop().seen_at_ms
         pending = {COMMIT_STATE_WAITING, COMMIT_STATE_HELD}
-        pending |= {COMMIT_STATE_IN_PROGRESS} if commit.deployed_at_ms else set()
+        if commit.deployed_at_ms and not commit.unchanged:
+            pending.add(COMMIT_STATE_IN_PROGRESS)
         for other in commits:
-            other.ClearField("findings")
             if other.state in pending:
                 other.state = COMMIT_STATE_SUPERSEDED
-        deployed = last_deployed(source)
+        deployed = last_deployed(source), last_release(source)
         kept = [
             x
             for index, x in enumerate(commits)
-            if x is deployed or index > len(commits) - COMMITS_KEPT
+            if x in deployed or index > len(commits) - COMMITS_KEPT
         ]
-        kept = [*map(deepcopy, kept), commit]
+        kept = [*map(deepcopy, kept), commit, *later]
         del source.commits[:]
         source.commits.extend(kept)
         return source

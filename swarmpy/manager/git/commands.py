@@ -8,14 +8,14 @@ from swarmpy.core.auth.rbac import EVERYTHING
 from swarmpy.core.cluster.capabilities import GIT_SETTINGS
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.findings.policy import unsilenced
-from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, parse_url, title, validate
+from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, is_newest, parse_url, title, validate
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, StateConflict, WrongState
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.context import ManagerContext
-from swarmpy.manager.git.attempt import Attempt, SourceChanged, save
+from swarmpy.manager.git.attempt import Attempt, Retries, SourceChanged, save
 from swarmpy.manager.git.owner import calling_user
-from swarmpy.manager.git.poller import Poller, earlier_approval, is_newest
+from swarmpy.manager.git.poller import Poller, earlier_approval
 from swarmpy.manager.git.status import for_response
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.control_pb2 import (
@@ -150,7 +150,10 @@ async def _poll(
             remedy="add --resume",
         )
     is_setting = request.HasField("spec") or request.HasField("secrets")
-    if not is_forced and (known.deployed_at_ms or (source.paused and is_setting)):
+    is_watched = source.spec.watch_images and (known.images or not known.content_hash)
+    if not is_forced and (
+        (known.deployed_at_ms and not is_watched) or (source.paused and is_setting)
+    ):
         await ctx.write(lambda tx: save(ctx, tx, source))
         return
     # As with stack deploy, the user reads the warnings of a new stack, which has nothing to lose.
@@ -159,7 +162,13 @@ async def _poll(
         stored.version or any(ctx.store.view.services.by("stack_id", x.id) for x in stacks)
     )
     approved = known if request.approve else earlier_approval(source, head)
-    attempt = Attempt(ctx, source, head)
+    retries: Retries = "unchanged" if is_forced else "rejected"
+    attempt = Attempt(
+        ctx,
+        source,
+        head,
+        retries="failed images" if request.approve and known.deployed_at_ms else retries,
+    )
     needs_images = not (request.approve and known.waits_for_image)
     await attempt.run(None if is_new else approved, needs_images=needs_images)
     response.findings.extend(merged(unsilenced(attempt.findings, attempt.silence)))
@@ -172,6 +181,7 @@ async def _poll(
     is_stored = attempt.error is None or not (is_forced and (is_setting or known.deployed_at_ms))
     if is_stored:
         await attempt.store()
+        await poller.deploy_earlier(source.name)
     if error := attempt.error:
         prefix = "the settings were stored, but " if is_stored and is_setting else ""
         error.message = f"{prefix}{title(head)} was not deployed: {error.message}"

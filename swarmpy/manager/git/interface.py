@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Protocol
 
 from swarmpy.errors import WrongState
@@ -25,8 +25,11 @@ class LoadedCommit(Protocol):
     def findings(self) -> Sequence[Finding]:
         """Those of its files."""
 
-    async def missing_images(self) -> Sequence[str]:
-        """Return a message for each new image that its registry does not have."""
+    @property
+    def silence(self) -> Sequence[str]: ...
+
+    async def missing_images(self) -> Mapping[str, str]:
+        """Return the error for each new image that its registry does not have."""
 
     async def deploy(self, *, dry_run: bool) -> DeployStackResponse:
         """Deploy it in one write, without waiting. Raises as `Client.deploy`."""
@@ -36,12 +39,15 @@ class GitBackend(Protocol):
     """`managers` is None if the owner is a cluster administrator. Otherwise it has the managers'
     addresses, and the repository must be neither on one of them nor local to this host.
 
-    Both methods raise WrongState if the repository cannot be read, and PermissionDenied if it may
+    All methods raise WrongState if the repository cannot be read, and PermissionDenied if it may
     not be.
     """
 
     async def head(self, source: GitSource, managers: Collection[str] | None) -> GitCommit:
         """Return the id and the ref of the commit to deploy, and any risks of choosing it."""
+
+    async def earlier(self, source: GitSource, managers: Collection[str] | None) -> list[GitCommit]:
+        """Return the commits between the source's newest and its deployed one, newest first."""
 
     async def load(
         self,
@@ -50,7 +56,10 @@ class GitBackend(Protocol):
         managers: Collection[str] | None,
         calls: ControlCalls,
     ) -> LoadedCommit:
-        """Fetch and load a commit, and set its subject. Raises InvalidInput if it is invalid."""
+        """Fetch and load a commit, or raise InvalidInput.
+
+        Sets its subject, author and content hash, and the keys of its `images`.
+        """
 
 
 def no_git_backend() -> GitBackend:

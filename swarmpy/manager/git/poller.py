@@ -12,16 +12,18 @@ from weakref import WeakValueDictionary
 import structlog
 
 from swarmpy.core.model.kubernetes.kubernetes_object import key_of
-from swarmpy.core.stack.git_source import INTERVAL_S, last_deployed
-from swarmpy.errors import InUse, NotLeader, OutcomeUnknown, SwarmPyError
+from swarmpy.core.stack.git_source import INTERVAL_S, content_hash, is_newest, last_deployed
+from swarmpy.errors import InUse, InvalidInput, NotLeader, OutcomeUnknown, SwarmPyError, WrongState
 from swarmpy.manager.api.lookup import reject_if_file_used
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.attempt import Attempt, SourceChanged, deletion_of, save
+from swarmpy.manager.git.images import TagWatch, look_up
 from swarmpy.manager.git.owner import OwnerCalls
 from swarmpy.manager.git.status import drift, stored_objects, with_outcomes
 from swarmpy.pb.control_pb2 import WriteKubernetesObjectsRequest
 from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_IN_PROGRESS,
+    COMMIT_STATE_REJECTED,
     COMMIT_STATE_SUCCEEDED,
     COMMIT_STATE_WAITING,
     GitCommit,
@@ -36,10 +38,7 @@ log = structlog.get_logger()
 RETRY_S: Final = 60.0
 """The longest interval after a failed poll, and while a commit waits."""
 OUTCOME_CHECK_S: Final = 5.0
-
-
-def is_newest(source: GitSource, head: GitCommit) -> bool:
-    return any((one.id, one.ref) == (head.id, head.ref) for one in source.commits[-1:])
+EARLIER_COMMITS_MAX: Final = 10
 
 
 def _is_in_use(view: View, row: KubernetesObject) -> bool:
@@ -64,6 +63,8 @@ class Poller:
     def __init__(self, ctx: ManagerContext) -> None:
         self._ctx = ctx
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._earlier: dict[str, tuple[bytes, list[tuple[GitCommit, list[str]]]]] = {}
+        """Stack -> a cache key, and each earlier commit with the images that it lacked."""
 
     def stored(self, name: str) -> GitSource:
         """Return a copy of a stack's source; an empty one if it has none."""
@@ -86,13 +87,13 @@ class Poller:
 
     async def run(self, name: str) -> None:
         """Poll until cancelled. No error ends this, and each is recorded in the source."""
-        clock, due_s = self._ctx.clock, 0.0
+        clock, due_s, tags = self._ctx.clock, 0.0, TagWatch(self._ctx)
         while True:
             is_due = clock.monotonic() >= due_s
             with suppress(SwarmPyError), handled_by(lambda _text: None):  # a write has failed
                 async with self.turn(name) as source:
                     if source.version:
-                        await self._step(source, polls=is_due and not source.paused)
+                        await self._step(source, tags, polls=is_due and not source.paused)
             source = self.stored(name)
             states = {commit.state for commit in source.commits}
             if is_due:
@@ -103,18 +104,23 @@ class Poller:
             is_open = COMMIT_STATE_IN_PROGRESS in states
             await clock.sleep(min(delay_s, OUTCOME_CHECK_S) if is_open else delay_s)
 
-    async def _step(self, stored: GitSource, *, polls: bool) -> None:
+    async def _step(self, stored: GitSource, tags: TagWatch, *, polls: bool) -> None:
         ctx = self._ctx
         source = with_outcomes(ctx.store.view, stored, ctx.now_ms)
         try:
             if polls:
                 head = await self.head(source)
-                if not is_newest(source, head) or source.commits[-1].state == COMMIT_STATE_WAITING:
+                if (
+                    not is_newest(source, head)
+                    or source.commits[-1].state == COMMIT_STATE_WAITING
+                    or await tags.has_moved(source)
+                ):
                     attempt = Attempt(ctx, source, head)
                     await attempt.run(earlier_approval(source, head), needs_images=True)
                     if attempt.deployment is None:
                         await attempt.store()
-                    return
+                        await self.deploy_earlier(source.name)
+                    stored, source = self.stored(source.name), self.stored(source.name)
             await self._prune(source)
         except (SourceChanged, NotLeader, OutcomeUnknown):
             raise
@@ -129,6 +135,45 @@ class Poller:
             source.failing_since_ms = stored.failing_since_ms or ctx.now_ms
         if source != stored:
             await ctx.write(lambda tx: save(ctx, tx, source))
+
+    async def deploy_earlier(self, name: str) -> None:
+        """If the newest commit waits for an image, deploy the newest earlier one that need not."""
+        source = self.stored(name)
+        if not any(x.state == COMMIT_STATE_WAITING and x.waits_for_image for x in source.commits):
+            return
+        try:
+            candidates = await self._earlier_commits(source)
+            for candidate, images in list(candidates):
+                if (await look_up(self._ctx, source, images)).errors:
+                    continue
+                commit = deepcopy(candidate)
+                commit.is_earlier, commit.seen_at_ms = True, self._ctx.now_ms
+                attempt = Attempt(self._ctx, source, commit)
+                await attempt.run(source.commits[-1], needs_images=True)
+                if commit.unchanged:
+                    await attempt.store()
+                if commit.unchanged or attempt.deployment is not None:
+                    return
+                images[:] = attempt.missing_images
+                if commit.state != COMMIT_STATE_WAITING:
+                    candidates.remove((candidate, images))
+                elif not commit.waits_for_image:
+                    return
+        except (InvalidInput, WrongState) as error:
+            log.warning("git_history_unreadable", stack=name, error=error.message)
+
+    async def _earlier_commits(self, source: GitSource) -> list[tuple[GitCommit, list[str]]]:
+        if not last_deployed(source) and self._ctx.store.view.services.by(
+            "stack_id", source.stack_id
+        ):
+            return []  # any of them may be older than what runs
+        key = content_hash(source.spec, source.secrets, *(x.id.encode() for x in source.commits))
+        if self._earlier.get(source.name, (b"",))[0] != key:
+            hosts = OwnerCalls(self._ctx, source).excluded_hosts()
+            found = (await self._ctx.git_backend().earlier(source, hosts))[:EARLIER_COMMITS_MAX]
+            rejected = {x.id for x in source.commits if x.state == COMMIT_STATE_REJECTED}
+            self._earlier[source.name] = key, [(x, []) for x in found if x.id not in rejected]
+        return self._earlier[source.name][1]
 
     async def _prune(self, source: GitSource) -> None:
         """Delete the Kubernetes objects that a successful commit no longer has."""

@@ -12,6 +12,7 @@ from swarmpy.core.stack.git_source import (
     approval,
     is_named_in,
     last_deployed,
+    last_release,
     short_id,
     state_name,
     title,
@@ -74,11 +75,14 @@ def with_outcomes(view: View, stored: GitSource, now_ms: int) -> GitSource:
     """Return a copy in which each deployed commit has its current outcome."""
     source = deepcopy(stored)
     revisions = {row.number: row for row in revisions_of(view, source.stack_id)}
+    last = last_deployed(source)
     for commit in source.commits:
+        if commit.unchanged and commit.state == COMMIT_STATE_SUPERSEDED:
+            continue  # the stack had been changed by hand, so it never ran
         if (revision := revisions.get(commit.revision)) is not None:
             commit.state, commit.message = _STATE_OF[revision.outcome], describe_outcome(revision)
-    if (newest := last_deployed(source)) is not None and not newest.revision:
-        _assess_objects(view, source, newest, now_ms)
+        elif last and not last.revision and commit.deployed_at_ms == last.deployed_at_ms:
+            _assess_objects(view, source, commit, now_ms)
     return source
 
 
@@ -117,13 +121,20 @@ def _replacement(view: View, source: GitSource, commit: GitCommit) -> str:
 
 
 def cause_suffix(view: View, source: GitSource) -> str:
-    commit = last_deployed(source)
+    commit = last_release(source)
     return (
         "" if commit is None or _replacement(view, source, commit) else f"; after {title(commit)}"
     )
 
 
-def drift(view: View, source: GitSource) -> str:
+def withdrawal(view: View, source: GitSource) -> str:
+    """Like `drift`, without a scale or the automatic rollback of a failed commit."""
+    if (commit := last_deployed(source)) and commit.state == COMMIT_STATE_FAILED:
+        return _replacement(view, source, commit)
+    return drift(view, source, counts_scale=False)
+
+
+def drift(view: View, source: GitSource, *, counts_scale: bool = True) -> str:
     """Return how a stack differs from the commit that was deployed last, or ""."""
     if (commit := last_deployed(source)) is None:
         return ""
@@ -143,13 +154,15 @@ def drift(view: View, source: GitSource) -> str:
         is_managed = one.kind in DATA_KINDS or autoscaled.intersection(services_of(one))
         if one.generation != source.objects[key_of(one)] and not is_managed:
             return f"{display_name(one)} was changed"
-    return "a service was scaled" if has_scale else ""
+    return "a service was scaled" if has_scale and counts_scale else ""
 
 
 def for_response(view: View, stored: GitSource, now_ms: int) -> GitSource:
     """Return a copy with outcomes and drift, and without secrets."""
     source = with_outcomes(view, stored, now_ms)
     source.ClearField("secrets")
+    for commit in source.commits:
+        commit.ClearField("content_hash")
     source.drift = drift(view, source)
     return source
 
@@ -167,15 +180,17 @@ def add_problems(view: View, stored: GitSource, now_ms: int, problems: list[Heal
     if stored.paused:
         return
     source = with_outcomes(view, stored, now_ms)
-    commit = source.commits[-1] if source.commits else GitCommit()
+    newest, commit = source.commits[-1] if source.commits else GitCommit(), last_release(source)
+    if commit is None or not (newest.deployed_at_ms or commit.is_earlier):
+        commit = newest
     is_failed = commit.state == COMMIT_STATE_FAILED and not _replacement(view, source, commit)
     own = [x for x in problems if is_failed and (x.kind, x.namespace) == ("service", source.name)]
     for problem in own:
         problem.cause += cause_suffix(view, source)
     found = [(source.id, problem) for problem in _poll_problems(source, now_ms)]
-    if not own and (is_failed or not commit.deployed_at_ms):
-        key = f"{source.id}-{short_id(commit)}"  # so that each commit gets its own notification
-        found += ((key, problem) for problem in _commit_problems(source, commit, now_ms))
+    for row in [commit] * (is_failed and not own) + [newest] * (not newest.deployed_at_ms):
+        key = f"{source.id}-{short_id(row)}{row.new_digest[-7:]}"  # a notification for each release
+        found += ((key, problem) for problem in _commit_problems(source, row, now_ms))
     problems += (
         HealthProblem(
             kind="stack", id=key, name=source.name, namespace=source.name, **one._asdict()
@@ -186,7 +201,7 @@ def add_problems(view: View, stored: GitSource, now_ms: int, problems: list[Heal
 
 def _poll_problems(source: GitSource, now_ms: int) -> Iterator[Problem]:
     if source.error and now_ms - source.failing_since_ms >= FAILURE_GRACE_MS:
-        cause = f"no new commit is deployed: {source.error}"
+        cause = f"polling fails: {source.error}"
         yield Problem(SEVERITY_WARNING, "GitPollFailing", cause, source.remedy)
 
 
@@ -204,7 +219,8 @@ def _commit_problems(source: GitSource, commit: GitCommit, now_ms: int) -> Itera
         )
         yield Problem(SEVERITY_WARNING, "CommitRejected", cause, remedy)
     elif commit.state == COMMIT_STATE_FAILED:
-        remedy = f"push a correction, or try again: {approval(source)}"
+        again = f", or try again: {approval(source)}" if source.commits[-1].deployed_at_ms else ""
+        remedy = f"push a correction{again}"
         yield Problem(SEVERITY_WARNING, "CommitFailed", f"{name}: {commit.message}", remedy)
     elif commit.state == COMMIT_STATE_WAITING and now_ms - commit.seen_at_ms >= (
         IMAGE_GRACE_MS

@@ -39,6 +39,7 @@ def violations(history: History) -> Iterator[Violation]:
 def _deployed_twice(history: History, period: Period) -> Iterator[Violation]:
     commit, results = period.result.commit, history.run.results
     rows = (row for one in results for row in (one.source or {}).get("commits", ()))
+    rows = (row for row in rows if not row.get("unchanged"))
     times_ms = {row.get("deployed_at_ms", 0) for row in rows if row["id"] == commit.id} - {0}
     revisions = (row for one in results for row in one.history or ())
     numbers = {row["number"] for row in revisions if commit.id[:7] in row["reason"]}
@@ -61,7 +62,8 @@ def _record(history: History, period: Period) -> Iterator[Violation]:
         if not commit.is_setup or was_applied(period.command):
             yield Violation(2, "commit-ignored", period.ended_s, f"{name} has no record")
         return
-    seen_s = row["seen_at_ms"] / 1000 - history.run.epoch_s
+    first = next(one for one in last.source["commits"] if one["id"] == commit.id)
+    seen_s = first["seen_at_ms"] / 1000 - history.run.epoch_s
     if seen_s > period.started_s + POLL_INTERVAL_S + LOAD_S:
         yield Violation(2, "commit-ignored", seen_s, f"{name} was not seen by the next poll")
     outcomes = {one["number"]: one["outcome"] for one in last.history or ()}

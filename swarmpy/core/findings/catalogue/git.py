@@ -10,7 +10,12 @@ UNREPLACED_VARIABLE = warning(
 )
 EMPTY_SECRET_KEY = warning("EmptySecretKey", "key {key} of {objects} is empty")
 OVERRIDE_NOT_READ = warning(
-    "OverrideNotRead", "{object} is not read, unlike in Compose", "pass each file with --path"
+    "OverrideNotRead", "{object} is not read", "to use it, pass each file with --path"
+)
+FAILED_IMAGE_SKIPPED = warning(
+    "FailedImageSkipped",
+    "the newest image of {objects} has failed before, so the running one stays",
+    "push a corrected image, or try it again: swarmpy stack follow {stack} --approve {commit}",
 )
 POD_MOUNT_DROPPED = risk("PodMountDropped", "{object} no longer writes to {source} at {target}")
 DELETED_AT_ONCE = risk(

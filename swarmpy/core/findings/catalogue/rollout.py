@@ -4,7 +4,8 @@ from swarmpy.core.findings.finding import note, risk, warning
 
 NEXT_COMMIT_REVERTS = warning(
     "NextCommitReverts",
-    "{object} follows a Git repository, so {change_text} holds only until the next commit",
+    "{object} follows a Git repository, so {change_text} holds only until the next commit "
+    "that changes the stack",
     "to keep it longer: swarmpy stack follow {object} --pause",
 )
 WAITS_FOR_MIGRATION = note(
