@@ -51,7 +51,9 @@ def node_steps(log: Path) -> Iterator[Step]:
     for line in log.read_text().splitlines():
         entry = json.loads(line) if line.startswith("{") else {}
         if entry.get("event") in {"image_received", "task_state"}:
-            what = f"task {entry['task'][:4]} {entry['state']}" if "task" in entry else "has image"
+            what = ("{service} {task:.4} {state}" if "task" in entry else "has image").format_map(
+                entry
+            )
             yield datetime.fromisoformat(entry["timestamp"]).timestamp(), f"node: {what}"
 
 
@@ -60,7 +62,11 @@ def engine_steps(since_s: float, environment: Mapping[str, str]) -> Iterator[Ste
     argv = ["docker", "events", f"--since={since_s}", f"--until={time.time()}", "--format=json"]
     for line in subprocess.check_output(argv, env=environment, text=True).splitlines():
         event = json.loads(line)
-        yield event["timeNano"] / 1e9, f"engine: {event['Type']} {event['Action']}"
+        action, name = (
+            event["Action"].partition(":")[0],
+            event["Actor"]["Attributes"].get("name", ""),
+        )
+        yield event["timeNano"] / 1e9, f"engine: {event['Type']} {action} {name:.20}"
 
 
 def show(steps: Sequence[Step], since_s: float) -> None:
