@@ -469,11 +469,13 @@ class TaskRunner:
                 check.cancel()
 
     async def _check_health_early(self) -> None:
-        """Run the health check of a starting container often while traffic waits for it.
+        """Run the health check of a starting container often. Failures do not count here.
 
-        The engine runs it only after a whole interval. Failures do not count here. A service's
-        first start is left to the engine: a database may pass its check while it initializes.
+        The engine runs it only after a whole interval. A database may pass its check while it
+        initializes an empty volume, so a task with a writable mount is left to the engine unless
+        traffic is held for it, which shows that it has run before.
         """
+        has_mount = any(not x.read_only for one in self._task.spec.containers for x in one.mounts)
         context, delay_s = self._context, EARLY_CHECK_MIN_S
         while True:
             await context.clock.sleep(delay_s)
@@ -481,7 +483,8 @@ class TaskRunner:
             container = self._observer.observed.container
             if container is None or container.health_probe is None or container.healthy:
                 return
-            if not context.is_held(self._task.service_id):
+            may_initialize = has_mount or container.has_anonymous_volumes
+            if may_initialize and not context.is_held(self._task.service_id):
                 return
             target = Target(self._task.id, container, container.ports, context.host)
             probe = container.health_probe

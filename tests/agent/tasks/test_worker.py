@@ -1,10 +1,12 @@
 import asyncio
+from dataclasses import replace
 
 from swarmpy.interfaces import Dependencies
 from swarmpy.pb.dispatcher_pb2 import LeftTasks, ManagerMessage
 from swarmpy.pb.objects_pb2 import Config, Secret, Task
 from swarmpy.pb.specs_pb2 import ConfigSpec, SecretSpec
 from swarmpy.pb.types_pb2 import (
+    MOUNT_TYPE_TMPFS,
     TASK_STATE_COMPLETE,
     TASK_STATE_FAILED,
     TASK_STATE_PREPARING,
@@ -15,7 +17,9 @@ from swarmpy.pb.types_pb2 import (
     TASK_STATE_SHUTDOWN,
     TASK_STATE_STARTING,
     FileReference,
+    HealthCheck,
 )
+from swarmpy.runtime.health import schedule_of
 from tests.agent.harness import STATE, AgentHarness, agent_test, task
 
 
@@ -48,6 +52,30 @@ async def test_a_task_with_a_health_check_runs_once_it_is_healthy(harness: Agent
     began = harness.clock.monotonic()
     await harness.until_state("t1", TASK_STATE_RUNNING)
     assert 4.5 < harness.clock.monotonic() - began < 5.5
+
+
+@agent_test
+async def test_a_task_is_checked_early_unless_it_may_initialize_a_volume(harness):
+    inspect, probe = (
+        harness.runtime.inspect,
+        schedule_of(HealthCheck(test=["CMD", "ready"])).probe(),
+    )
+
+    async def with_probe(task_id):
+        container = await inspect(task_id)
+        return container and replace(container, health_probe=probe)
+
+    harness.runtime.inspect = with_probe
+    web, db = (
+        task(one, health=True, ready_after_s="2", healthy_after_s="30") for one in ("t1", "t2")
+    )
+    db.slot = 2
+    db.spec.containers[0].mounts.add(type=MOUNT_TYPE_TMPFS, target="/data")
+    began = harness.clock.monotonic()
+    await running(harness, web, db)
+    assert 2 <= harness.clock.monotonic() - began < 3
+    await harness.until_state("t2", TASK_STATE_RUNNING)
+    assert harness.clock.monotonic() - began >= 30
 
 
 @agent_test
