@@ -4102,6 +4102,7 @@ class HostPath(_message.Message):
     STACK_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
     UNVERIFIED_FIELD_NUMBER: _builtins.int
+    MOVABLE_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     stack: _builtins.str
     """the name of the stack that last wrote to it"""
@@ -4109,6 +4110,8 @@ class HostPath(_message.Message):
     """of its node; identifies the host if it joins again as a new node"""
     unverified: _builtins.bool
     """no node has told yet what kind of file system it is on"""
+    movable: _builtins.bool
+    """it holds a project's files, and moves with its tasks like a plain volume"""
     @_builtins.property
     def users(self) -> _containers.RepeatedCompositeFieldContainer[Global___PathUser]:
         """their paths are this one, or are above or below it"""
@@ -4121,10 +4124,11 @@ class HostPath(_message.Message):
         stack: _builtins.str = ...,
         hostname: _builtins.str = ...,
         unverified: _builtins.bool = ...,
+        movable: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hostname", b"hostname", "path", b"path", "stack", b"stack", "unverified", b"unverified", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hostname", b"hostname", "movable", b"movable", "path", b"path", "stack", b"stack", "unverified", b"unverified", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

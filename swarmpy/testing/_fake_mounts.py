@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import math
 import posixpath
 from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
@@ -14,7 +15,7 @@ from typing import TYPE_CHECKING, cast
 from swarmpy.core.model.binds import delivered_mounts
 from swarmpy.core.model.slots import SlotId
 from swarmpy.core.model.volumes import engine_name
-from swarmpy.core.storage.binds.delivery import DIRECTORY, decide, listing
+from swarmpy.core.storage.binds.delivery import COPIED_RECORD, DIRECTORY, decide, listing
 from swarmpy.core.storage.binds.sources import PROJECTS_DIRECTORY
 from swarmpy.core.storage.binds.tree import PLACEHOLDERS, check_tree
 from swarmpy.core.storage.model import written_targets
@@ -139,6 +140,19 @@ class HostPaths:
             elif state == PATH_STATE_PRESENT:
                 self._assumed.add(path)
         return directories[path]
+
+    def with_record(self, path: str) -> Files:
+        record = self._delivered.get(path)
+        return self.files(path) | ({COPIED_RECORD: json.dumps(record).encode()} if record else {})
+
+    def replace(self, path: str, files: Files) -> None:
+        self._runtime.directories[path] = files
+        if record := files.pop(COPIED_RECORD, None):
+            self._delivered[path] = json.loads(record)
+
+    def remove(self, path: str) -> None:
+        for other in [one for one in self._runtime.directories if _is_within(one, path)]:
+            del self._runtime.directories[other]
 
     def stored(self) -> Iterator[Files]:
         self._apply_deletions()

@@ -436,6 +436,8 @@ class FakeRuntime:
 
     async def remove_volume(self, volume: Volume, identity: str = "") -> None:
         self._check_available()
+        if volume.host_path.movable:
+            self._mounts.host_paths.remove(volume.host_path.path)
         data, name = self.volume_data, engine_name(volume)
         found = data.stored().get(data.key_of(name))
         if found is None or not (

@@ -17,6 +17,7 @@ from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import (
     EXTERNAL_IDENTITY,
     backup_obstacle,
+    data_kind,
     engine_name,
     mounted_volumes,
     nonlocal_data_reason,
@@ -39,6 +40,7 @@ from swarmpy.interfaces.volume_data import CopyResult, Pause, Progress, Staging
 from swarmpy.pb.objects_pb2 import Task, Volume
 
 if TYPE_CHECKING:
+    from swarmpy.testing._fake_mounts import HostPaths
     from swarmpy.testing.fake_runtime import FakeRuntime
 
 Files = dict[str, bytes]
@@ -194,7 +196,9 @@ class FakeVolumeData:
 
     async def location(self, volume: Volume) -> bytes:
         self._check_local(volume)
-        return self._engine_id.encode() if self.key_of(engine_name(volume)) else b""
+        path = volume.host_path.path
+        exists = self._paths.exists(path) if path else self.key_of(engine_name(volume))
+        return self._engine_id.encode() if exists else b""
 
     async def in_use(self, volume: Volume) -> bool:
         self._check_available()
@@ -307,7 +311,8 @@ class FakeVolumeData:
         if await self.in_use(volume):
             raise InUse(f"a running container uses volume {name!r}")
         if path := volume.host_path.path:
-            self._runtime.directories[path], copy.is_committed = dict(copy.files), True
+            self._paths.replace(path, dict(copy.files))
+            copy.is_committed = True
             return
         key = self.create_declared(volume, staging_id, in_pool=copy.in_pool)
         self.copies[key], copy.is_committed = dict(copy.files), True
@@ -325,7 +330,7 @@ class FakeVolumeData:
     def _check_local(self, volume: Volume) -> None:
         """Raise WrongState unless the data is a plain directory, by the spec and in the engine."""
         self._check_available()
-        reason = backup_obstacle(volume)
+        reason = "" if data_kind(volume).is_host_path else backup_obstacle(volume)
         found = self._stored.get(self.key_of(engine_name(volume)))
         if reason or (found is not None and not found.is_local):
             reason = reason or "it has driver options"
@@ -335,11 +340,15 @@ class FakeVolumeData:
         self._check_local(volume)
         if not (key := volume.host_path.path or self.key_of(engine_name(volume))):
             raise NotFound(f"volume {volume.spec.name!r} has no data on this node")
-        return self._files(key)
+        return self._paths.with_record(key) if key.startswith("/") else self._files(key)
+
+    @property
+    def _paths(self) -> HostPaths:
+        return self._runtime._mounts.host_paths  # noqa: SLF001
 
     def _files(self, key: str) -> Files:
         if key in self._devices or key.startswith("/"):
-            return self._runtime._mounts.host_paths.files(self._devices.get(key, key))  # noqa: SLF001
+            return self._paths.files(self._devices.get(key, key))
         return self.copies.setdefault(key, {}) if key else {}
 
     def _device_of(self, name: str) -> str:

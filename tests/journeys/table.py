@@ -16,7 +16,7 @@ from tests.journeys import (
 from tests.journeys.daemon_faults import on_a_worker, prevent_start
 from tests.journeys.events import NEXT_RELEASE, bad_release
 from tests.journeys.journey import ROUTE, Journey, Promise
-from tests.journeys.judge import Availability, Outcome, Violation
+from tests.journeys.judge import Availability, Outcome
 from tests.journeys.project_edits import commit_nginx_config
 
 DOWN = Outcome(Availability.DOWN)
@@ -392,8 +392,6 @@ JOURNEYS = [
         swarmpy=RECOVERS,
         compose=None,
         other_nodes=["worker"],
-        # nginx stops, because its writable project directory stays on the drained node.
-        known_violations={Violation.NOT_SERVING},
     ),
     Journey(
         "drain-with-read-only-config",

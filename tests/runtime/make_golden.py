@@ -1,14 +1,16 @@
-"""Writes the golden project directory and delivery record of the current format versions.
+"""Writes the golden project directory, delivery record and staging marker.
 
 Run it once per version: python -m tests.runtime.make_golden
 """
 
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from swarmpy.core.model.binds import DIRECTORY_KEY
 from swarmpy.core.storage.binds.delivery import listing
 from swarmpy.pb.binds_pb2 import FileTree, FileTreeEntry
 from swarmpy.runtime.storage.delivery import RECORD_VERSION, _Directory
+from swarmpy.runtime.storage.volume_data.staging import StagingCopy
 
 GOLDEN = Path(__file__).with_name("golden")
 
@@ -27,6 +29,13 @@ def main() -> None:
         )
         _Directory(GOLDEN, GOLDEN).save(old, new)
         (GOLDEN / "record.json").rename(path)
+    with TemporaryDirectory() as directory:
+        copy = StagingCopy(Path(directory))
+        copy.reset()
+        copy.commit_to_host_path(Path(directory, "data"), "restore-1")
+        [link] = Path(directory).glob("keep.*")
+        if not (path := GOLDEN / f"{link.name}.target").exists():
+            path.write_text(str(link.readlink()))
 
 
 if __name__ == "__main__":

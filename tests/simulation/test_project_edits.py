@@ -11,6 +11,7 @@ from swarmpy.kubernetes.decode.load import load_objects
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, AVAILABILITY_DRAIN
 from tests.simulation.test_bind_mounts import BASELINE, simulate
 
 __all__ = ["simulate"]
@@ -211,5 +212,66 @@ def test_replicas_are_a_risk_only_once_a_task_has_written(simulate):
         assert await deploy(shop, scaled, dry_run=True) == (["shop_web"], {})
         files(shop)["app.db"] = b"row"
         assert (await deploy(shop, scaled, dry_run=True))[1] == {"ConcurrentWriters": True}
+
+    simulate(scenario)
+
+
+async def drain(shop):
+    """Drain the node of the stack, and return it with the nodes that run its tasks then."""
+    [node] = {one.node_id for one in filter(is_running, shop.swarm.newest_view().tasks)}
+    for availability in (AVAILABILITY_DRAIN, AVAILABILITY_ACTIVE):
+        async with shop.swarm.stores()["m1"].update() as tx:
+            with tx.nodes.edit(node) as row:
+                row.spec.availability = availability
+        await shop.swarm.run_for(40 if availability == AVAILABILITY_DRAIN else 0)
+    return node, [one.node_id for one in filter(is_running, shop.swarm.newest_view().tasks)]
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("written", [{}, {"upload": b"task"}])
+def test_a_drain_moves_the_directory_and_its_stack_to_one_node(simulate, written):
+    text = WEB + API + "  db: {image: app, volumes: ['d:/d']}\n  job: {image: app}\nvolumes: {d: }"
+
+    async def scenario(shop):
+        await deploy(shop, text)
+        files(shop).update(written)
+        for _ in range(2):
+            old, nodes = await drain(shop)
+            assert nodes == [nodes[0]] * 4
+            assert CONF not in shop.swarm.hosts[old].runtime.directories
+            assert await deploy(shop, text) == ([], {})
+        shop.configure("two")
+        assert (await deploy(shop, text))[1] == ({"EditsNotDelivered": True} if written else {})
+        found = shop.swarm.hosts[nodes[0]].runtime.directories[CONF]
+        assert found == {"site": b"one" if written else b"two", **written}
+        await shop.send(spec=StackSpec(name="shop"), revision=1)
+        assert found == {"site": b"one", **written}
+
+    simulate(scenario)
+
+
+def test_a_drain_overwrites_no_directory_and_then_stops_no_task(simulate):
+    async def scenario(shop):
+        await deploy(shop)
+        hosts = shop.swarm.hosts.values()
+        before = [dict(x.runtime.directories.setdefault(CONF, {"other": b"x"})) for x in hosts]
+        old, nodes = await drain(shop)
+        assert (nodes, [x.runtime.directories[CONF] for x in hosts]) == ([old], before)
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        "volumes: ['./conf/db:/d']",
+        "volumes: ['./conf/tmp:/d'], x-swarmpy: {data: {/d: disposable}}",
+        "volumes: ['./conf:/c:ro'], deploy: {mode: global}",
+    ],
+)
+def test_a_directory_on_which_another_mount_depends_does_not_move(simulate, other):
+    async def scenario(shop):
+        await deploy(shop, WEB + f"  other: {{image: app, {other}}}")
+        assert {row.host_path.movable for row in shop.swarm.newest_view().volumes} == {False}
 
     simulate(scenario)

@@ -72,14 +72,14 @@ def test_a_rollback_keeps_the_setting_and_its_removal_is_a_risk(simulate):
     simulate(scenario)
 
 
-def test_another_host_path_is_covered_only_by_name_and_a_file_never(simulate, tmp_path):
+def test_another_host_path_is_covered_only_by_name_and_a_projects_file_always(simulate, tmp_path):
     (tmp_path / "acme.json").touch()
     text = "\nservices: {db: {image: app, volumes: [/srv/db:/db, ./acme.json:/acme.json]}}"
 
     async def scenario(shop):
         response, _ = await shop.deploy("x-swarmpy: {backup: {paths: [/srv/db]}}" + text)
-        assert covered(shop) == ["/srv/db"]
-        assert objects(response, "DataUnprotected") == [DATA.replace("data", "acme.json")]
+        assert covered(shop) == ["/srv/db", DATA.replace("data", "acme.json")]
+        assert not objects(response, "DataUnprotected")
         response, _ = await shop.deploy("x-swarmpy: {backup: true}" + text)
         assert objects(response, "LessProtection") == ["/srv/db"]
         assert "/srv/db" not in covered(shop)

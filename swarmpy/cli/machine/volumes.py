@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from swarmpy import SyncClient
 from swarmpy.cli.machine import inventory
-from swarmpy.cli.output.what_if import paths_only_on, report_loss
+from swarmpy.cli.output.what_if import paths_only_on, report_loss, volumes_on
 from swarmpy.core.findings.catalogue.nodes import MACHINE_KEEPS_PATHS, MACHINE_KEEPS_VOLUMES
 from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.volumes import (
@@ -66,7 +66,7 @@ def _check_bind_sources(client: SyncClient, node: Node, *, force: bool) -> None:
 
 def _volumes_on(client: SyncClient, node: Node) -> list[Volume]:
     """Return the volumes whose data must not leave unasked. An optional one may."""
-    rows = (item.volume for item in client.volumes(node=node.id))
+    rows = (item.volume for item in volumes_on(client, node.id))
     return [
         row
         for row in rows
@@ -92,7 +92,7 @@ def check_moved(client: SyncClient, node: Node, *, force: bool) -> None:
 
 def stuck_services(client: SyncClient, node: Node, *, force: bool) -> set[str]:
     """Return the services whose volumes cannot leave the node. Raises InUse without `force`."""
-    summaries = client.volumes(node=node.id)
+    summaries = volumes_on(client, node.id)
     users = {name for item in summaries if follows_tasks(item.volume) for name in item.users}
     services = client.services().services if users else ()
     stuck = [row for row in services if row.volume_error and row.spec.name in users]
@@ -109,5 +109,5 @@ def awaits_moves(client: SyncClient, node: Node, stuck: set[str]) -> bool:
     """Return whether the drain is still moving a volume. It moves those that have users."""
     return any(
         follows_tasks(item.volume) and item.users and stuck.isdisjoint(item.users)
-        for item in client.volumes(node=node.id)
+        for item in volumes_on(client, node.id)
     )

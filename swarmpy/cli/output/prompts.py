@@ -72,10 +72,10 @@ def confirm_drain(client: SyncClient, nodes: Iterable[str], *, force: bool = Fal
 
 def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     """Warn about the volumes that stay on a node. Return whether any is bound to it."""
-    from swarmpy.cli.output.what_if import paths_only_on, report_loss  # noqa: PLC0415
+    from swarmpy.cli.output.what_if import paths_only_on, report_loss, volumes_on  # noqa: PLC0415
 
     report_loss(client, node, is_drain=True)
-    found = [one for one in client.volumes(node=node) if not one.volume.removing]
+    found = [one for one in volumes_on(client, node) if not one.volume.removing]
     tasks = client.tasks(node=node)
     for path in paths_only_on(client, client.node(node).id):
         warn(DRAIN_LEAVES_PATH(path, node=node))
@@ -89,7 +89,7 @@ def _warn_about_volumes(client: SyncClient, node: str) -> bool:
     if moving := sorted(item.volume.spec.name for item in plain if item.users):
         render.note(
             f"these volumes move with their tasks: {', '.join(moving)}; keep {node} running until "
-            f"swarmpy volume ls --node {node} no longer lists them"
+            f"swarmpy volume ls --host-paths --node {node} no longer lists them"
         )
     bound = [item for item in found if keeps_tasks_waiting(item.volume)]
     for summary in bound:

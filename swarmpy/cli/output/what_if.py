@@ -13,6 +13,7 @@ from swarmpy.client.identity import read_stored_identity
 from swarmpy.core.findings.catalogue import nodes
 from swarmpy.core.storage.protection import data_on
 from swarmpy.errors import SwarmPyError
+from swarmpy.pb.control_pb2 import VolumeSummary
 from swarmpy.pb.objects_pb2 import Service
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER
 from swarmpy.pb.what_if_pb2 import DataCopy, LostData, NodeLoss
@@ -68,12 +69,19 @@ def _data_lines(data: LostData, now_ms: int) -> list[str]:
     ]
 
 
+def volumes_on(client: SyncClient, node: str) -> list[VolumeSummary]:
+    """Return a node's volumes, and the directories that move like them."""
+    found = client.volumes(node=node, host_paths=True)
+    return [x for x in found if x.volume.host_path.movable or not x.volume.host_path.path]
+
+
 def paths_only_on(client: SyncClient, node_id: str) -> list[str]:
     """Return the host paths that keep workloads on a node."""
     jobs = (Service(spec=item.cron_job.spec.job) for item in client.cron_jobs())
     rows = (item.volume for item in client.volumes(node=node_id, host_paths=True))
     used = (row for row in rows if row.host_path.users)
-    return [data.name for data in data_on(node_id, used, (*client.services().services, *jobs))]
+    found = data_on(node_id, used, (*client.services().services, *jobs))
+    return [one.name for one in found if not (one.row and one.row.host_path.movable)]
 
 
 def report_loss(client: SyncClient, node: str, *, is_drain: bool) -> None:

@@ -176,7 +176,7 @@ DELIVERED_FILES: Final = _register_for_tasks(
     "delivered-files",
     "deliver a project's edits to a bind directory",
     lambda spec: any(delivered_mounts(spec)),
-    fields=("Mount.project", "DataPolicy.DATA_POLICY_PROJECT"),
+    fields=("Mount.project", "DataPolicy.DATA_POLICY_PROJECT", "HostPath.movable"),
 )
 DEVICE_NODES: Final = _register(
     "device-nodes", "look for a device", fields=("ContainerSpec.device_node_ids",)

@@ -142,9 +142,9 @@ def is_single(volume: Volume) -> bool:
 
 
 def follows_tasks(volume: Volume) -> bool:
-    """Return whether this is a bound plain volume, which moves when its tasks have to."""
+    """Return whether the data moves when its tasks have to, as a bound plain volume does."""
     is_needed = volume.binding == VOLUME_BINDING_BOUND and not volume.anonymous.optional
-    return is_needed and not nonlocal_data_reason(volume.spec)
+    return is_needed and (volume.host_path.movable or not nonlocal_data_reason(volume.spec))
 
 
 def keeps_tasks_waiting(volume: Volume) -> bool:
@@ -628,7 +628,8 @@ def local_data_warnings(
     staying = (
         row for row in filter(keeps_tasks_waiting, remaining) if not row.HasField("host_path")
     )
-    paths = sorted({*paths, *(row.host_path.path for row in remaining if row.host_path.users)})
+    used = [row.host_path for row in remaining if row.host_path.users]
+    paths = sorted({*paths, *(x.path for x in used)} - {x.path for x in used if x.movable})
     if names := sorted(volume.spec.name for volume in staying) + paths:
         warnings.insert(
             0, f"tasks that use {', '.join(names)} wait until this node is active again"

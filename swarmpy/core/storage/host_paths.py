@@ -17,9 +17,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import NamedTuple
 
-from swarmpy.core.model.binds import all_constraints
+from swarmpy.core.model.binds import all_constraints, stack_of
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.node import is_down, is_ready
 from swarmpy.core.model.service import rules_of
@@ -80,7 +81,7 @@ class PathUse(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class PathState:
-    workloads: Iterable[Workload]
+    workloads: Sequence[Workload]
     """All that have a bind mount, or a volume that binds a path."""
     rows: Sequence[Volume]
     """All rows with `host_path`."""
@@ -154,7 +155,7 @@ def _has_mount(task: Task, use: PathUse) -> bool:
 class _Locator:
     def __init__(self, state: PathState, survey: Survey) -> None:
         self._nodes, self._survey = state.nodes, survey
-        self._uses = path_uses(state)
+        self._state, self._uses = state, path_uses(state)
         self._rows = [Volume.FromString(row.SerializeToString()) for row in state.rows]
 
     def locate(self) -> list[Volume]:
@@ -177,7 +178,28 @@ class _Locator:
             row.host_path.stack = use.workload.stack if use.data.is_written else row.host_path.stack
         for row in self._rows:
             self._verify(row)
+            row.host_path.movable = self._is_movable(row)
         return self._rows
+
+    def _is_movable(self, row: Volume) -> bool:
+        """Return whether it has a project's files, and no other mount or row depends on it."""
+        path, users = row.host_path.path, {(x.workload, x.source) for x in row.host_path.users}
+        has_files = any(self._uses[key].data.mount.project.HasField("secret") for key in users)
+        if not (has_files and is_bound(row)):
+            return False
+        rows = (one.host_path.path for one in self._rows if one is not row)
+        return not any(overlaps(path, other) for other in rows) and all(
+            source == path and (name, source) in users
+            for name, source, other in self._project_mounts
+            if overlaps(path, other)
+        )
+
+    @cached_property
+    def _project_mounts(self) -> list[tuple[str, str, str]]:
+        """The workload, source and path of each mount in a stack's own directory."""
+        specs = (one.service.spec for one in self._state.workloads)
+        found = ((x.name, one) for x in specs for one in data_of(x.task, self._state.find_volume))
+        return [(name, one.mount.source, one.path) for name, one in found if stack_of(one.path)]
 
     def _update_users(self, row: Volume) -> Iterator[tuple[str, str]]:
         """Keep the users that the row still suits. Yield those that constraints lead away."""

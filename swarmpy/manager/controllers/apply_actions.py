@@ -82,6 +82,7 @@ from swarmpy.manager.queries.removed_services import store_outcome
 from swarmpy.manager.queries.service_revisions import revert_to_revision, store_verdict
 from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.storage.data_watch import end_watch, keep_changes
+from swarmpy.manager.storage.users import redirect_mounts
 from swarmpy.manager.storage.volumes.binding import claim_volumes, must_wait
 from swarmpy.pb.causes_pb2 import CAUSE_CONFIG, CAUSE_UNSPECIFIED
 from swarmpy.pb.objects_pb2 import Event, Eviction, Service, Task, Volume
@@ -340,6 +341,8 @@ def _edit_other(
         case SetVolumeNodes(volume_id, node_id):
             tx.nodes.check(node_id)
             with tx.volumes.edit(volume_id) as volume:
+                if volume.host_path.movable:
+                    redirect_mounts(tx, volume, node_id)
                 _set_volume_nodes(volume, action)
         case SetVerdict(service_id, verdict):
             store_verdict(tx, service_id, verdict)

@@ -7,6 +7,7 @@ The decisions are in core/storage/binds.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 
 from swarmpy.core.auth.pod_security import may_inspect, runs_host_processes
 from swarmpy.core.auth.rbac import EVERYTHING
@@ -21,7 +22,7 @@ from swarmpy.core.findings.catalogue.binds import DIRECTORY_KEPT, PROJECT_FILES_
 from swarmpy.core.model.binds import bind_mounts
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.service import is_one_off
-from swarmpy.core.model.volumes import VolumeLookup
+from swarmpy.core.model.volumes import VolumeLookup, path_key
 from swarmpy.core.stack.forecast import ClusterSnapshot
 from swarmpy.core.stack.history import is_good
 from swarmpy.core.storage.binds.deployed import describe_deployed
@@ -31,13 +32,14 @@ from swarmpy.core.storage.binds.follow import Follower
 from swarmpy.core.storage.binds.plan import BindPlan, plan_binds
 from swarmpy.core.storage.binds.sources import paths_to_inspect, sources_of, workloads_of
 from swarmpy.core.storage.binds.state import BindState
-from swarmpy.errors import WrongState
+from swarmpy.errors import Conflict, WrongState
 from swarmpy.manager.api.lookup import caller_may
 from swarmpy.manager.auth.pod_security import enforced_level
 from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.queries.selectors import planned_colocation, scheduling_context
 from swarmpy.manager.queries.stack_revisions import history
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.binds_pb2 import BindSource, PathState
 from swarmpy.pb.findings_pb2 import Finding
@@ -82,7 +84,7 @@ async def inspect_and_plan(
 
     `find_volume` knows where the stack's existing data is.
     """
-    view = ctx.store.view
+    view, at_ms = ctx.store.view, ctx.now_ms
     allows_host_paths = may_use_host_paths(view, spec.name)
     nodes = {node.id: node for node in view.nodes if not runs_host_processes(node)}
     if not nodes:
@@ -125,7 +127,7 @@ async def inspect_and_plan(
     reports = await broker.compare_files([(one.query, one.node_ids) for one in followers])
     for follower, found in zip(followers, reports, strict=True):
         follower.finish(found, is_described=any(x.path == follower.source.path for x in described))
-    return plan
+    return replace(plan, at_ms=at_ms)
 
 
 async def create_paths(view: View, broker: StorageBroker, plan: BindPlan) -> None:
@@ -145,6 +147,10 @@ def record_directories(
 ) -> set[Directory]:
     """Store and return a stack's directories: those of a plan, and those of removed services."""
     view = tx.view
+    for name, _, mount in (use for one in (plan.located if plan else ()) for use in one.uses):
+        row = volume_finder(view)(path_key(name, mount.source))
+        if row and row.move.switched_at_ms and plan and row.move.switched_at_ms >= plan.at_ms:
+            raise Conflict(f"{mount.source} has just moved to another node", remedy="deploy again")
     stored = recorded(view.nodes, stack)
     directories = set(stored if plan is None else plan.directories)
     for service in map(view.services.get, removed_ids):

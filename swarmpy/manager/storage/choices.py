@@ -17,8 +17,7 @@ from swarmpy.errors import InUse, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
 from swarmpy.manager.queries.volumes import volume_finder
-from swarmpy.manager.storage.users import tasks_of
-from swarmpy.manager.storage.volumes.restored import redirect_mounts
+from swarmpy.manager.storage.users import redirect_mounts, tasks_of
 from swarmpy.pb.objects_pb2 import VOLUME_BINDING_BOUND, Node, Volume
 from swarmpy.store.transaction import Transaction
 

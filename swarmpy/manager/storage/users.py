@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from operator import attrgetter
+from typing import Any
 
 from swarmpy.core.cluster.capabilities import DATA_LOCATIONS
+from swarmpy.core.model.binds import bind_mounts, is_within
 from swarmpy.core.model.service import is_one_off, phase
 from swarmpy.core.model.volumes import (
     is_derived,
@@ -16,6 +19,8 @@ from swarmpy.core.model.volumes import (
 from swarmpy.core.storage.volumes.binding import VolumeUsers
 from swarmpy.manager.version_gate import may_use
 from swarmpy.pb.objects_pb2 import CronJob, Service, Task, Volume
+from swarmpy.pb.types_pb2 import Mount
+from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
 
@@ -116,3 +121,33 @@ def volume_users(view: View, name: str) -> VolumeUsers:
     return VolumeUsers(
         name, [*filter(is_workload, services), *_cron_jobs_mounting(view, name)], tasks
     )
+
+
+def redirect_mounts(tx: Transaction, row: Volume, node_id: str) -> None:
+    """Point the mounts of a host path to its new node, in every version that may run again."""
+    view = tx.view
+
+    def outdated(item: Any, field: str) -> list[Mount]:
+        mounts = (one for one in bind_mounts(attrgetter(field)(item)) if one.node_ids)
+        inside = (one for one in mounts if is_within(one.source, row.host_path.path))
+        return [one for one in inside if node_id not in one.node_ids]
+
+    def redirect(table: str, items: Iterable[Any], field: str) -> None:
+        for item in (one for one in items if outdated(one, field)):
+            with tx.table(table).edit(item.id) as edited:
+                for mount in outdated(edited, field):
+                    mount.node_ids[:] = [node_id]
+
+    for name in workloads_using(row):
+        redirect("cron_jobs", view.cron_jobs.by("name", name), "spec.job.task")
+        for service in services_of(view, name):
+            redirect("services", [service], "spec.task")
+            redirect("services", [service], "previous_spec.task")
+            redirect("revisions", view.revisions.by("service_id", service.id), "spec.task")
+            redirect("tasks", view.tasks.by("service_id", service.id), "spec")
+    for node in filter(None, map(view.nodes.find, set(row.node_ids) - {node_id})):
+        for record in (x for x in node.bind_directories if x.path == row.host_path.path):
+            with tx.nodes.edit(node.id) as old, tx.nodes.edit(node_id) as new:
+                if record in old.bind_directories:
+                    old.bind_directories.remove(record)
+                    new.bind_directories.append(record)

@@ -79,6 +79,7 @@ from swarmpy.runtime.pause.docker import DockerHold, mount_keys
 from swarmpy.runtime.pause.pauses import Pauses, volume_keys
 from swarmpy.runtime.storage.btrfs.lazy import LazyPools
 from swarmpy.runtime.storage.survey import PathSurveyor
+from swarmpy.runtime.storage.volume_data import host_directory
 from swarmpy.runtime.storage.volume_data.local import LocalVolumeData
 
 POLL_INTERVAL_S = 60.0
@@ -422,6 +423,11 @@ class DockerRuntime:
         return await self._pools.volumes.is_present(item)
 
     async def remove_volume(self, volume: Volume, identity: str = "") -> None:
+        if volume.host_path.path:  # only a move asks for this, for the copy that it has left
+            if await self.volume_data.in_use(volume):
+                raise WrongState(f"a running container uses {volume.host_path.path}")
+            await asyncio.to_thread(host_directory.remove_copy, volume.host_path)
+            return
         removable = await is_removable(self._engine, volume, identity)
         if await self._pools.are_in_use():
             await self._pools.volumes.remove(volume, from_engine=removable)

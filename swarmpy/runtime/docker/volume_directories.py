@@ -88,7 +88,7 @@ class EngineVolumeDirectories:
             parent = await asyncio.to_thread(host_directory.staging_parent, volume.host_path)
             directory = parent / f"{UNFINISHED}{staging.id}"
             await self._create(name, {**labels, DIRECTORY_LABEL: str(directory)})
-            await asyncio.to_thread(directory.mkdir, 0o700)
+            await asyncio.to_thread(directory.mkdir, 0o700, exist_ok=True)
             return directory
         if not is_path and await self._belongs_in_pool(volume):
             return await self._pools.volumes.create_staging(volume, staging)

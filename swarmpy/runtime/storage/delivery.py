@@ -24,7 +24,9 @@ from pathlib import Path
 from typing import Final
 
 from swarmpy.core.model import binds
+from swarmpy.core.model.volumes import is_sub_path
 from swarmpy.core.storage.binds.delivery import (
+    COPIED_RECORD,
     DIRECTORY,
     NAMES_MAX,
     content,
@@ -100,6 +102,34 @@ def data_paths(path: str, files: ProjectFiles) -> list[str]:
     return [os.path.realpath(path)]
 
 
+def record_to_copy(path: str) -> dict[bytes, bytes]:
+    """Return `Totals.attached` for a host path, so that its copy tells what was delivered."""
+    if not binds.stack_of(path):
+        return {}
+    with _locked(path) as directory:
+        return {COPIED_RECORD.encode(): bytes(directory.record)} if directory.recover() else {}
+
+
+def take_record(tree: Path, path: str) -> None:
+    """Move the record out of a copy that is about to replace the directory at `path`."""
+    if binds.stack_of(path) and (record := _parse(tree / COPIED_RECORD)):
+        with _locked(path) as directory:
+            directory.save(*record)
+        (tree / COPIED_RECORD).unlink()
+        sync_directory(tree)
+
+
+def _parse(file: Path) -> tuple[dict[str, str], dict[str, str]] | None:
+    """Return the files and the pending changes. A record in a copy can have any content."""
+    with suppress(FileNotFoundError, ValueError, KeyError, TypeError, RecursionError):
+        record = json.loads((_entry(file, "", TREE_MAX_BYTES) or FileTreeEntry()).data)
+        files, pending = {**record["files"]}, {**record["pending"]}
+        items = (*files.items(), *pending.items())
+        is_valid = all(name and is_sub_path(name) and isinstance(x, str) for name, x in items)
+        return (files, pending) if is_valid and record["version"] == RECORD_VERSION else None
+    return None
+
+
 @contextmanager
 def _locked(path: str) -> Iterator[_Directory]:
     if binds.stack_of(path) in {"", RECORDS}:
@@ -117,19 +147,19 @@ def _locked(path: str) -> Iterator[_Directory]:
 
 class _Directory:
     def __init__(self, path: Path, state: Path) -> None:
-        self.path, self._record = path, state / "record.json"
+        self.path, self.record = path, state / "record.json"
         self.original = state / "original"
         """The files before the first edit, for a version of a service that names none."""
 
     def save(self, files: Mapping[str, str], pending: Mapping[str, str] | None = None) -> None:
         record = {"version": RECORD_VERSION, "files": files, "pending": pending or {}}
-        temporary = self._record.with_suffix(".new")
+        temporary = self.record.with_suffix(".new")
         with temporary.open("wb") as file:
             file.write(json.dumps(record).encode())
             file.flush()
             os.fsync(file.fileno())
-        temporary.replace(self._record)
-        sync_directory(self._record.parent)
+        temporary.replace(self.record)
+        sync_directory(self.record.parent)
 
     def archive_original(self) -> None:
         with suppress(FileNotFoundError):
@@ -137,13 +167,9 @@ class _Directory:
 
     def recover(self) -> dict[str, str] | None:
         """Return what was delivered, including the pending changes that have been made."""
-        try:
-            record = json.loads(self._record.read_bytes())
-            files, pending = dict(record["files"]), dict(record["pending"])
-            if record["version"] != RECORD_VERSION:
-                return None
-        except (FileNotFoundError, ValueError, KeyError, TypeError):
+        if (record := _parse(self.record)) is None:
             return None
+        files, pending = record
         if not pending:
             return files
         for name in pending:

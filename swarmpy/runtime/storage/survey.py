@@ -50,8 +50,7 @@ def path_facts(path: str) -> DataFacts:
         inode = f"{BOOT_ID.read_text()}:{status.st_dev}:{status.st_ino}"
     except (OSError, ValueError):
         return facts
-    facts.is_file = stat.S_ISREG(status.st_mode)
-    facts.special = not (stat.S_ISDIR(status.st_mode) or facts.is_file)
+    facts.special = not (stat.S_ISDIR(status.st_mode) or stat.S_ISREG(status.st_mode))
     facts.fingerprint = hashlib.sha256(inode.encode()).hexdigest()[:16]
     return facts
 

@@ -4,7 +4,10 @@ from contextlib import asynccontextmanager, nullcontext
 
 import pytest
 
+from swarmpy.core.cluster.free_disk import STORAGE_RESERVE
 from swarmpy.errors import StorageFull, TimedOut, Unavailable
+from swarmpy.pb.storage_pb2 import FileSystemUsage
+from swarmpy.runtime.storage.volume_data import mirror
 from swarmpy.runtime.storage.volume_data.staging import opened
 from swarmpy.runtime.storage.volume_data.syscalls import timestamps_track_mapped_writes
 from tests.runtime.volume_data.trees import VOLUME, describe
@@ -69,6 +72,29 @@ async def test_without_room_nothing_is_copied_or_paused(small_target):
     with pytest.raises(StorageFull, match="no room for a local copy"):
         await small_target.data.mirror(VOLUME, "b", pytest.fail)
     assert list(small_target.staging.rglob("file")) == []
+
+
+async def test_each_update_needs_room_only_for_what_has_grown(source, monkeypatch):
+    (source.root / "old").write_bytes(b"x" * (2 << 20))
+    copy = await source.data.mirror(VOLUME, "b", nullcontext)
+    total_bytes = 100 << 30
+    free_bytes = STORAGE_RESERVE.bytes_of(total_bytes) + (1 << 20)
+    space = FileSystemUsage(total_bytes=total_bytes, free_bytes=free_bytes)
+    monkeypatch.setattr(mirror, "disk_space", lambda _: space)
+    await source.data.mirror(VOLUME, "b", nullcontext)
+    (source.root / "new").write_bytes(b"x" * (2 << 20))
+    with pytest.raises(StorageFull, match="needs 2 MiB"):
+        await source.data.mirror(VOLUME, "b", pytest.fail)
+    assert not (copy / "new").exists()
+
+
+async def test_a_copy_ends_if_something_else_fills_the_disk(source, monkeypatch):
+    (source.root / "file").write_text("rows")
+    free = iter([50 << 30])
+    monkeypatch.setattr(mirror, "SPACE_CHECK_S", 0)
+    monkeypatch.setattr(mirror, "disk_space", lambda _: FileSystemUsage(free_bytes=next(free, 0)))
+    with pytest.raises(StorageFull, match="MiB are free"):
+        await source.data.mirror(VOLUME, "b", pytest.fail)
 
 
 def has_reliable_times(directory):

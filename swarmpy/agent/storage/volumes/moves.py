@@ -13,7 +13,7 @@ import structlog
 from swarmpy.agent.images.lazy import PushedImages
 from swarmpy.agent.tasks.dependencies import DependencyCache
 from swarmpy.core.model.standby import is_subvolume
-from swarmpy.core.model.volumes import engine_name
+from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, engine_name
 from swarmpy.core.storage.volumes import transfers as kinds
 from swarmpy.core.storage.volumes.identity import is_known
 from swarmpy.core.storage.volumes.transfers import as_copy, incoming_copy
@@ -129,9 +129,14 @@ class VolumeMoveHandlers:
     async def _locate(self, request: bytes, _progress: Progress) -> SyncProgress:
         volume = Volume.FromString(request)
         return SyncProgress(
-            identity=await self._runtime.volume_identity(engine_name(volume)),
+            identity=await self._identity(volume),
             location=await self._runtime.volume_data.location(volume),
         )
+
+    async def _identity(self, volume: Volume) -> str:
+        if data_kind(volume).is_host_path:
+            return ANY_IDENTITY if await self._runtime.volume_data.location(volume) else ""
+        return await self._runtime.volume_identity(engine_name(volume))
 
     async def _sync(self, request: bytes, progress: Progress) -> None:
         volume = Volume.FromString(request)
@@ -152,7 +157,7 @@ class VolumeMoveHandlers:
                 f"the target node already has data of volume {name!r}, which a move never "
                 "overwrites",
                 remedy="choose another node; or, if that data is outdated and can be lost, run "
-                f"there: docker volume rm {engine_name(volume)}",
+                f"there: {kinds.removal_command(volume)}",
             )
 
     async def _confirm_unused(self, request: bytes, _progress: Progress) -> None:
@@ -166,7 +171,7 @@ class VolumeMoveHandlers:
             await self._runtime.volume_snapshots.promote(volume, copy.snapshot_id, move_id)
         else:
             await self._runtime.volume_data.commit(volume, kinds.staging_id(move_id), replace=False)
-        return SyncProgress(identity=await self._runtime.volume_identity(engine_name(volume)))
+        return SyncProgress(identity=await self._identity(volume))
 
     async def _clean(self, request: bytes, _progress: Progress) -> None:
         """Remove the one copy that the leader has listed, unless it has the volume's identity."""
@@ -175,8 +180,8 @@ class VolumeMoveHandlers:
         await self._runtime.volume_data.discard(Staging(volume.id, kinds.staging_id(copy.move_id)))
         if not copy.has_volume:
             return
-        found = await self._runtime.volume_identity(engine_name(volume))
-        if found and found == volume.identity:
+        found = await self._identity(volume)
+        if is_known(found) and found == volume.identity:
             return
         expected = copy.identity if is_known(copy.identity) else ""
         if is_subvolume(volume):

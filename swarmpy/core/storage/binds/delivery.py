@@ -19,6 +19,8 @@ DIRECTORY: Final = "directory"
 FOREIGN: Final = "foreign"
 """The content of what no delivery makes, such as a link or a file that is open for writing."""
 NAMES_MAX: Final = 5
+COPIED_RECORD: Final = ".swarmpy-delivered.json"
+"""The name of the delivery record in a backup or a staging copy of its directory."""
 
 
 def fingerprint(entry: FileTreeEntry | None) -> str:

@@ -62,6 +62,8 @@ class BindPlan:
     """The sources that travel, and that had a directory before."""
     unwritten: set[str] = field(default_factory=set)
     """The directories that hold the project's files, and no data."""
+    at_ms: int = 0
+    """When the deployed mounts were read. A later move makes their nodes outdated."""
 
     def findings_for(self, updated: Container[str]) -> Iterator[Finding]:
         """Yield the findings. A missing source is a risk only for the `updated` services."""

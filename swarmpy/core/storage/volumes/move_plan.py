@@ -32,7 +32,6 @@ from swarmpy.core.model.volumes import (
     backup_obstacle,
     data_kind,
     describe,
-    engine_name,
     has_external_storage,
     is_derived,
     is_kept,
@@ -51,6 +50,7 @@ from swarmpy.core.scheduler.topology import TopologyIndex
 from swarmpy.core.storage.model import data_group
 from swarmpy.core.storage.volumes.hold import TaskLookup, check_available
 from swarmpy.core.storage.volumes.reattach import can_be_reattached, owner_id
+from swarmpy.core.storage.volumes.transfers import removal_command
 from swarmpy.errors import AlreadyExists, CannotBePlaced, SwarmPyError, WrongState
 from swarmpy.pb.objects_pb2 import CronJob, Node, Service, Task, Volume
 from swarmpy.pb.types_pb2 import AVAILABILITY_ACTIVE, TASK_STATE_PENDING
@@ -249,6 +249,8 @@ def check_movable(volume: Volume) -> None:
             f"volume {name!r} cannot be moved: {volume.missing}",
             remedy="first use swarmpy volume restore, or swarmpy volume reattach",
         )
+    if volume.host_path.movable:
+        return
     if data_kind(volume).is_host_path:
         raise WrongState(
             f"{describe(volume)} cannot be moved by the swarm",
@@ -395,7 +397,7 @@ def existing_data(volume: Volume, where: str) -> AlreadyExists:
         f"node {where} already has data of volume {volume.spec.name!r}, which a move never "
         "overwrites",
         remedy="use that data with swarmpy volume reattach; or, if it is outdated and "
-        f"can be lost, run on {where}: docker volume rm {engine_name(volume)}",
+        f"can be lost, run on {where}: {removal_command(volume)}",
     )
 
 
@@ -488,9 +490,9 @@ def _check_tasks(
     state: ClusterState,
 ) -> None:
     """`probes` are new tasks, by the id of the task that each replaces."""
-    for template in (*(_as_restored(one, state) for one in templates), Task()):
+    for template in (*(_as_relocated(one, state) for one in templates), Task()):
         _require(NODE_FILTERS, template, TaskRequirements.of(template), info)
-    probes = {key: _as_restored(probe, state) for key, probe in probes.items()}
+    probes = {key: _as_relocated(probe, state) for key, probe in probes.items()}
     for task_id, probe in probes.items():
         probe.id, probe.node_id, probe.status.state = task_id, info.id, TASK_STATE_PENDING
     actions = place(probes.values(), infos, state.context)
@@ -505,11 +507,15 @@ def _check_tasks(
             info.remove(probe)
 
 
-def _as_restored(task: Task, state: ClusterState) -> Task:
-    """Return a copy that no removed node restricts, if a backup can return its directories."""
-    task = deepcopy(task)
-    if any(data_kind(x).is_host_path and not backup_obstacle(x) for x in _volumes_of(task, state)):
-        for mount in bind_mounts(task.spec):
+def _as_relocated(task: Task, state: ClusterState) -> Task:
+    """Return a copy that is not restricted by directories that a move or a restore provides."""
+    task, rows = deepcopy(task), _volumes_of(task, state)
+    has_backup = any(data_kind(row).is_host_path and not backup_obstacle(row) for row in rows)
+    movable = {(row.host_path.path, owner_id(row)) for row in rows if row.host_path.movable}
+    for mount in bind_mounts(task.spec):
+        if any((mount.source, key) in movable for key in mount.node_ids if key in state.nodes):
+            del mount.node_ids[:]
+        elif has_backup:
             mount.node_ids[:] = [key for key in mount.node_ids if key in state.nodes]
     return task
 

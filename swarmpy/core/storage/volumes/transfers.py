@@ -13,11 +13,12 @@ registry credentials. The node answers with SyncProgress frames.
 
 from __future__ import annotations
 
+import shlex
 from typing import Final
 
 from swarmpy.core.model.standby import is_subvolume
 from swarmpy.core.model.volumes import engine_name
-from swarmpy.pb.objects_pb2 import Volume
+from swarmpy.pb.objects_pb2 import HostPath, Volume
 from swarmpy.pb.specs_pb2 import VOLUME_SCOPE_PINNED, VolumeSpec
 from swarmpy.pb.standby_pb2 import VOLUME_STORAGE_SUBVOLUME
 from swarmpy.pb.volume_move_pb2 import MOVE_PHASE_COPYING, MOVE_PHASE_SYNCING, VolumeCopy
@@ -44,6 +45,8 @@ def source_subject(volume: Volume) -> str:
     It has everything that the source needs, so the source trusts only what the leader authorized.
     """
     kind = _PASSES[volume.move.phase] + (_IN_SUBVOLUME if is_subvolume(volume) else "")
+    if path := volume.host_path.path:
+        return f"{volume.id}/{kind}//{path}"
     subject = f"{volume.id}/{kind}/{volume.spec.name}"
     is_implied = engine_name(volume) == f"{volume.spec.name}.{volume.id}"
     return subject if is_implied else f"{subject}/{engine_name(volume)}"
@@ -54,6 +57,9 @@ def parse_source_subject(subject: str) -> tuple[Volume, bool]:
     volume_id, kind, name, *in_engine = subject.split("/", 3)
     spec = VolumeSpec(name=name, scope=VOLUME_SCOPE_PINNED)
     volume = Volume(id=volume_id, spec=spec, engine_name="".join(in_engine))
+    if not name:
+        volume.spec.name = volume.engine_name
+        volume.host_path.CopyFrom(HostPath(path=volume.engine_name, movable=True))
     if kind.endswith(_IN_SUBVOLUME):
         volume.storage = VOLUME_STORAGE_SUBVOLUME
     return volume, kind.removesuffix(_IN_SUBVOLUME) == _PASSES[MOVE_PHASE_SYNCING]
@@ -67,6 +73,12 @@ def may_read(volume: Volume | None, caller_id: str, serving_id: str, subject: st
         and (caller_id, serving_id) == (volume.move.target_node_id, volume.move.source_node_id)
         and subject == source_subject(volume)
     )
+
+
+def removal_command(volume: Volume) -> str:
+    """Return the command with which a user removes a copy that is in a move's way."""
+    path = volume.host_path.path
+    return f"rm -r {shlex.quote(path)}" if path else f"docker volume rm {engine_name(volume)}"
 
 
 def incoming_copy(volume: Volume) -> VolumeCopy:

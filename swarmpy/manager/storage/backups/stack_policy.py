@@ -47,7 +47,7 @@ def record_setting(
     view, is_on = tx.view, spec.HasField("backup")
     if not (is_on or old.HasField("backup")):
         return
-    paths = _directories(view, old, binds or BindPlan(spec), spec, survey) if is_on else set()
+    paths = _directories(view, old, binds or BindPlan(spec), spec) if is_on else set()
     is_new = not old.HasField("backup") or not paths.issubset(old.backup_directories)
     with tx.stacks.edit(old.id) as stack:
         copy_setting(spec, stack)
@@ -67,9 +67,7 @@ def stacks_after(tx: Transaction) -> list[Stack]:
     return [row for row in rows.values() if row.HasField("backup")]
 
 
-def _directories(
-    view: View, old: Stack, binds: BindPlan, spec: StackSpec, survey: Survey
-) -> set[str]:
+def _directories(view: View, old: Stack, binds: BindPlan, spec: StackSpec) -> set[str]:
     """Return the paths to back up. Raises PermissionDenied if a member names a new one."""
     written, named = written_paths(spec), set(spec.backup.paths)
     found = named | {path for path in written if stack_of(path) == spec.name}
@@ -84,10 +82,7 @@ def _directories(
     mounts = (data for one in workloads_of(spec).values() for data in data_of(one.task))
     dropped = {data.path for data in mounts if data.policy} - written
     earlier = set(old.backup_directories).difference(old.backup.paths, dropped)
-    found |= earlier & (written | {row.host_path.path for row in _derived_rows(view)})
-    created = (new for paths in binds.create.values() for new in paths.values())
-    found -= {new.path for new in created for root in new.content.entries[:1] if not root.directory}
-    return {x for x in found if not any(one.is_file for one in survey.facts.get(x, {}).values())}
+    return found | earlier & (written | {row.host_path.path for row in _derived_rows(view)})
 
 
 def _derived_rows(view: View) -> list[Volume]:

@@ -15,7 +15,7 @@ import structlog
 
 from swarmpy.core.model.events import task_name, volume_event
 from swarmpy.core.model.task import is_running
-from swarmpy.core.model.volumes import is_before_switch
+from swarmpy.core.model.volumes import ANY_IDENTITY, data_kind, is_before_switch
 from swarmpy.core.storage.volumes import transfers as kinds
 from swarmpy.core.storage.volumes.copies import is_authoritative, may_remove
 from swarmpy.core.storage.volumes.hold import writers
@@ -123,6 +123,8 @@ class VolumeCopier:
             request.identity = "" if row.removing else row.identity
             # A leader of the first release ignores copies, and may have reattached it there.
             request.copies[0].has_volume &= not is_authoritative(row, copy)
+            if data_kind(row).is_host_path:  # something else may have come to use the old copy
+                request.copies[0].has_volume &= row.host_path.movable and not row.removing
             try:
                 await self._transfers.run_step(copy.node_id, kinds.CLEAN, volume.id, request)
                 await self._ctx.write(forget)
@@ -239,7 +241,8 @@ class _PhaseJob:
             await self._transfers.run_step(node_id, kinds.LOCATE, volume.id, _request(row, move))
             for node_id, row in ((move.source_node_id, volume), (move.target_node_id, incoming))
         ]
-        if problem := mismatch(volume.identity, source.identity):
+        expected = ANY_IDENTITY if data_kind(volume).is_host_path else volume.identity
+        if problem := mismatch(expected, source.identity):
             raise WrongState(
                 f"the data of volume {volume.spec.name!r} on {move.source_hostname} {problem}",
                 remedy="first use swarmpy volume restore, or swarmpy volume reattach",
@@ -389,5 +392,6 @@ def _request(volume: Volume, move: VolumeMove | None = None) -> Volume:
         binding=volume.binding,
         engine_name=volume.engine_name,
         storage=volume.storage,
+        host_path=volume.host_path if data_kind(volume).is_host_path else None,
         move=move,
     )

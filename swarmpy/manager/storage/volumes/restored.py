@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from operator import attrgetter
-from typing import Any
-
 from swarmpy.core.findings.causes import set_message
 from swarmpy.core.model.actions import SetVolumeIdentity
-from swarmpy.core.model.binds import bind_mounts, is_within
 from swarmpy.core.model.events import node_display_name, volume_event
-from swarmpy.core.model.volumes import data_kind, is_per_node, workloads_using
+from swarmpy.core.model.volumes import data_kind, is_per_node
 from swarmpy.core.storage.recovery.rewinds import record_rewind
 from swarmpy.core.storage.volumes.reattach import reattach
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.controllers.apply_actions import apply_actions
-from swarmpy.manager.storage.users import services_of, workloads_mounting
+from swarmpy.manager.storage.users import redirect_mounts, workloads_mounting
 from swarmpy.pb.objects_pb2 import Node, Volume
-from swarmpy.pb.types_pb2 import Mount
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
 
@@ -45,30 +39,6 @@ def record_restored(
     apply_actions(tx, [SetVolumeIdentity(row.id, identity)], ctx.ids, ctx.now_ms)
     if data_kind(row).is_host_path:
         redirect_mounts(tx, row, node.id)
-
-
-def redirect_mounts(tx: Transaction, row: Volume, node_id: str) -> None:
-    """Point the mounts of a host path to its new node, in every version that may run again."""
-    view = tx.view
-
-    def outdated(item: Any, field: str) -> list[Mount]:
-        mounts = (one for one in bind_mounts(attrgetter(field)(item)) if one.node_ids)
-        inside = (one for one in mounts if is_within(one.source, row.host_path.path))
-        return [one for one in inside if node_id not in one.node_ids]
-
-    def redirect(table: str, items: Iterable[Any], field: str) -> None:
-        for item in (one for one in items if outdated(one, field)):
-            with tx.table(table).edit(item.id) as edited:
-                for mount in outdated(edited, field):
-                    mount.node_ids[:] = [node_id]
-
-    for name in workloads_using(row):
-        redirect("cron_jobs", view.cron_jobs.by("name", name), "spec.job.task")
-        for service in services_of(view, name):
-            redirect("services", [service], "spec.task")
-            redirect("services", [service], "previous_spec.task")
-            redirect("revisions", view.revisions.by("service_id", service.id), "spec.task")
-            redirect("tasks", view.tasks.by("service_id", service.id), "spec")
 
 
 def record_not_restored(view: View, volume: Volume, reason: str) -> None:

@@ -74,6 +74,9 @@ class Totals:
         else:
             self._omitted += 1
 
+    attached: dict[bytes, bytes] = field(default_factory=dict)
+    """Name -> absolute path, of the files that are read as if they were in the root."""
+
     def result(self) -> CopyResult:
         more = [f"{self._omitted} more warnings are not shown"] if self._omitted else []
         return CopyResult(self.entries, self.data_bytes, self.sent_bytes, (*self._warnings, *more))

@@ -1,15 +1,16 @@
-"""Finds a host path for a backup, and prepares its restore. Functions block, and raise OSError."""
+"""Finds a host path to copy, and prepares its replacement. Functions block, and raise OSError."""
 
 from __future__ import annotations
 
 import os
 import stat
+import zlib
 from pathlib import Path
 
 from swarmpy.core.model.binds import PROJECTS_DIRECTORY, is_below, stack_of
 from swarmpy.errors import WrongState
 from swarmpy.pb.objects_pb2 import HostPath
-from swarmpy.runtime.storage.host_paths import opened
+from swarmpy.runtime.storage.host_paths import UNFINISHED, opened, remove
 from swarmpy.runtime.storage.survey import MOUNTS, mount_points
 
 
@@ -19,16 +20,16 @@ def location(path: str) -> Path:
 
 
 def find(path: str) -> Path | None:
-    """Return None if nothing is at the path. Raises WrongState unless it is a directory."""
+    """Return None if nothing is at the path. Raises WrongState for a link or a special file."""
     directory = location(path)
     try:
         with opened(directory.parent) as parent:
             mode = (parent / directory.name).lstat().st_mode
     except FileNotFoundError:
         return None
-    if not stat.S_ISDIR(mode):
+    if not (stat.S_ISDIR(mode) or stat.S_ISREG(mode)):
         raise WrongState(
-            f"cannot copy {path}: it is a file or a symbolic link",
+            f"cannot copy {path}: it is a symbolic link or a special file",
             remedy="mount a directory, or mark the mount as disposable in x-swarmpy.data",
         )
     return directory
@@ -60,3 +61,14 @@ def staging_parent(row: HostPath) -> Path:
         )
     with opened(directory.parent, create=True):
         return projects if is_hidden else real.parent
+
+
+def remove_copy(row: HostPath) -> None:
+    """Remove what a move has left in a stack's own directory. No part of it stays at the path."""
+    path = Path(row.path)
+    if row.movable and stack_of(row.path) and not path.is_symlink():
+        obsolete = staging_parent(row) / f"{UNFINISHED}{zlib.crc32(bytes(path)):08x}.old"
+        remove(obsolete)
+        with opened(path.parent) as parent:
+            (parent / path.name).rename(obsolete)
+        remove(obsolete)

@@ -140,7 +140,7 @@ class LocalVolumeData:
         staging, totals = Staging(volume.id, staging_id), Totals()
         async with self._lock(staging):
             with _translated_errors("copy", volume.spec.name, totals), _protocol_errors(volume):
-                source = await self._existing(volume)
+                source = await self._existing(volume, totals)
                 copy = _staging_copy(await self._directories.create_staging(volume, staging))
                 await Mirror(volume.spec.name, source, copy, self._clock, totals).update(paused)
         return copy.tree
@@ -169,6 +169,9 @@ class LocalVolumeData:
                     )
                 destination = await self._directories.create(volume, staging_id)
                 if data_kind(volume).is_host_path:
+                    from swarmpy.runtime.storage.delivery import take_record
+
+                    await run_blocking(lambda: take_record(copy.tree, volume.host_path.path))
                     await run_blocking(lambda: copy.commit_to_host_path(destination, staging_id))
                 else:
                     await run_blocking(lambda: copy.commit(destination))
@@ -196,11 +199,15 @@ class LocalVolumeData:
                 work(root, pipe, totals)
 
         with _translated_errors("read", volume.spec.name, totals):
-            directory = await self._existing(volume)
+            directory = await self._existing(volume, totals)
             await run_with_pipe(stream, lambda pipe: read(directory, pipe))
         return totals.result()
 
-    async def _existing(self, volume: Volume) -> Path:
+    async def _existing(self, volume: Volume, totals: Totals) -> Path:
+        if data_kind(volume).is_host_path:
+            from swarmpy.runtime.storage.delivery import record_to_copy
+
+            totals.attached = await asyncio.to_thread(record_to_copy, volume.host_path.path)
         directory = await self._directories.find(volume)
         if directory is None:
             raise NotFound(
@@ -243,6 +250,8 @@ def _staging_copy(directory: Path) -> StagingCopy:
 
 
 def _has_entries(directory: Path) -> bool:
+    if directory.is_file():
+        return directory.stat().st_size > 0
     with os.scandir(directory) as entries:
         return next(entries, None) is not None
 

@@ -25,16 +25,17 @@ from swarmpy.runtime.storage.volume_data.archive_reader import read_archive
 from swarmpy.runtime.storage.volume_data.entry import Totals
 from swarmpy.runtime.storage.volume_data.pipe import Pipe
 from swarmpy.runtime.storage.volume_data.syscalls import exchange, sync_file_system
+from swarmpy.runtime.storage.volume_data.tree_reader import SINGLE_FILE
 from swarmpy.runtime.storage.volume_data.tree_writer import TreeWriter, remove_entry
 
 
 @contextmanager
 def opened(directory: Path) -> Iterator[int]:
-    """Open a directory. No link is followed inside a stack's own directory."""
+    """Open a directory or a regular file. No link is followed inside a stack's own directory."""
     with (
         host_paths.opened(directory) if stack_of(str(directory)) else nullcontext(directory) as path
     ):
-        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        descriptor = os.open(path, os.O_RDONLY | (0 if path.is_file() else os.O_DIRECTORY))
     try:
         yield descriptor
     finally:
@@ -139,7 +140,10 @@ class StagingCopy:
     def commit(self, destination: Path) -> None:
         """Make a ready copy the directory `destination`."""
         try:
-            self._tree.rename(destination)  # succeeds if the destination is missing or empty
+            if self._tree.is_file() and destination.is_file():
+                self._exchange(destination)
+            else:
+                self._tree.rename(destination)  # succeeds if the destination is missing or empty
         except OSError as error:
             if error.errno not in {errno.ENOTEMPTY, errno.EEXIST}:
                 raise
@@ -152,6 +156,13 @@ class StagingCopy:
         if not (stack_of(str(destination)) or self._keep.is_symlink()):
             self._keep.symlink_to(f"{destination.name[:40]}.before-{suffix}")
             sync_directory(self._directory)
+        file = self._tree / SINGLE_FILE
+        if file.is_file() and not file.is_symlink() and list(self._tree.iterdir()) == [file]:
+            self._begin()
+            file = file.rename(self._directory / SINGLE_FILE)
+            self._tree.rmdir()
+            file.rename(self._tree)
+            self._mark_ready()
         with host_paths.opened(destination.parent) as parent:
             self.commit(parent / destination.name)
 

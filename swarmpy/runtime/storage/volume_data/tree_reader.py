@@ -12,10 +12,14 @@ import os
 import stat
 from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
+from pathlib import Path
 
 from swarmpy.runtime.storage.volume_data.entry import HARD_LINK, MAX_DEPTH, Entry, Totals
 from swarmpy.runtime.storage.volume_data.syscalls import SECTOR_BYTES, data_extents
 from swarmpy.runtime.storage.volume_tree import HANDLE
+
+SINGLE_FILE = "swarmpy-file.1"
+"""The name of a mounted file in its backup. The number is the format version."""
 
 
 @dataclass(slots=True)
@@ -63,11 +67,16 @@ def walk(root: int, totals: Totals) -> Generator[Found, None, None]:
     """Yield the root and everything below it: parents first, and names in byte order.
 
     Sockets and names that disappear are skipped. Memory grows only with the largest directory and
-    the number of files that have several names. Keeps `totals.path` current.
+    the number of files that have several names. Keeps `totals.path` current. A root that is a
+    regular file appears as a directory with the only entry SINGLE_FILE.
     """
     first_paths: dict[tuple[int, int], bytes] = {}
-    yield Found(b"", os.fstat(root), root, stat.S_IFDIR)
-    stack = [_open_directory(root, b"")]
+    if stat.S_ISREG((status := os.fstat(root)).st_mode):
+        yield Found(b"", Path("/").stat(), root, stat.S_IFDIR)
+        yield Found(SINGLE_FILE.encode(), status, root, stat.S_IFREG, content=root)
+        return
+    yield Found(b"", status, root, stat.S_IFDIR)
+    stack = [_open_directory(root, b"", totals.attached)]
     try:
         while stack:
             directory, prefix, names = stack[-1]
@@ -78,7 +87,7 @@ def walk(root: int, totals: Totals) -> Generator[Found, None, None]:
             totals.path = path = prefix + name
             if len(stack) > MAX_DEPTH:
                 raise OSError(errno.ENAMETOOLONG, f"nested more than {MAX_DEPTH} levels deep")
-            found = _find(directory, name, path, first_paths)
+            found = _find(directory, totals.attached.get(path, name), path, first_paths)
             if found is None:
                 continue
             try:
@@ -113,9 +122,11 @@ def _find(
     return Found(path, status, handle, kind)
 
 
-def _open_directory(handle: int, prefix: bytes) -> tuple[int, bytes, Iterator[bytes]]:
-    names = sorted(os.listdir(b"/proc/self/fd/%d" % handle))  # noqa: PTH208  names stay bytes
-    return os.dup(handle), prefix, iter(names)
+def _open_directory(
+    handle: int, prefix: bytes, more: Iterable[bytes] = ()
+) -> tuple[int, bytes, Iterator[bytes]]:
+    names = os.listdir(b"/proc/self/fd/%d" % handle)  # noqa: PTH208  names stay bytes
+    return os.dup(handle), prefix, iter(sorted({*names, *more}))
 
 
 def xattr_names(file: int | bytes) -> list[bytes]:
