@@ -58,6 +58,9 @@ class VolumeData(Protocol):
     async def has_data(self, volume: Volume) -> bool:
         """Return whether the volume exists on this node and is not empty."""
 
+    async def size_bytes(self, volume: Volume, limit_s: float) -> int:
+        """Return the disk space of the files found within the time limit. Raises NotFound."""
+
     async def location(self, volume: Volume) -> bytes:
         """Return a value that two nodes have in common only if they share the volume's data.
 

@@ -253,6 +253,7 @@ class StorageRequest(_message.Message):
     INSPECT_PATHS_FIELD_NUMBER: _builtins.int
     CREATE_PATHS_FIELD_NUMBER: _builtins.int
     COMPARE_FILES_FIELD_NUMBER: _builtins.int
+    MEASURE_DATA_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
     LIST_POOLS_FIELD_NUMBER: _builtins.int
     REMOVE_POOL_FIELD_NUMBER: _builtins.int
@@ -273,6 +274,10 @@ class StorageRequest(_message.Message):
     @_builtins.property
     def compare_files(self) -> _containers.RepeatedCompositeFieldContainer[_binds_pb2.Delivery]: ...
     @_builtins.property
+    def measure_data(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """host paths, and names of volumes in the engine"""
+
+    @_builtins.property
     def survey(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """host paths, and names of engine volumes"""
 
@@ -290,13 +295,14 @@ class StorageRequest(_message.Message):
         inspect_paths: _abc.Iterable[_builtins.str] | None = ...,
         create_paths: _abc.Iterable[_binds_pb2.NewPath] | None = ...,
         compare_files: _abc.Iterable[_binds_pb2.Delivery] | None = ...,
+        measure_data: _abc.Iterable[_builtins.str] | None = ...,
         survey: _abc.Iterable[_builtins.str] | None = ...,
         list_pools: _builtins.bool = ...,
         remove_pool: Global___StoredPool | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["remove_pool", b"remove_pool"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_files", b"compare_files", "create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare_files", b"compare_files", "create_paths", b"create_paths", "id", b"id", "inspect_paths", b"inspect_paths", "list_pools", b"list_pools", "measure", b"measure", "measure_data", b"measure_data", "remove_image_ids", b"remove_image_ids", "remove_pool", b"remove_pool", "remove_task_ids", b"remove_task_ids", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -476,11 +482,14 @@ class StorageReport(_message.Message):
     INCOMPLETE_FIELD_NUMBER: _builtins.int
     PATHS_FIELD_NUMBER: _builtins.int
     COMPARED_FILES_FIELD_NUMBER: _builtins.int
+    DATA_BYTES_FIELD_NUMBER: _builtins.int
     SURVEY_FIELD_NUMBER: _builtins.int
     POOLS_FIELD_NUMBER: _builtins.int
     request_id: _builtins.str
     incomplete: _builtins.bool
     """the time limit ended the removal early"""
+    data_bytes: _builtins.int
+    """what measure_data occupies; less if the node ran out of time"""
     @_builtins.property
     def storage(self) -> Global___NodeStorage:
         """unset after a removal, and if the engine failed"""
@@ -516,12 +525,13 @@ class StorageReport(_message.Message):
         incomplete: _builtins.bool = ...,
         paths: _abc.Mapping[_builtins.str, _binds_pb2.PathState.ValueType] | None = ...,
         compared_files: _abc.Mapping[_builtins.int, _binds_pb2.DeliveryReport] | None = ...,
+        data_bytes: _builtins.int = ...,
         survey: _abc.Mapping[_builtins.str, Global___DataFacts] | None = ...,
         pools: _abc.Iterable[Global___StoredPool] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["storage", b"storage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compared_files", b"compared_files", "errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compared_files", b"compared_files", "data_bytes", b"data_bytes", "errors", b"errors", "incomplete", b"incomplete", "paths", b"paths", "pools", b"pools", "removed_image_ids", b"removed_image_ids", "removed_task_ids", b"removed_task_ids", "request_id", b"request_id", "storage", b"storage", "survey", b"survey"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -194,6 +194,9 @@ class FakeVolumeData:
         self._check_local(volume)
         return bool(self._files(volume.host_path.path or self.key_of(engine_name(volume))))
 
+    async def size_bytes(self, volume: Volume, limit_s: float) -> int:
+        return _size(self._existing(volume))
+
     async def location(self, volume: Volume) -> bytes:
         self._check_local(volume)
         path = volume.host_path.path

@@ -178,3 +178,21 @@ async def test_the_sentences_that_0_4_stored_still_approve(team):
     await team.run("stack follow shop --now", 6)
     await team.cluster.leader().daemon.manager._ctx.write(as_in_0_4)
     await team.run(f"stack follow shop --approve {held}")
+
+
+@simulated()
+async def test_a_commit_is_held_only_if_its_edit_cannot_be_delivered(team):
+    text = "services: {web: {image: busybox, volumes: ['./html:/www']}}"
+    team.push("Add web", text, html__index="1")
+    await team.run(FOLLOW)
+    found = (host.runtime.directories for host in team.cluster.hosts.values())
+    [files] = filter(None, (one.get("/var/lib/swarmpy-projects/shop/html") for one in found))
+    team.push("Edit the page", html__index="2")
+    await team.run("stack follow shop --now")
+    files["upload"] = b"task"
+    team.push("Edit it again", html__index="3")
+    assert "EditsNotDelivered" in await team.run("stack follow shop --now", 6)
+    assert ((await team.states())[-1], files["index"]) == ("held", b"2")
+    del files["upload"]
+    team.push("Only read it", text.replace("/www", "/www:ro"))
+    await team.run("stack follow shop --now")

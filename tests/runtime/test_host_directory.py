@@ -190,3 +190,9 @@ def test_a_move_removes_a_copy_only_in_a_stacks_directory(stack, tmp_path, paren
     (tmp_path / parent / "conf/old").mkdir(parents=True)
     host_directory.remove_copy(HostPath(path=str(tmp_path / parent / "conf"), movable=True))
     assert any(tmp_path.rglob("old")) == (parent == "checkout")
+
+
+@pytest.mark.parametrize(("name", "limit_s", "mib"), [("", 600, 1), ("db", 600, 1), ("", -1, 0)])
+async def test_data_is_measured_within_a_time_limit(data, stack, name, limit_s, mib):
+    (stack / "db").write_bytes(b"x" * (1 << 20))
+    assert await data.size_bytes(row_of(stack / name), limit_s) >> 20 == mib

@@ -133,3 +133,35 @@ def test_a_directory_without_a_backup_must_be_put_on_the_new_node(simulate):
         assert files(shop, "/data") == {"file": b"rows"}
 
     simulate(scenario)
+
+
+def test_the_plan_states_the_disk_space_of_the_copies(simulate):
+    async def scenario(shop):
+        await shop.deploy(PLAIN)
+        for target in (*TARGETS, "/cache"):
+            files(shop, target)["file"] = bytes(1 << 20)
+        response, _ = await shop.deploy(SAVED, dry_run=True)
+        [note] = (one for one in response.findings if one.code == "BackupNeedsSpace")
+        assert dict(note.facts) == {"size_mib": "4", "node": shop.db_nodes()[0]}
+
+    simulate(scenario)
+
+
+@pytest.mark.slow
+def test_backups_outlast_their_stack_until_a_file_ends_them(simulate):
+    async def scenario(shop):
+        def snapshots():
+            return {row.backup.snapshot_id for row in shop.swarm.newest_view().volumes} - {""}
+
+        await shop.deploy(SAVED)
+        files(shop, "/anonymous")["file"] = b"rows"
+        names = covered(shop)
+        await shop.swarm.client().RemoveStack(api.RemoveStackRequest(stack="shop"))
+        await shop.swarm.run_for(15)
+        before = snapshots()
+        await shop.swarm.run_for(25)
+        assert (covered(shop), len(snapshots() - before)) == (names, len(TARGETS))
+        response, _ = await shop.deploy(PLAIN)
+        assert (objects(response, "LessProtection"), covered(shop)) == (names, [])
+
+    simulate(scenario)

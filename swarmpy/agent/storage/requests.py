@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 
 import structlog
 
 from swarmpy.errors import SwarmPyError
 from swarmpy.interfaces import Clock, Runtime
-from swarmpy.pb.objects_pb2 import TaskStatus
+from swarmpy.pb.objects_pb2 import HostPath, TaskStatus, Volume
 from swarmpy.pb.storage_pb2 import StorageReport, StorageRequest
 from swarmpy.pb.types_pb2 import TASK_STATE_RUNNING
 
 log = structlog.get_logger()
 
+MEASURE_TIME_S = 2.0
 REMOVAL_TIME_S = 8.0
 """No removal starts later than this, so that the report reaches the leader before its timeout."""
 
@@ -25,7 +27,8 @@ async def serve_storage_request(
     request: StorageRequest,
 ) -> StorageReport:
     """Return the report for a request. A failure is listed in it and stops no other removal."""
-    if request.survey or request.inspect_paths or request.create_paths or request.compare_files:
+    is_query = request.survey or request.inspect_paths or request.measure_data
+    if is_query or request.create_paths or request.compare_files:
         return await _serve_paths(runtime, request)
     if request.list_pools or request.HasField("remove_pool"):
         return await _serve_pools(runtime, request)
@@ -82,6 +85,11 @@ async def _serve_paths(runtime: Runtime, request: StorageRequest) -> StorageRepo
             report.errors.append(str(error))
         else:
             log.info("bind_source_created", path=new.path)
+    for key in request.measure_data:
+        volume = Volume(engine_name=key, host_path=HostPath(path=key) if "/" in key else None)
+        with suppress(SwarmPyError):
+            limit_s = MEASURE_TIME_S / len(request.measure_data)
+            report.data_bytes += await runtime.volume_data.size_bytes(volume, limit_s)
     return report
 
 

@@ -17,6 +17,7 @@ from swarmpy.core.container.cleanup import (
     unused_images,
 )
 from swarmpy.core.model.events import node_display_name
+from swarmpy.core.model.node import is_ready
 from swarmpy.core.model.task import is_terminated
 from swarmpy.core.storage.survey import Survey
 from swarmpy.manager.brokers.fan_out import FanOut
@@ -155,6 +156,13 @@ class StorageBroker:
                 for node in nodes
             }
             survey.facts[key] = {node_id: one for node_id, one in found.items() if one is not None}
+
+    async def measure(self, keys: Collection[str]) -> dict[str, int]:
+        """Return the bytes that each node has in these host paths and volumes, if any."""
+        nodes = filter(is_ready, self._ctx.store.view.nodes) if keys else ()
+        request = StorageRequest(measure_data=sorted(keys))
+        reports = await self._send({node.id: request for node in nodes}, SURVEY_TIMEOUT_S)
+        return {key: one.data_bytes for key, one in reports.items() if one.data_bytes}
 
     def _from_inventory(self, node_id: str, name: str) -> DataFacts | None:
         inventory = self._sessions.inventory_of(node_id)

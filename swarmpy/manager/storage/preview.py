@@ -148,8 +148,8 @@ class Preview:
         self._rows.update((key, row) for row in self._paths for key in lookup_keys(row))
 
     def apply_backup_settings(self, stacks: list[Stack]) -> None:
-        """Predict the policies of host paths, given the stacks that will have the setting."""
-        self._has_backup = any(one.name == self._stack for one in stacks)
+        """Predict the policies of host paths, given the stacks after the deployment."""
+        self._has_backup = any(one.name == self._stack and one.HasField("backup") for one in stacks)
         for row in self._paths or ():
             row.CopyFrom(with_stack_policy(row, stacks))
 

@@ -61,6 +61,9 @@ STACK_BACKUP_PLANNED = note(
     "the backups of stack {object} include its anonymous volumes, and double the disk space of its "
     "data: each volume and directory gets a second copy on its node",
 )
+BACKUP_NEEDS_SPACE = note(
+    "BackupNeedsSpace", "the backups of stack {object} need at least {size_mib} MiB more on {node}"
+)
 STANDBY_PLANNED = note(
     "StandbyPlanned",
     "volume {object} is copied to a standby node every {interval_s} s, and fails over "

@@ -24,9 +24,14 @@ def covers(stack: Stack, row: Volume) -> bool:
 
 
 def with_stack_policy(row: Volume, stacks: Iterable[Stack]) -> Volume:
-    """Return a copy of the row with the policy of the oldest stack that covers it, or none."""
-    changed = deepcopy(row)
-    changed.spec.ClearField("backup")
+    """Return a copy of the row with the policy of the oldest stack that covers it, or none.
+
+    The data of a removed stack keeps its policy, as a named volume does.
+    """
+    changed, stacks = deepcopy(row), list(stacks)
+    owner = row.host_path.stack or row.anonymous.stack
+    if row.host_path.users or any(one.name == owner for one in stacks):
+        changed.spec.ClearField("backup")
     if found := [stack for stack in stacks if covers(stack, row)]:
         oldest = min(found, key=lambda one: (not one.created_at_ms, one.created_at_ms, one.name))
         changed.spec.backup.CopyFrom(oldest.backup.policy)

@@ -59,7 +59,11 @@ from swarmpy.manager.queries.stack_ownership import (
 )
 from swarmpy.manager.queries.stack_state import Pruning, deployment_pruning
 from swarmpy.manager.storage.backups.expiry import expiring_snapshots
-from swarmpy.manager.storage.backups.stack_policy import copy_setting, record_setting
+from swarmpy.manager.storage.backups.stack_policy import (
+    copy_setting,
+    note_disk_space,
+    record_setting,
+)
 from swarmpy.manager.storage.binds import (
     create_paths,
     record_directories,
@@ -148,6 +152,8 @@ async def resolve(
     survey, binds, check_index = Survey(), None, request.check_index
     if broker is not None:
         binds, check_index = await plan_storage(ctx, broker, own, survey)
+        if not (own.revision or own.services):
+            await note_disk_space(ctx.store.view, broker, binds or BindPlan(own.spec))
     expiring = await expiring_snapshots(ctx, own.spec)
     return Intent(own, request.spec, origin, survey, binds, check_index, expiring)
 
@@ -164,7 +170,7 @@ def plan(ctx: ManagerContext, intent: Intent, tx: Transaction) -> DeployStackRes
     recorded = spec if binds is None else without_node_ids(spec)
     number = stack_revisions.record(ctx, tx, stack, recorded, planned, request)
     record_directories(tx, spec.name, binds, planned.remove_services)
-    record_setting(tx, stack, spec, binds, intent.survey, ctx.now_ms)
+    record_setting(tx, stack, spec, binds, ctx.now_ms)
     preview = preview_data(tx, spec, intent.survey)
     if request.services:
         partial_deployment.check(tx.view, intent.file, spec, request.services, preview)

@@ -18,7 +18,6 @@ from swarmpy.core.stack.port_forecast import PortState
 from swarmpy.core.storage.binds.plan import BindPlan
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.policy_changes import with_current_protection
-from swarmpy.core.storage.protection import written_paths
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.validation.stack import validate_stack
 from swarmpy.manager.api.stack.partial_deployment import whole_stack
@@ -88,8 +87,6 @@ async def plan_storage(
     async def ask_nodes(planned: StackSpec) -> Preview | None:
         """Complete the survey. Return the preview if that was not necessary."""
         preview = Preview(view, planned, survey)
-        if any(one.HasField("backup") for one in (planned, *view.stacks.by("name", spec.name))):
-            survey.unasked |= written_paths(planned) - survey.facts.keys()  # some may be files
         if not may_use_host_paths(view, spec.name):
             paths = {key for key in survey.unasked if key.startswith("/")}
             survey.unasked -= {path for path in paths if not may_inspect(path, spec.name)}

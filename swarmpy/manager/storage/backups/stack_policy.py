@@ -2,27 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import ClassVar
 
 from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.findings.catalogue.protection import STACK_BACKUP_PLANNED
+from swarmpy.core.findings.catalogue.protection import BACKUP_NEEDS_SPACE, STACK_BACKUP_PLANNED
 from swarmpy.core.findings.finding import demoted
 from swarmpy.core.model.actions import BindVolume, Decision
-from swarmpy.core.model.binds import stack_of
-from swarmpy.core.model.volumes import is_derived
-from swarmpy.core.storage.backups.stack_policy import with_stack_policy
+from swarmpy.core.model.binds import is_within, stack_of
+from swarmpy.core.model.events import node_name
+from swarmpy.core.model.volumes import engine_name, is_derived
+from swarmpy.core.storage.backups.stack_policy import covers, with_stack_policy
 from swarmpy.core.storage.binds.plan import BindPlan
 from swarmpy.core.storage.binds.sources import workloads_of
 from swarmpy.core.storage.model import data_of
 from swarmpy.core.storage.policy_changes import keeps_less, reduced_protection
 from swarmpy.core.storage.protection import written_paths
-from swarmpy.core.storage.survey import Survey
 from swarmpy.errors import PermissionDenied
 from swarmpy.manager.api.lookup import caller_may
+from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.manager.controllers.base import Controller
+from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.pb.objects_pb2 import Stack, Volume
-from swarmpy.pb.specs_pb2 import StackSpec
+from swarmpy.pb.specs_pb2 import StackSpec, VolumeSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 from swarmpy.store.view import View
@@ -36,16 +38,12 @@ def copy_setting(source: Stack | StackSpec, target: Stack | StackSpec) -> None:
 
 
 def record_setting(
-    tx: Transaction,
-    old: Stack,
-    spec: StackSpec,
-    binds: BindPlan | None,
-    survey: Survey,
-    now_ms: int,
+    tx: Transaction, old: Stack, spec: StackSpec, binds: BindPlan | None, now_ms: int
 ) -> None:
     """Store a deployment's setting, and report what it adds or takes away."""
     view, is_on = tx.view, spec.HasField("backup")
-    if not (is_on or old.HasField("backup")):
+    kept = (row for row in _own_rows(view, spec.name) if row.spec.HasField("backup"))
+    if not (is_on or old.HasField("backup") or (old.id not in view.stacks and any(kept))):
         return
     paths = _directories(view, old, binds or BindPlan(spec), spec) if is_on else set()
     is_new = not old.HasField("backup") or not paths.issubset(old.backup_directories)
@@ -62,9 +60,9 @@ def record_setting(
 
 
 def stacks_after(tx: Transaction) -> list[Stack]:
-    """Return the stacks that have a backup setting after a transaction."""
+    """Return the stacks as they are after a transaction."""
     rows = {**tx.view.stacks.by_id(), **{row.id: row for _, row in tx.stacks.written()}}
-    return [row for row in rows.values() if row.HasField("backup")]
+    return list(rows.values())
 
 
 def _directories(view: View, old: Stack, binds: BindPlan, spec: StackSpec) -> set[str]:
@@ -85,6 +83,27 @@ def _directories(view: View, old: Stack, binds: BindPlan, spec: StackSpec) -> se
     return found | earlier & (written | {row.host_path.path for row in _derived_rows(view)})
 
 
+async def note_disk_space(view: View, broker: StorageBroker, binds: BindPlan) -> None:
+    """Say how much room the local copies take, if a deployment turns the stack's backup on."""
+    spec, old = binds.spec, next(iter(view.stacks.by("name", binds.spec.name)), Stack())
+    if old.HasField("backup") or not spec.HasField("backup"):
+        return
+    paths, planned = _directories(view, old, binds, spec), Stack(name=spec.name, backup=spec.backup)
+    keys = {x for x in paths if not any(is_within(x, other) for other in paths - {x})}
+    keys.update(engine_name(row) for row in _own_rows(view, spec.name) if covers(planned, row))
+    for one in (x for x in spec.volumes if x.HasField("backup") and not x.backup.command.args):
+        row = volume_finder(view)(one.name) or Volume(spec=VolumeSpec(name=one.name))
+        if not (row.spec.HasField("backup") or one.HasField("standby")):
+            keys.add(engine_name(row))
+    for node_id, size_bytes in sorted((await broker.measure(keys)).items()):
+        node = node_name(view.nodes.find(node_id), node_id)
+        warn(BACKUP_NEEDS_SPACE(spec.name, size_mib=-(-size_bytes >> 20), node=node))
+
+
+def _own_rows(view: View, stack: str) -> Iterator[Volume]:
+    yield from (x for x in _derived_rows(view) if stack in {x.host_path.stack, x.anonymous.stack})
+
+
 def _derived_rows(view: View) -> list[Volume]:
     rows = (*view.volumes.by("kind", "host_path"), *view.volumes.by("kind", "anonymous"))
     return [row for row in rows if not row.removing]
@@ -102,7 +121,8 @@ class StackBackupController(Controller):
         rows = [row for row in (change.old, change.new) if row is not None]
         if change.table == "volumes":
             return [change.id] if is_derived(rows[-1]) else []
-        return self.keys(self.store.view) if any(row.HasField("backup") for row in rows) else []
+        is_due = change.old is None or any(row.HasField("backup") for row in rows)
+        return self.keys(self.store.view) if is_due else []
 
     def decide(self, view: View, key: str, now_ms: int) -> Decision:
         row = view.volumes.find(key)

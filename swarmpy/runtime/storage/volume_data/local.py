@@ -54,6 +54,14 @@ class LocalVolumeData:
             directory = await self._directories.find(volume)
             return directory is not None and await asyncio.to_thread(_has_entries, directory)
 
+    async def size_bytes(self, volume: Volume, limit_s: float) -> int:
+        from swarmpy.runtime.storage.volume_data.mirror import allocated_bytes
+
+        with _translated_errors("read", volume.spec.name):
+            root, now = await self._existing(volume, Totals()), self._clock.monotonic
+            deadline_s = now() + limit_s
+            return await asyncio.to_thread(allocated_bytes, root, lambda: now() > deadline_s)
+
     async def location(self, volume: Volume) -> bytes:
         from swarmpy.runtime.storage.volume_data.sync import directory_identity
 
@@ -204,16 +212,16 @@ class LocalVolumeData:
         return totals.result()
 
     async def _existing(self, volume: Volume, totals: Totals) -> Path:
-        if data_kind(volume).is_host_path:
-            from swarmpy.runtime.storage.delivery import record_to_copy
-
-            totals.attached = await asyncio.to_thread(record_to_copy, volume.host_path.path)
         directory = await self._directories.find(volume)
         if directory is None:
             raise NotFound(
                 f"volume {volume.spec.name!r} has no data on this node",
                 remedy="a volume is created when its first task starts; see swarmpy volume ls",
             )
+        if data_kind(volume).is_host_path:
+            from swarmpy.runtime.storage.delivery import record_to_copy
+
+            totals.attached = await asyncio.to_thread(record_to_copy, volume.host_path.path)
         return directory
 
     async def _stage(

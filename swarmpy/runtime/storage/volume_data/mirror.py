@@ -86,8 +86,8 @@ class Mirror:
     def _require_room(self, is_cancelled: Event) -> None:
         """Refuse a copy that would nearly fill the disk, or use its reserve."""
         tree = self._copy.tree
-        present = _allocated_bytes(tree, is_cancelled.is_set) if tree.exists() else 0
-        needed = max(0, _allocated_bytes(self._source, is_cancelled.is_set) - present)
+        present = allocated_bytes(tree, is_cancelled.is_set) if tree.exists() else 0
+        needed = max(0, allocated_bytes(self._source, is_cancelled.is_set) - present)
         space = disk_space(str(tree.parent))
         threshold = STORAGE_RESERVE.bytes_of(space.total_bytes)
         reserve = threshold if space.free_bytes >= threshold else RESERVE_BYTES
@@ -146,7 +146,7 @@ class _QueueStream:
         await self._outgoing.put(b"")
 
 
-def _allocated_bytes(directory: Path, is_cancelled: Callable[[], bool]) -> int:
+def allocated_bytes(directory: Path, is_cancelled: Callable[[], bool]) -> int:
     total = 0
     with opened(directory) as root, closing(walk(root, Totals())) as tree:
         for found in tree:
