@@ -17,7 +17,6 @@ from swarmpy.client.connection import Connection
 from swarmpy.client.dependencies import DependencyCalls
 from swarmpy.client.dialing import dial_local
 from swarmpy.client.docker_semantics import DockerSemanticsCalls
-from swarmpy.client.git_sources import GitSourceCalls
 from swarmpy.client.load_balancers import LoadBalancerCalls
 from swarmpy.client.loaded_stacks import LoadedStackCalls
 from swarmpy.client.nodes import NodeCalls
@@ -56,7 +55,6 @@ class Client(
     VolumeArchiveCalls,
     BackupCalls,
     NotificationCalls,
-    GitSourceCalls,
     VolumeCalls,
     StorageCalls,
     ObjectCalls,

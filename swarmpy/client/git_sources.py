@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Literal
 
 from swarmpy.client.calls import Calls
@@ -14,7 +15,7 @@ _FETCH_S = 480.0
 
 
 class GitSourceCalls(Calls):
-    async def follow_stack(
+    async def follow_stack(  # noqa: PLR0913
         self,
         stack: str,
         spec: GitSourceSpec | None = None,
@@ -23,10 +24,13 @@ class GitSourceCalls(Calls):
         action: Literal["check", "deploy", "pause", "resume", "stop"] = "check",
         approve: str = "",
         allow_build: bool | None = None,
+        take_over: bool = False,
+        unset_variables: Sequence[str] = (),
     ) -> FollowStackResponse:
         """Let a stack follow a repository, change that, or poll now. It waits for no rollout.
 
-        With `spec` or `secrets`, later commits have the caller's permissions. "check" and "resume"
+        `spec` replaces the stored one, except for its unset optional fields. `secrets` adds to the
+        stored ones. With `take_over`, commits get the caller's permissions. "check" and "resume"
         deploy the newest commit unless that was done, and "deploy" does so in any case. `approve`
         is the id of the newest commit, which is then deployed despite its risks. The last of the
         response's `source.commits` says whether it is held or waiting; otherwise pass the
@@ -48,6 +52,8 @@ class GitSourceCalls(Calls):
             secrets=secrets,
             approve=approve,
             allow_build=allow_build,
+            take_over=take_over,
+            unset_variables=unset_variables,
         )
         return await self._connection.write(lambda c: c.FollowStack, request, extra_s=_FETCH_S)
 

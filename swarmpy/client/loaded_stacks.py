@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from copy import deepcopy
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
+from swarmpy.client.git_sources import GitSourceCalls
 from swarmpy.client.images import ImageCalls
 from swarmpy.client.stacks import MIGRATION_TIMEOUT_S, StackCalls
 from swarmpy.core.findings.policy import refuse, threshold, unsilenced
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.pb.binds_pb2 import BindSource
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.findings_pb2 import Finding
@@ -37,9 +39,13 @@ class _LoadedStack(Protocol):
     def bind_sources(self) -> Sequence[BindSource]: ...
     @property
     def findings(self) -> Sequence[Finding]: ...
+    @property
+    def implicit_variables(self) -> frozenset[str]: ...
+    @property
+    def implicit_paths(self) -> frozenset[str]: ...
 
 
-class LoadedStackCalls(ImageCalls, StackCalls):
+class LoadedStackCalls(GitSourceCalls, ImageCalls, StackCalls):
     async def deploy_loaded(  # noqa: PLR0913  the flags of `stack deploy`
         self,
         loaded: _LoadedStack,
@@ -52,6 +58,7 @@ class LoadedStackCalls(ImageCalls, StackCalls):
         remove_now: bool = False,
         take_over: bool = False,
         no_rollback: bool = False,
+        ignore_stored: bool = False,
         migration_timeout_s: float = MIGRATION_TIMEOUT_S,
         image_digests: Mapping[str, str] | None = None,
         built: BuiltImages | None = None,
@@ -71,11 +78,16 @@ class LoadedStackCalls(ImageCalls, StackCalls):
         from swarmpy.core.findings.catalogue import client as codes  # noqa: PLC0415
         from swarmpy.core.stack.builds import BuiltImages, apply_lookups, disable_pinning  # noqa: PLC0415
         from swarmpy.core.stack.selection import merged, selected  # noqa: PLC0415
+        from swarmpy.core.stack.stored_inputs import refuse_stored  # noqa: PLC0415
 
         if resolve_image not in {"always", "changed", "never"}:
             raise InvalidInput(
                 f"invalid resolve_image {resolve_image!r}: expected always, changed or never"
             )
+        if not ignore_stored:
+            with suppress(WrongState):  # a leader before 0.4 lacks the call
+                sources = (x for x in await self.git_sources() if x.name == loaded.spec.name)
+                refuse_stored(sources, loaded.implicit_variables, loaded.implicit_paths)
         if limit := threshold(fail_on):
             refuse(unsilenced(loaded.findings, loaded.spec.silence), limit)
 

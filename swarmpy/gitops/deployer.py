@@ -25,7 +25,7 @@ from swarmpy.manager.git.interface import ControlCalls, LoadedCommit
 from swarmpy.manifest import DEFAULT_FILES
 from swarmpy.manifest.checkout import CHECKOUT, Checkout
 from swarmpy.manifest.compose.sources import is_file
-from swarmpy.manifest.dotenv import load_dotenv
+from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv, variable_names
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.load import LoadedStack, load_stack
 from swarmpy.manifest.problems import REMEDY, Problems
@@ -64,6 +64,9 @@ class Repositories(Protocol):
 
 class GitDeployer:
     """Implements GitBackend."""
+
+    variable_names = staticmethod(variable_names)
+    merge_variables = staticmethod(merge_dotenv)
 
     def __init__(self, repositories: Repositories, executor: Executor) -> None:
         self._repositories = repositories

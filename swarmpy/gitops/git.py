@@ -31,6 +31,7 @@ from swarmpy.core.stack.git_source import (
     Remote,
     followed_ref,
     host_keys,
+    how_to_set,
     last_deployed,
     parse_url,
 )
@@ -83,7 +84,7 @@ class GitProgram:
             return head
         raise WrongState(
             f"{source.spec.url} has no commit on {followed_ref(source.spec)}",
-            remedy=f"push one, or: swarmpy stack follow {source.name} --branch NAME",
+            remedy=f"push one, or: {how_to_set(source)} --branch NAME",
         )
 
     async def earlier(self, source: GitSource, managers: Collection[str] | None) -> list[GitCommit]:
@@ -347,7 +348,7 @@ class _Session:
         source, token = self._source, self._source.secrets.token
         text = output.replace(token, "(token)") if token else output
         text = " ".join(text.replace("@", "").split()).partition(" Please make sure")[0]
-        command = f"swarmpy stack follow {source.name}"
+        command = how_to_set(source)
         remedy = "check the URL, and that every manager can reach it"
         if "could not read Username" in text or "Authentication failed" in text:
             text = "the server refuses the token" if token else "the server requires a token"

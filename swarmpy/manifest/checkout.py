@@ -27,7 +27,7 @@ class Checkout:
     """Stands for `root` in bind sources. It is the same for every commit, and no node has it."""
     submodules: frozenset[Path] = frozenset()
     sops_key: str = field(default="", repr=False)
-    remedy = "commit it, or store it with the stack: swarmpy stack follow --file PATH=FILE"
+    remedy = "commit it, or store it with the stack: add --file PATH=FILE to stack follow"
 
     def refusal(self, path: Path) -> str:
         """Return why a path may not be read, as the end of the sentence "it ...", or ""."""

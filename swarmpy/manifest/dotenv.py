@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import re
 from collections import ChainMap
-from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from collections.abc import Callable, Collection, Iterator, Mapping, MutableMapping
 from dataclasses import dataclass
 from typing import cast
 
 from swarmpy.core.findings.catalogue.manifest import POSSIBLE_TYPO
-from swarmpy.errors import InvalidManifest
+from swarmpy.errors import InvalidInput, InvalidManifest
 from swarmpy.manifest.interpolate import Expander, InterpolationError
 from swarmpy.manifest.limits import ExpansionBudget
 from swarmpy.manifest.problems import Problems, printable
@@ -84,6 +84,33 @@ def load_dotenv(
         except InterpolationError as error:
             raise InvalidManifest(printable(f"{entry.place} {entry.name}: {error}")) from None
         values[entry.name] = expanded
+
+
+def variable_names(text: str) -> list[str]:
+    """Return the names to which an env file gives a value. Raises InvalidManifest."""
+    return sorted({one.name for one in _parse(text, "--env-file") if one.value is not None})
+
+
+def merge_dotenv(old: str, new: str, removed: Collection[str]) -> str:
+    """Return `new` with the other variables of `old`, except `removed`. Raises InvalidInput.
+
+    A kept variable that refers to a new one is moved behind it.
+    """
+    for name in sorted({*removed}.difference(known := variable_names(old))):
+        remedy = f"the stack has: {', '.join(known) or 'none'}"
+        raise InvalidInput(f"variable {name!r} is not stored", remedy=remedy)
+    later = set(variable_names(new))
+    dropped, before, after = later.union(removed), "", ""
+    for one in _parse(old, "--env-file"):
+        if one.value is None or one.name in dropped:
+            continue
+        line = f"{one.name}={one.quote}{one.value}{one.quote}"
+        if later.isdisjoint([one.name, *re.findall(r"\$\{?(\w+)", one.value)]):
+            before += f"{line}\n"
+        else:
+            later.add(one.name)
+            after += f"\n{line}"
+    return before + _normalized(new) + after
 
 
 def layered(*layers: Mapping[str, str]) -> Mapping[str, str]:

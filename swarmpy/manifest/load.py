@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
+from collections import UserDict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -25,6 +27,7 @@ from swarmpy.manifest.compose.sources import Scope, Sources
 from swarmpy.manifest.dotenv import layered, load_dotenv
 from swarmpy.manifest.interpolate import interpolate
 from swarmpy.manifest.limits import gc_paused
+from swarmpy.manifest.node_paths import client_path, node_path
 from swarmpy.manifest.problems import Problems, as_lines, printable
 from swarmpy.manifest.reader import Reader, is_null_node
 from swarmpy.manifest.sops import reject_encrypted
@@ -63,11 +66,28 @@ class LoadedStack:
     """The `warnings` as data, one for each place. Those that `spec.silence` lists are included."""
     rollback_on_failure: bool = True
     """False if a service has an explicit `failure_action: pause`."""
+    implicit_variables: frozenset[str] = frozenset()
+    """The variables that the files use, and that the caller has not supplied."""
+    implicit_paths: frozenset[str] = frozenset()
+    """The same for files and directories, relative to the project's directory."""
 
     @property
     def important_warnings(self) -> list[str]:
         """The `warnings` that are not harmless."""
         return [warning for warning in self.warnings if warning not in self.harmless]
+
+
+class _Environment(UserDict[str, str]):
+    """Records the names that it was asked for and does not have."""
+
+    def __init__(self, values: Mapping[str, str]) -> None:
+        super().__init__({key: from_system(value) for key, value in values.items()})
+        self.missed: set[str] = set()
+
+    def __contains__(self, name: object) -> bool:
+        if name not in self.data:
+            self.missed.add(str(name))
+        return name in self.data
 
 
 @contextmanager
@@ -105,17 +125,31 @@ def load_stack(
         raise InvalidInput("no Compose file was given", remedy="-c FILE")
     sources = Sources(Problems())
     with gc_paused(), _naming_characters(sources):
-        variables = _variables(paths, environment, env_files, sources)
+        outer = _Environment(environment)
+        variables = _variables(paths, outer, env_files, sources)
         declared = name or _declared_name(paths, variables, sources)
         stack = declared or _directory_name(paths)
         loaded = _load(paths, stack, variables, profiles, elsewhere, sources)
-        return replace(loaded, is_named_after_directory=not declared)
+    implicit = outer.missed - {NAME_VARIABLE, *(variables if env_files else ())}
+    directory = paths[0].absolute().parent
+    used = {path.absolute() for path in sources.paths}
+    if not env_files and implicit - {PROFILES_VARIABLE}:
+        used.add(directory / ".env")
+    used -= {path.absolute() for path in (*paths, *env_files)}
+    return replace(
+        loaded,
+        is_named_after_directory=not declared,
+        implicit_variables=frozenset(implicit),
+        implicit_paths=frozenset(
+            posixpath.relpath(node_path(x), node_path(directory)) for x in used
+        ),
+    )
 
 
 def stack_name(paths: Sequence[Path], environment: Mapping[str, str]) -> str:
     """Return COMPOSE_PROJECT_NAME, or else the files' `name`, or else that of their directory."""
     sources = Sources(Problems())
-    variables = _variables(paths, environment, (), sources)
+    variables = _variables(paths, _Environment(environment), (), sources)
     return _declared_name(paths, variables, sources) or _directory_name(paths)
 
 
@@ -125,10 +159,9 @@ def _variables(
     env_files: Sequence[Path],
     sources: Sources,
 ) -> Mapping[str, str]:
-    decoded = {key: from_system(value) for key, value in environment.items()}
     if env_files:
-        return sources.with_env_files(env_files, decoded)
-    return sources.with_default_env_file(paths[0].absolute().parent, decoded)
+        return sources.with_env_files(env_files, environment)
+    return sources.with_default_env_file(paths[0].absolute().parent, environment)
 
 
 def load_stack_text(
@@ -166,7 +199,9 @@ def load_stack_text(
             elsewhere,
             deployed=deployed,
         )
-        return _read(tree, sources, context)
+        # Any other variable that is not set is an error, or keeps a secret's content.
+        optional = frozenset(re.findall(r"\$\{(\w+):?[-+]", text.replace("$$", "")))
+        return replace(_read(tree, sources, context), implicit_variables=optional - {*values})
 
 
 def _check_name(stack: str) -> None:
@@ -223,6 +258,7 @@ def _read(
     builds = used_builds(context.builds, spec)
     mounted = {one.source for item in workloads_of(spec).values() for one in bind_mounts(item.task)}
     binds = describe_sources((bind for bind in context.binds if bind.path in mounted), compose_file)
+    sources.paths |= context.paths | {client_path(one.path) for one in binds if one.name}
     warnings = problems.warnings
     shown = as_lines(one for one in unsilenced(problems.findings, spec.silence) if not one.verbose)
     return LoadedStack(

@@ -2423,20 +2423,28 @@ class FollowStackRequest(_message.Message):
     SECRETS_FIELD_NUMBER: _builtins.int
     APPROVE_FIELD_NUMBER: _builtins.int
     ALLOW_BUILD_FIELD_NUMBER: _builtins.int
+    TAKE_OVER_FIELD_NUMBER: _builtins.int
+    UNSET_VARIABLES_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     action: Global___FollowAction.ValueType
     approve: _builtins.str
     """With DEPLOY: a prefix of the newest commit's id. Accepts its risks, or its missing images."""
     allow_build: _builtins.bool
     """sets GitSource.build_allowed; only for administrators"""
+    take_over: _builtins.bool
+    """the caller becomes the owner"""
     @_builtins.property
     def spec(self) -> _git_pb2.GitSourceSpec:
-        """With either of these, the caller becomes the owner. Nothing is stored if the repository cannot
-        be read, or if the settings change what is deployed and that is rejected.
+        """Nothing is stored if the repository cannot be read, or if the settings change what is deployed
+        and that is rejected.
         """
 
     @_builtins.property
     def secrets(self) -> _git_pb2.GitSecrets: ...
+    @_builtins.property
+    def unset_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """stored variables to remove"""
+
     def __init__(
         self,
         *,
@@ -2446,10 +2454,12 @@ class FollowStackRequest(_message.Message):
         secrets: _git_pb2.GitSecrets | None = ...,
         approve: _builtins.str = ...,
         allow_build: _builtins.bool | None = ...,
+        take_over: _builtins.bool = ...,
+        unset_variables: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build", "allow_build", b"allow_build", "secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build", "action", b"action", "allow_build", b"allow_build", "approve", b"approve", "secrets", b"secrets", "spec", b"spec", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build", "action", b"action", "allow_build", b"allow_build", "approve", b"approve", "secrets", b"secrets", "spec", b"spec", "stack", b"stack", "take_over", b"take_over", "unset_variables", b"unset_variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allow_build: _TypeAlias = _typing.Literal["allow_build"]  # noqa: Y015
     _WhichOneofArgType__allow_build: _TypeAlias = _typing.Literal["_allow_build", b"_allow_build"]  # noqa: Y015

@@ -168,7 +168,7 @@ class GitSecrets(_message.Message):
     host_keys: _builtins.str
     """the SSH server's public keys, as ssh-keyscan prints them"""
     variables: _builtins.str
-    """the text of an env file"""
+    """the text of an env file; a request adds to the stored ones"""
     sops_key: _builtins.str
     """age identities"""
     @_builtins.property
@@ -461,6 +461,9 @@ class GitSource(_message.Message):
     DROPPED_OBJECTS_FIELD_NUMBER: _builtins.int
     FAILED_DIGESTS_FIELD_NUMBER: _builtins.int
     DRIFT_FIELD_NUMBER: _builtins.int
+    REJECTED_IDS_FIELD_NUMBER: _builtins.int
+    STORED_VARIABLES_FIELD_NUMBER: _builtins.int
+    STORED_FILES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -511,6 +514,18 @@ class GitSource(_message.Message):
     def failed_digests(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """only an approval deploys one of them again"""
 
+    @_builtins.property
+    def rejected_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """commits rejected under an earlier owner; they stay so"""
+
+    @_builtins.property
+    def stored_variables(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """in listings only: the names in secrets.variables"""
+
+    @_builtins.property
+    def stored_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """in listings only: the paths in secrets.files"""
+
     def __init__(
         self,
         *,
@@ -537,10 +552,13 @@ class GitSource(_message.Message):
         dropped_objects: _abc.Iterable[_builtins.str] | None = ...,
         failed_digests: _abc.Iterable[_builtins.str] | None = ...,
         drift: _builtins.str = ...,
+        rejected_ids: _abc.Iterable[_builtins.str] | None = ...,
+        stored_variables: _abc.Iterable[_builtins.str] | None = ...,
+        stored_files: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner", "secrets", b"secrets", "spec", b"spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "accepted_risks", b"accepted_risks", "build_allowed", b"build_allowed", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failed_digests", b"failed_digests", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accepted", b"accepted", "accepted_risks", b"accepted_risks", "build_allowed", b"build_allowed", "commits", b"commits", "created_at_ms", b"created_at_ms", "drift", b"drift", "dropped_objects", b"dropped_objects", "error", b"error", "failed_digests", b"failed_digests", "failing_since_ms", b"failing_since_ms", "format", b"format", "generation", b"generation", "id", b"id", "name", b"name", "objects", b"objects", "owner", b"owner", "paused", b"paused", "rejected_ids", b"rejected_ids", "remedy", b"remedy", "secrets", b"secrets", "spec", b"spec", "stack_id", b"stack_id", "stored_files", b"stored_files", "stored_variables", b"stored_variables", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -343,7 +343,8 @@ async def test_a_commit_has_the_current_rights_of_its_owner(team):
     await team.run(f"{FOLLOW} --env-file {team.directory}/env")
     await team.invite("alice")
     await team.run(FOLLOW.replace("shop", "blog", 1), 1, "alice")
-    assert "are removed" in await team.run(FOLLOW, 0, "alice")
+    await team.run("stack follow shop --env-rm TAG")
+    await team.run(f"{FOLLOW} --take-over", 0, "alice")
     assert team.images() == ["web:1"]
     escape = team.push("Escape", "services: {web: {image: web, privileged: true}}")
     await team.sleep(30)
@@ -358,7 +359,7 @@ async def test_a_commit_has_the_current_rights_of_its_owner(team):
     await team.sleep(240)
     [problem] = await team.problems()
     assert ("may no longer deploy" in problem["cause"], team.images()) == (True, ["web:2"])
-    await team.run(FOLLOW)
+    await team.run(problem["remedy"].partition("swarmpy ")[2])
     assert team.images() == ["web:3"]
 
 
@@ -418,7 +419,7 @@ async def test_manifests_are_applied_and_pruned_after_a_success_but_claims_stay(
     assert "namespace: is 'blog'" in await team.run("stack follow shop --now", 2)
     await team.invite("alice")
     team.push("Release 4", k8s__other_yaml=None, k8s__web_yaml=deployment("site", "web:4"))
-    await team.run(f"{FOLLOW} --path k8s", 0, "alice")
+    await team.run(f"{FOLLOW} --take-over", 0, "alice")
     await team.run("kubectl rollout restart -n shop deployment/site")
     assert "differs from Git" in await team.run("stack ls")
 

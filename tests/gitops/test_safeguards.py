@@ -108,7 +108,9 @@ async def test_a_token_reaches_neither_a_client_nor_another_url(team):
     assert b"private" not in for_response(team.view, source, 0).SerializeToString()
     other = "https://other.example/shop.git"
     team.git.push(other, "Add web", team.files)
-    await team.run(f"stack follow shop {other}")
+    assert "--unset token" in await team.run(f"stack follow shop {other}", 2)
+    assert [one.secrets for one in team.view.git_sources] == [source.secrets]
+    await team.run(f"stack follow shop {other} --unset token")
     [source] = team.view.git_sources
     assert (source.spec.url, source.secrets.token) == (other, "")
 

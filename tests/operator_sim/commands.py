@@ -72,8 +72,9 @@ def plan_line(step: Step, directory: str) -> list[str]:
 
 
 def follow_line(step: Step) -> list[str]:
-    profile = ("--profile", step.file.profile) if step.file.profile else ()
-    return ["stack", "follow", STACK, GIT_URL, f"--every={POLL_INTERVAL_S}s", *profile, *TIMEOUT]
+    profile = ("--profile", step.file.profile) if step.file.profile else ("--unset=profile",)
+    settings = f"--every={POLL_INTERVAL_S}s", "--take-over", *profile
+    return ["stack", "follow", STACK, GIT_URL, *settings, *TIMEOUT]
 
 
 def approval_line(commit_id: str) -> list[str]:

@@ -36,6 +36,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "GitCommit.is_earlier": "it deploys only the newest commit",
     "GitCommit.holds": "it compares the sentences in `risks`",
     "GitSource.accepted": "it compares the sentences in `accepted_risks`",
+    "GitSource.stored_variables": "it is set only in responses",
+    "GitSource.stored_files": "it is set only in responses",
     "NetworkPolicy.covers_routes": "it exempts the router of a task's own node",
     "StackSpec.colocate": "it spreads the stack's new tasks",
     "Stack.colocate": "it spreads the stack's new tasks",

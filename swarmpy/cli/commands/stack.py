@@ -69,7 +69,14 @@ from swarmpy.core.model.service import (
 )
 from swarmpy.core.stack.history import describe_outcome
 from swarmpy.core.stack.masking import mask_revisions
-from swarmpy.errors import CannotBePlaced, InvalidInput, NotFound, SwarmPyError, Unhealthy
+from swarmpy.errors import (
+    CannotBePlaced,
+    InvalidInput,
+    NotFound,
+    SwarmPyError,
+    Unhealthy,
+    WrongState,
+)
 from swarmpy.pb.control_pb2 import DeployStackResponse, StackSummary, TaskForecast
 from swarmpy.pb.objects_pb2 import REVISION_OUTCOME_UNKNOWN, RevisionOutcome, Service, StackRevision
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -104,6 +111,10 @@ ServiceOption = Annotated[
         metavar="NAME",
         help="Change only this service and what it mounts, and remove nothing. Can be repeated.",
     ),
+]
+IgnoreStoredOption = Annotated[
+    bool,
+    typer.Option("--ignore-stored", help="Use local values for what stack follow has stored."),
 ]
 NoBuildOption = Annotated[
     bool, typer.Option("--no-build", help="Do not build images; use the existing ones.")
@@ -147,6 +158,7 @@ class DeployFlags(WaitFlags):
     ] = False
     take_over: TakeOverOption = False
     no_build: NoBuildOption = False
+    ignore_stored: IgnoreStoredOption = False
     verbose: VerboseOption = False
     env_files: EnvFilesOption = None
     allow_empty_secrets: AllowEmptySecretsOption = False
@@ -160,6 +172,7 @@ class PlanFlags:
     services: ServiceOption = None
     resolve_image: ResolveImageOption = "always"
     no_build: NoBuildOption = False
+    ignore_stored: IgnoreStoredOption = False
     verbose: VerboseOption = False
     env_files: EnvFilesOption = None
     allow_empty_secrets: AllowEmptySecretsOption = False
@@ -237,6 +250,12 @@ def _submit(
     from swarmpy.cli.stack_images import prepare_images  # noqa: PLC0415  slow to import
 
     check_mode(flags.resolve_image)
+    if loaded.builds and not flags.ignore_stored:  # a build may push its image
+        from swarmpy.core.stack.stored_inputs import refuse_stored  # noqa: PLC0415
+
+        with suppress(WrongState):  # a leader before 0.4 lacks the call
+            sources = (x for x in client.git_sources() if x.name == loaded.spec.name)
+            refuse_stored(sources, loaded.implicit_variables, loaded.implicit_paths)
     is_guessed = loaded.is_named_after_directory and not flags.dry_run
     if loaded.builds or is_guessed or not flags.prune:  # find these errors before building
         with call_warnings.reported_to(lambda _finding: None):  # the second call repeats them
@@ -265,6 +284,7 @@ def _submit(
         remove_now=flags.remove_now,
         take_over=flags.take_over,
         no_rollback=flags.no_rollback,
+        ignore_stored=flags.ignore_stored,
         migration_timeout_s=flags.timeout,
         services=flags.services or (),
         built=built,

@@ -55,6 +55,14 @@ app = group_app("")
 
 WAITING_POLL_S = 10.0
 OUTCOME_POLL_S = 0.5
+SPEC_FIELDS: dict[str, Any] = {
+    "branch": "branch",
+    "tag": "tag",
+    "path": "paths",
+    "profile": "profiles",
+}
+SECRET_NAMES = ("token", "username", "ssh-key", "sops-key")
+UNSETTABLE = (*SPEC_FIELDS, *SECRET_NAMES)
 
 
 def _option(help_text: str, *names: str, metavar: str = "FILE") -> Any:
@@ -118,7 +126,7 @@ class FollowFlags(WaitFlags):
     env_files: Annotated[
         list[Path] | None,
         _option(
-            "Store these variables with the stack, in place of the earlier ones. Can be repeated.",
+            "Store these variables with the stack, and keep the others. Can be repeated.",
             "--env-file",
         ),
     ] = None
@@ -134,6 +142,15 @@ class FollowFlags(WaitFlags):
     sops_key: Annotated[str | None, _option("age key for the files that sops has encrypted.")] = (
         None
     )
+    env_rm: Annotated[
+        list[str] | None, _option("Remove a stored variable. Can be repeated.", metavar="KEY")
+    ] = None
+    unset: Annotated[
+        list[str] | None, _option(f"Remove a setting: {', '.join(UNSETTABLE)}.", metavar="NAME")
+    ] = None
+    take_over: Annotated[
+        bool, typer.Option("--take-over", help="Become the owner: commits get your permissions.")
+    ] = False
     now: Annotated[bool, typer.Option("--now", help="Poll now, and wait for the outcome.")] = False
     approve: Annotated[
         str,
@@ -164,7 +181,7 @@ def follow(
 ) -> None:
     """Deploy each new commit of a Git repository.
 
-    With URL, it deploys the current commit and waits for the services to converge. Without URL, a
+    With URL, it deploys the current commit and waits for the services to converge. Each
     flag changes only its own setting. Without either, it shows the latest commits.
     """
     chosen = [
@@ -172,10 +189,14 @@ def follow(
     ]
     if len(chosen) > 1:
         raise InvalidInput(f"--{chosen[0]} and --{chosen[1]} conflict", remedy="give only one")
+    for name in (name for name in flags.unset or () if name not in UNSETTABLE):
+        remedy = f"name one of {', '.join(UNSETTABLE)}, or use --env-rm KEY or --file PATH="
+        raise InvalidInput(f"--unset: unknown setting {name!r}", remedy=remedy)
     secrets = _secrets(flags)
+    has_others = flags.take_over or flags.env_rm or flags.allow_build is not None
     with SyncClient.connect() as client:
         spec = _spec(client, stack, url, flags)
-        if not (chosen or spec or secrets or flags.allow_build is not None):
+        if not (chosen or spec or secrets or has_others):
             source = _source(client, stack)
             if flags.output is Format.TABLE:
                 show_source(source, truncate=False)
@@ -199,6 +220,8 @@ def follow(
             action=action,
             approve=flags.approve,
             allow_build=flags.allow_build,
+            take_over=flags.take_over,
+            unset_variables=flags.env_rm or (),
         )
         render.echo(
             f"{stack} follows nothing, and keeps running"
@@ -227,9 +250,14 @@ def _spec(
     switches = GitSourceSpec(
         watch_images=flags.watch_images, skip_pre_releases=skips, build=flags.build
     )
-    if all(value is None for value in settings) and not switches.ListFields():
+    cleared = [SPEC_FIELDS[name] for name in flags.unset or () if name in SPEC_FIELDS]
+    if all(value is None for value in settings) and not (cleared or switches.ListFields()):
         return None
-    spec = _source(client, stack).spec if url is None else GitSourceSpec(url=url)
+    sources = [_source(client, stack)] if url is None else client.git_sources()
+    spec = next((one.spec for one in sources if one.name == stack), GitSourceSpec())
+    spec.url = spec.url if url is None else url
+    for field in cleared:
+        spec.ClearField(field)
     if flags.branch is not None or flags.tag is not None:
         spec.branch, spec.tag = flags.branch or "", flags.tag or ""
     spec.MergeFrom(switches)
@@ -242,6 +270,8 @@ def _spec(
 
 def _secrets(flags: FollowFlags) -> GitSecrets | None:
     secrets = GitSecrets(username=flags.username)
+    for name in {*SECRET_NAMES}.intersection(flags.unset or ()):
+        setattr(secrets, name.replace("-", "_"), "")
     files = {
         "token": flags.token_file,
         "ssh_key": flags.ssh_key,
@@ -378,6 +408,8 @@ _COLUMNS: Columns[GitCommit] = {
 def show_source(source: GitSource, *, truncate: bool) -> None:
     """Print what a stack follows, its latest commits, and what needs attention."""
     render.echo(_heading(source))
+    if names := [*source.stored_variables, *source.stored_files]:
+        render.echo(f"stored variables and files: {', '.join(names)}")
     render.show(source.commits, _COLUMNS, Format.TABLE, plain, truncate=truncate)
     for findings, group in groupby(source.commits, lambda commit: list(commit.findings)):
         if findings:

@@ -252,7 +252,8 @@ GIT_SETTINGS: Final = _register(
     "change these settings of a stack that follows a Git repository",
     fields=(
         "GitSourceSpec.watch_images", "GitSourceSpec.skip_pre_releases", "GitSourceSpec.build",
-        "GitSource.build_allowed", "FollowStackRequest.allow_build",
+        "GitSource.build_allowed", "FollowStackRequest.allow_build", "GitSource.rejected_ids",
+        "FollowStackRequest.take_over", "FollowStackRequest.unset_variables",
     ),
 )  # fmt: skip
 GIT_SOURCES: Final = _register(

@@ -180,3 +180,8 @@ def is_newest(source: GitSource, head: GitCommit) -> bool:
 def approval(source: GitSource) -> str:
     """Return the command that deploys the newest commit as it is."""
     return f"swarmpy stack follow {source.name} --approve {short_id(source.commits[-1])}"
+
+
+def how_to_set(source: GitSource) -> str:
+    """Return what precedes a flag in a remedy. A first command that fails stores nothing."""
+    return f"swarmpy stack follow {source.name}" if source.version else "repeat the command with"

@@ -39,6 +39,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.images import failed_digests, look_up, moved_tags, running_digests
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.git.owner import OwnerCalls
+from swarmpy.manager.git.settings import keep_rejected
 from swarmpy.manager.git.status import (
     DATA_KINDS,
     services_of,
@@ -167,6 +168,7 @@ class Attempt:
         self._file_findings = loaded.findings
         self.findings, self.silence = [*loaded.findings], loaded.silence
         try:
+            keep_rejected(self._source, commit)
             if not await self._is_new_release():
                 return
             plan = await self._deploy(loaded, dry_run=True)

@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from copy import deepcopy
-
-from swarmpy.core.auth.rbac import EVERYTHING
-from swarmpy.core.cluster.capabilities import GIT_SETTINGS
 from swarmpy.core.findings.finding import merged, sentence
 from swarmpy.core.findings.policy import unsilenced
-from swarmpy.core.stack.git_source import CREDENTIALS, FORMAT, is_newest, parse_url, title, validate
+from swarmpy.core.stack.git_source import is_newest, title
 from swarmpy.core.validation.stack import validate_stack
-from swarmpy.errors import InvalidInput, NotFound, PermissionDenied, StateConflict, WrongState
-from swarmpy.manager.api.lookup import caller_may
+from swarmpy.errors import InvalidInput, NotFound, StateConflict, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.attempt import Attempt, Retries, SourceChanged, save
-from swarmpy.manager.git.owner import calling_user
 from swarmpy.manager.git.poller import Poller, earlier_approval
+from swarmpy.manager.git.settings import has_settings, warn_of_new_rights, with_settings
 from swarmpy.manager.git.status import for_response
-from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.control_pb2 import (
     FOLLOW_ACTION_CHECK,
     FOLLOW_ACTION_DEPLOY,
@@ -30,7 +24,6 @@ from swarmpy.pb.control_pb2 import (
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
 from swarmpy.pb.specs_pb2 import StackSpec
-from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
 
 
@@ -39,27 +32,27 @@ async def follow_stack(
 ) -> FollowStackResponse:
     """Raises as `Client.follow_stack`."""
     validate_stack(StackSpec(name=request.stack))
-    has_settings = request.HasField("spec") or request.HasField("secrets")
     response = FollowStackResponse()
     if request.action in {FOLLOW_ACTION_PAUSE, FOLLOW_ACTION_STOP}:
-        if has_settings or request.HasField("allow_build"):
+        if has_settings(request):
             raise InvalidInput("settings were given with pause or stop", remedy="use two commands")
         await ctx.write(lambda tx: _pause_or_stop(tx, request))
     elif request.action in {FOLLOW_ACTION_CHECK, FOLLOW_ACTION_DEPLOY, FOLLOW_ACTION_RESUME}:
         async with poller.turn(request.stack) as stored:
             if not (stored.version or request.HasField("spec")):
                 raise _not_followed(request.stack)
-            source = _with_settings(ctx, stored, request) if has_settings else deepcopy(stored)
-            if request.HasField("allow_build"):
-                if not caller_may(ctx.store.view, EVERYTHING):
-                    raise PermissionDenied("only an administrator may allow or forbid builds")
-                source.build_allowed = request.allow_build
+            source = with_settings(ctx, stored, request)
             source.paused &= request.action != FOLLOW_ACTION_RESUME
             source.generation += 1
             try:
-                await _poll(ctx, poller, stored, source, request, response)
+                if request == FollowStackRequest(stack=source.name, allow_build=False):
+                    await ctx.write(lambda tx: save(ctx, tx, source))  # also if polls fail
+                else:
+                    await _poll(ctx, poller, stored, source, request, response)
             except SourceChanged as error:
                 raise StateConflict(error.message, remedy=error.remedy) from None
+            finally:
+                warn_of_new_rights(stored, poller.stored(source.name))
     else:
         raise InvalidInput(f"unknown action {request.action}", remedy="upgrade the managers")
     if (stored := poller.stored(request.stack)).version:
@@ -81,43 +74,6 @@ def _pause_or_stop(tx: Transaction, request: FollowStackRequest) -> None:
     with tx.git_sources.edit(rows[0].id) as edited:
         edited.paused = True
         edited.generation += 1
-
-
-def _with_settings(
-    ctx: ManagerContext, stored: GitSource, request: FollowStackRequest
-) -> GitSource:
-    """Return the source with the caller as its owner. Raises InvalidInput.
-
-    A member does not inherit another user's secrets, nor a new URL the old credentials.
-    """
-    source, owner = deepcopy(stored), calling_user()
-    if not stored.version:
-        source = GitSource(id=ctx.ids.new_id(), format=FORMAT, name=request.stack)
-        if not managers_lacking(ctx.store.view, ctx.node_id, GIT_SETTINGS):
-            source.spec.watch_images = source.spec.build = True
-    if request.HasField("spec"):
-        for name in ("url", "branch", "tag", "paths", "profiles", "interval_s"):
-            source.spec.ClearField(name)
-        source.spec.MergeFrom(request.spec)
-    if (
-        owner != stored.owner
-        and stored.secrets.ByteSize()
-        and not caller_may(ctx.store.view, EVERYTHING)
-    ):
-        source.ClearField("secrets")
-        warn(f"the credentials, variables and files that {stored.owner.name} stored are removed")
-    for field in CREDENTIALS if source.spec.url != stored.spec.url else ():
-        source.secrets.ClearField(field)
-    source.secrets.MergeFrom(request.secrets)
-    for path in [path for path, data in source.secrets.files.items() if not data]:
-        del source.secrets.files[path]
-    source.owner.CopyFrom(owner)
-    validate(source.spec, source.secrets)
-    if request.secrets.token and parse_url(source.spec.url).scheme == "http":
-        warn("the token is sent without encryption; use an https:// URL")
-    if stored.version and owner != stored.owner:
-        warn(f"commits now have the permissions of {owner.name}, not of {stored.owner.name}")
-    return source
 
 
 def _inputs(source: GitSource) -> tuple[object, ...]:
@@ -143,13 +99,14 @@ async def _poll(
             f"cannot approve {request.approve!r}: the newest is {title(head)}",
             remedy=f"see its plan first: swarmpy stack follow {source.name} --now",
         )
-    is_forced = request.action == FOLLOW_ACTION_DEPLOY or _inputs(source) != _inputs(stored)
+    has_new_inputs = _inputs(source) != _inputs(stored)
+    is_forced = request.action == FOLLOW_ACTION_DEPLOY or has_new_inputs
     if is_forced and source.paused and request.action != FOLLOW_ACTION_DEPLOY:
         raise WrongState(
             f"{source.name} is paused, and these settings would deploy the newest commit",
             remedy="add --resume",
         )
-    is_setting = request.HasField("spec") or request.HasField("secrets")
+    is_setting = has_settings(request)
     is_watched = source.spec.watch_images and (known.images or not known.content_hash)
     if not is_forced and (
         (known.deployed_at_ms and not is_watched) or (source.paused and is_setting)
@@ -178,7 +135,13 @@ async def _poll(
         response.deployment.CopyFrom(attempt.deployment)
         return
     # A token can be replaced although the newest commit is invalid.
-    is_stored = attempt.error is None or not (is_forced and (is_setting or known.deployed_at_ms))
+    is_stored = attempt.error is None or not (
+        is_forced and (known.deployed_at_ms or has_new_inputs)
+    )
+    # An administrator can allow builds only for a source that exists.
+    is_stored |= bool(
+        attempt.error and "allow_build" in attempt.error.fields and not stored.version
+    )
     if is_stored:
         await attempt.store()
         await poller.deploy_earlier(source.name)

@@ -39,9 +39,13 @@ class GitBackend(Protocol):
     """`managers` is None if the owner is a cluster administrator. Otherwise it has the managers'
     addresses, and the repository must be neither on one of them nor local to this host.
 
-    All methods raise WrongState if the repository cannot be read, and PermissionDenied if it may
+    Async methods raise WrongState if the repository cannot be read, and PermissionDenied if it may
     not be.
     """
+
+    def variable_names(self, text: str, /) -> list[str]: ...
+
+    def merge_variables(self, old: str, new: str, removed: Collection[str], /) -> str: ...
 
     async def head(self, source: GitSource, managers: Collection[str] | None) -> GitCommit:
         """Return the id and the ref of the commit to deploy, and any risks of choosing it."""

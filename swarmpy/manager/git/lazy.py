@@ -61,5 +61,9 @@ class GitSources:
                 caller_may(view, AccessQuestion(verb="list", resource=resource, namespace=row.name))
                 for resource in STACK_HISTORY_RESOURCES
             ):
-                response.sources.append(for_response(view, row, self._ctx.now_ms))
+                source = for_response(view, row, self._ctx.now_ms)
+                source.stored_files[:] = sorted(row.secrets.files)
+                if text := row.secrets.variables:
+                    source.stored_variables[:] = self._ctx.git_backend().variable_names(text)
+                response.sources.append(source)
         return response

@@ -8,11 +8,13 @@ from typing import Any
 
 from swarmpy.core.auth import audit
 from swarmpy.core.auth.rbac import EVERYTHING, needed_to_deploy
+from swarmpy.core.auth.users import excess
 from swarmpy.errors import PermissionDenied
 from swarmpy.manager.auth.admission import ACTOR, CALLER, RPC
 from swarmpy.manager.auth.calls import authorize_call
 from swarmpy.manager.auth.rbac import Subject
 from swarmpy.manager.context import ManagerContext, WriteGuard
+from swarmpy.manager.kubernetes.permissions import caller_rights
 from swarmpy.manager.server import Method
 from swarmpy.pb.audit_pb2 import AuditEntry
 from swarmpy.pb.git_pb2 import GitOwner, GitSource
@@ -56,11 +58,22 @@ class OwnerCalls:
         except PermissionDenied:
             raise PermissionDenied(
                 f"{self._owner.name}, who set this up, may no longer deploy {self._stack}",
-                remedy=f"take it over: swarmpy stack follow {self._stack} URL",
+                remedy=f"take it over: swarmpy stack follow {self._stack} --take-over",
             ) from None
         return (
             None if rights.allows(EVERYTHING) else [x.status.address for x in self._ctx.managers()]
         )
+
+    def exceeds_caller(self) -> bool:
+        """Return whether the owner can deploy, and has a permission that the caller lacks."""
+        view = self._ctx.store.view
+        if (held := caller_rights(view)) is None or held.allows(EVERYTHING):
+            return False
+        try:
+            is_unrestricted = self.excluded_hosts() is None
+        except PermissionDenied:
+            return False
+        return is_unrestricted or any(excess(self._subject.rights(view).grants, held.grants))
 
     async def call(self, name: str, request: Any, *guard: WriteGuard) -> Any:
         with self._as_owner(name), self._audited(name, request):

@@ -61,6 +61,8 @@ class Context:
     """("config" or "secret", name) of each file that keeps its deployed content."""
     pausing: set[str] = field(default_factory=set)
     """The services with an explicit `failure_action: pause`."""
+    paths: set[Path] = field(default_factory=set)
+    """The files and directories that the project refers to."""
     env_texts: dict[Path, str] = field(default_factory=dict)
     """The env files that were read, so that one that many services use is decrypted once."""
 
@@ -103,6 +105,7 @@ class Context:
             path = Path.home() / system_path(text[1:].lstrip(f"/{os.sep}"))
         else:
             path = self.scopes[place.file].directory.absolute() / system_path(text)
+        self.paths.add(path)
         return Path(os.path.normpath(path))
 
     def mount_source(self, text: str, place: SourcePosition, key: str) -> str:

@@ -202,7 +202,7 @@ def _data(section: Reader, context: Context, *, is_used: bool = True) -> bytes |
             if key == "environment":
                 remedy = "export it, or set it in .env"
                 remedy = (
-                    "store it: swarmpy stack follow --env-file FILE" if CHECKOUT.get() else remedy
+                    "store it: add --env-file FILE to stack follow" if CHECKOUT.get() else remedy
                 )
                 raise InvalidManifest(f"variable {text} is not set", remedy=remedy)  # noqa: TRY301
             data = read_bytes(context.path(text, place), CONTENT_MAX_BYTES, text)

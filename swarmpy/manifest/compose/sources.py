@@ -47,6 +47,8 @@ class Sources:
         self.texts: dict[str, str] = {}
         """File name -> its text, in the order of reading."""
         self.scopes: dict[str, Scope] = {}
+        self.paths: set[Path] = set()
+        """The Compose files and env files that were read."""
         self._parsed: dict[str, list[Value]] = {}
         self._sizes = TreeSizes()
         self._input_size = 0
@@ -80,6 +82,7 @@ class Sources:
         """Return the documents of a file with variables substituted. Raises as `parse`."""
         name = name_of(path)
         self._loads += 1
+        self.paths.add(path)
         if self._loads > LOADS_MAX:
             what = f"{name}: more than {LOADS_MAX} files are included or extended"
             raise InvalidManifest(what, remedy="split the stack")
@@ -101,6 +104,7 @@ class Sources:
         """Return `outer`, with the variables of env files as a fallback. Later files win."""
         values: dict[str, str] = {}
         for path in paths:
+            self.paths.add(path)
             text = read_env_text(path)
             load_dotenv(
                 text, name_of(path), values, outer, problems=self.problems, budget=self.budget

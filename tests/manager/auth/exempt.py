@@ -38,7 +38,8 @@ EXEMPT: Mapping[str, Mapping[str, str]] = {
         "RemoveUserRequest": "name namespace",
     },
     "Checked in gitops/; each commit is admitted like a direct write of this account.": {
-        "FollowStackRequest": "stack action spec secrets approve allow_build",
+        "FollowStackRequest": "stack action spec secrets approve allow_build take_over "
+        "unset_variables",
         "GitSourceSpec": "url branch tag paths profiles interval_s watch_images "
         "skip_pre_releases build",
         "GitSecrets": "token username ssh_key host_keys variables sops_key files",

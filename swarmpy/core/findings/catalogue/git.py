@@ -2,6 +2,16 @@
 
 from swarmpy.core.findings.finding import risk, warning
 
+OWNER_CHANGED = warning(
+    "OwnerChanged",
+    "anyone who can push for {object} now has the permissions of {owner}, not of {previous_owner}",
+)
+BUILDS_ALLOWED = warning(
+    "BuildsAllowed",
+    "allowing builds means trusting {owner}, and anyone who can deploy or push for {object}, "
+    "with the build node",
+    "to undo it: swarmpy stack follow {object} --no-allow-build",
+)
 DELETED_TAG = warning(
     "DeletedTag", "the deployed tag {object} was deleted, so this may be a downgrade"
 )
