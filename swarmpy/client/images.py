@@ -189,4 +189,6 @@ class ImageCalls(StreamCalls, ServiceCalls, CronJobCalls):
 
 
 def _pushed_name(image: str, repository: str, content_id: str) -> str:
-    return f"{repository}:{content_id.removeprefix('sha256:')[:12]}" if repository else image
+    from swarmpy.core.container.pushed_images import content_name  # noqa: PLC0415
+
+    return content_name(repository, content_id) if repository else image

@@ -30,6 +30,7 @@ from swarmpy.daemon.lifecycle.processes import STOP_TIMEOUT_S
 from swarmpy.daemon.metrics.exporter import Exporter
 from swarmpy.daemon.roles.backends import (
     backup_engine_factory,
+    build_handler,
     create_fence,
     create_overlay,
     create_runtime,
@@ -244,6 +245,7 @@ class Node:
             listeners=listeners,
         )
         agent.fault_sources.append(host.faults)
+        agent.transfers.serve("image.build", build_handler(settings, self._clock, host_memory))
         if settings.address_change_pending:
             agent.apply_address_change()
         addresses.is_duplicate = lambda: agent.session_state.is_duplicate

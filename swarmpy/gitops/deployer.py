@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import copy_context
 from copy import deepcopy
@@ -18,10 +18,11 @@ from swarmpy.core.findings.catalogue.git import OVERRIDE_NOT_READ
 from swarmpy.core.stack.builds import BuiltImages, apply_lookups, lookup_request
 from swarmpy.core.stack.git_source import content_hash, short_id, title
 from swarmpy.errors import InvalidInput, InvalidManifest, NotFound
+from swarmpy.gitops.builds.inputs import resolve_builds
 from swarmpy.gitops.manifests import LeaderObjects, load_manifests, reject_kustomization
 from swarmpy.kubernetes.update.resource import fetch_kinds
 from swarmpy.manager.context import Executor
-from swarmpy.manager.git.interface import ControlCalls, LoadedCommit
+from swarmpy.manager.git.interface import BuildInputs, ControlCalls, LoadedCommit
 from swarmpy.manifest import DEFAULT_FILES
 from swarmpy.manifest.checkout import CHECKOUT, Checkout
 from swarmpy.manifest.compose.sources import is_file
@@ -84,6 +85,7 @@ class GitDeployer:
         commit: GitCommit,
         managers: Collection[str] | None,
         calls: ControlCalls,
+        built: Mapping[str, str] | None = None,
     ) -> LoadedCommit:
         async with self._repositories.checkout(source, commit, managers) as (root, submodules):
             checkout = Checkout(
@@ -110,11 +112,18 @@ class GitDeployer:
                 )
             )  # fmt: skip
             ignored = await confined(lambda: list(_ignored_overrides(paths)))
+            stored = [variables[x] for x in variables.keys() - _commit_variables(commit).keys()]
+            unbuilt = await confined(
+                partial(resolve_builds, source, checkout, loaded, stored, built or {})
+            )
         spec = deepcopy(loaded.spec)
         spec.ClearField("source")  # it has the comments
         commit.content_hash = content_hash(spec, *loaded.bind_sources)
         commit.images.update({image: "" for one in spec.services for image in always_pulled(one)})
-        return _ComposeCommit(calls, loaded, commit, [*ignored, *loaded.findings], spec.silence[:])
+        for image in (*_placeholders(unbuilt), *(built or {}).values()):
+            commit.images.pop(image, None)
+        findings = [*ignored, *loaded.findings]
+        return _ComposeCommit(calls, loaded, commit, findings, spec.silence[:], unbuilt)
 
     async def _confined(self, checkout: Checkout, work: Callable[[], T]) -> T:
         context = copy_context()
@@ -151,20 +160,28 @@ def _prepare(source: GitSource, checkout: Checkout) -> list[Path]:
     return paths
 
 
-def _variables(source: GitSource, commit: GitCommit) -> dict[str, str]:
-    """Return the stored variables and those of the commit. None comes from this host."""
-    fixed = {
+def _commit_variables(commit: GitCommit) -> dict[str, str]:
+    return {
         "GIT_COMMIT": commit.id,
         "GIT_COMMIT_SHORT": short_id(commit),
         "GIT_COMMIT_SHORT8": commit.id[:8],
         "GIT_REF": re.sub("^refs/(heads|tags)/", "", commit.ref),
         "PWD": ".",
     }
+
+
+def _variables(source: GitSource, commit: GitCommit) -> dict[str, str]:
+    """Return the stored variables and those of the commit. None comes from this host."""
+    fixed = _commit_variables(commit)
     values: dict[str, str] = {}
     text, problems = source.secrets.variables, Problems(is_strict=True)
     load_dotenv(text, "--env-file", values, fixed, problems=problems, budget=ExpansionBudget())
     problems.raise_if_any()
     return values | fixed
+
+
+def _placeholders(unbuilt: BuildInputs | None) -> list[str]:
+    return [one.image for one in unbuilt.builds] if unbuilt else []
 
 
 def _ignored_overrides(paths: Sequence[Path]) -> Iterator[Finding]:
@@ -184,6 +201,7 @@ class _ComposeCommit:
     commit: GitCommit
     findings: Sequence[Finding]
     silence: Sequence[str]
+    unbuilt: BuildInputs | None
 
     async def _look_up_images(self) -> ResolveImagesResponse:
         spec, call = self.loaded.spec, self.calls.call
@@ -192,7 +210,8 @@ class _ComposeCommit:
             deployed = (await call("ListServices", ListServicesRequest(stack=spec.name))).services
             if spec.cron_jobs:
                 jobs = (await call("ListCronJobs", ListCronJobsRequest(stack=spec.name))).cron_jobs
-        request, kept = lookup_request(spec, (), deployed, [one.cron_job for one in jobs])
+        unbuilt = _placeholders(self.unbuilt)
+        request, kept = lookup_request(spec, unbuilt, deployed, [one.cron_job for one in jobs])
         found: ResolveImagesResponse = await call("ResolveImages", request)
         found.digests.update(kept | {name: pin for name, pin in self.commit.images.items() if pin})
         return found

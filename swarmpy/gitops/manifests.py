@@ -146,6 +146,8 @@ class KubernetesCommit:
     findings: Sequence[Finding]
     silence: Sequence[str] = ()
 
+    unbuilt = None
+
     async def missing_images(self) -> dict[str, str]:
         """Only images that are named after the commit count. Others are pulled until they exist."""
         images = {image for one in self.documents for image in _images(one.object)}

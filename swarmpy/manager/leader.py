@@ -83,7 +83,7 @@ class LeaderState:
         self.ingress = IngressBroker(ctx, self.sessions)
         self.metrics = MetricSampler(ctx, self.stats, self.ingress)
         self.storage = StorageBroker(ctx, self.sessions)
-        self.git = LeaderGit(ctx)
+        self.git = LeaderGit(ctx, self.transfers)
 
     def enter(self) -> AbstractAsyncContextManager[None]:
         """Return a scope that aborts its block with NotLeader when leadership ends."""

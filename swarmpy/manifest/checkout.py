@@ -12,10 +12,6 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from pathlib import Path
 
-BUILD_REMEDY = (
-    "let CI build and push it as NAME:COMMIT, write image: NAME:${GIT_COMMIT}, and move build to "
-    "a file for development; the commit then waits for its image"
-)
 _LFS_POINTER = b"version https://git-lfs."
 
 

@@ -10,10 +10,11 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
-from typing import Any, Final, TypeAlias
+from functools import partial
+from typing import IO, Any, Final, TypeAlias
 
 from swarmpy.errors import SwarmPyError, Unavailable, error_classes, wire_name
-from swarmpy.interfaces.transfer import MAX_FRAME_BYTES
+from swarmpy.interfaces.transfer import MAX_FRAME_BYTES, TransferStream
 from swarmpy.pb.errors_pb2 import ErrorDetail
 from swarmpy.pb.transfer_pb2 import TransferClose, TransferFrame
 from swarmpy.task_group import TaskGroup, cancel_and_wait
@@ -25,6 +26,7 @@ CLOSE_TIMEOUT_S: Final = 5.0
 
 ReadFrame: TypeAlias = Callable[[], Awaitable[TransferFrame | None]]
 WriteFrame: TypeAlias = Callable[[TransferFrame], Awaitable[None]]
+_Executor: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 
 class FramedStream:
@@ -167,6 +169,22 @@ async def in_background(coroutine: Coroutine[Any, Any, None]) -> AsyncIterator[N
         await cancel_and_wait([task])
         if not task.cancelled():
             task.result()
+
+
+async def send_file(stream: TransferStream, file: IO[bytes], executor: _Executor) -> None:
+    """Send a whole file, and then an empty frame."""
+    file.seek(0)
+    while data := await executor(partial(file.read, MAX_FRAME_BYTES)):
+        await stream.send(data)
+    await stream.send(b"")
+
+
+async def receive_file(stream: TransferStream, file: IO[bytes], executor: _Executor) -> None:
+    """Receive what `send_file` sends. Raises the peer's error, or Unavailable."""
+    while data := await stream.receive():
+        await executor(partial(file.write, data))
+    if data is None:
+        raise Unavailable("the transfer ended before it was complete")
 
 
 def _detail_of(error: SwarmPyError | None) -> ErrorDetail | None:

@@ -6,6 +6,7 @@ import http.server
 import os
 import shutil
 import socket
+import ssl
 import subprocess
 import threading
 import time
@@ -77,9 +78,8 @@ def git_daemon(repository, address=LOOPBACK):
 
 
 @contextmanager
-def http_server(repository, address=LOOPBACK, redirects=()):
-    """Yield the URL, and the fields of GitSecrets that it needs."""
-    expected = "Basic " + base64.b64encode(f"git:{TOKEN}".encode()).decode()
+def http_server(repository, address=LOOPBACK, redirects=(), tokens=(TOKEN,), tls=None):
+    """Yield the URL, and the fields of GitSecrets that it needs. `tls` is an SSL context."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
@@ -89,8 +89,11 @@ def http_server(repository, address=LOOPBACK, redirects=()):
                     f"HTTP/1.0 301 Moved\r\nLocation: {redirects[name]}/{rest}\r\n\r\n".encode()
                 )
                 return
-            if self.headers["Authorization"] != expected:
-                self.wfile.write(b"HTTP/1.0 401 No\r\nWWW-Authenticate: Basic\r\n\r\n")
+            valid = ("Basic " + base64.b64encode(f"git:{x}".encode()).decode() for x in tokens)
+            if self.headers["Authorization"] not in valid:
+                self.wfile.write(
+                    b"HTTP/1.0 401 No\r\nWWW-Authenticate: Basic\r\nContent-Length: 0\r\n\r\n"
+                )
                 return
             path, _, query = self.path.partition("?")
             variables = {
@@ -107,14 +110,20 @@ def http_server(repository, address=LOOPBACK, redirects=()):
                 ["git", "http-backend"], env=os.environ | variables, input=body,
                 capture_output=True, check=False,
             )  # fmt: skip
-            self.wfile.write(b"HTTP/1.0 200 OK\r\n" + done.stdout)
+            length = len(done.stdout.partition(b"\r\n\r\n")[2])
+            self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: %d\r\n" % length + done.stdout)
 
         do_POST = do_GET  # noqa: N815
 
     with http.server.ThreadingHTTPServer((address, 0), Handler) as server:
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         try:
-            yield f"http://{address}:{server.server_port}/shop", {"token": TOKEN}
+            yield (
+                f"{'https' if tls else 'http'}://{address}:{server.server_port}/shop",
+                {"token": TOKEN},
+            )
         finally:
             server.shutdown()
 
@@ -141,3 +150,15 @@ def ssh_server(repository, address=LOOPBACK):
     with _listening(address, lambda port: [*command, "-p", str(port)]) as port:
         url = f"ssh://{getpass.getuser()}@{address}:{port}{repository.path}"
         yield url, {"ssh_key": private, "host_keys": host_key}
+
+
+def self_signed(path, address):
+    """Write a certificate for an IP address to `path`, and return a server's SSL context."""
+    subprocess.run(
+        ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=git", "-addext",
+         f"subjectAltName=IP:{address}", "-out", path, "-keyout", f"{path}.key"],
+        check=True, capture_output=True,
+    )  # fmt: skip
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(path, f"{path}.key")
+    return context

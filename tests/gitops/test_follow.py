@@ -62,7 +62,7 @@ async def test_a_bad_commit_is_one_problem_and_one_message_and_is_not_tried_agai
 async def test_nothing_is_stored_if_the_repository_or_its_commit_is_unusable(team):
     assert "cannot read" in await team.run(FOLLOW, 1)
     team.push("Build", "services: {web: {build: .}}")
-    assert "image: NAME:${GIT_COMMIT}" in await team.run(FOLLOW, 2)
+    assert "Dockerfile is not in the commit" in await team.run(FOLLOW, 2)
     assert "compose.yml: the commit has no such file" in await team.run(
         f"{FOLLOW} --path compose.yml", 2
     )

@@ -41,6 +41,7 @@ from swarmpy.pb.git_pb2 import (
     COMMIT_STATE_FAILED,
     COMMIT_STATE_HELD,
     COMMIT_STATE_IN_PROGRESS,
+    COMMIT_STATE_REJECTED,
     COMMIT_STATE_SUCCEEDED,
     COMMIT_STATE_SUPERSEDED,
     COMMIT_STATE_WAITING,
@@ -307,6 +308,13 @@ def _until_ready(
             render.note(f"{title(commit)} is waiting: {commit.message}; {commit.remedy}")
         if flags.detach:
             break
+        if commit.pending_build and not (response.source.paused or response.source.error):
+            client.run(asyncio.sleep(OUTCOME_POLL_S))  # a build has its own time limit
+            awaited, response = commit.message, FollowStackResponse(source=_source(client, name))
+            if response.source.paused:
+                remedy = f"swarmpy stack follow {name} --resume"
+                raise StateConflict(f"{name} was paused during the build", remedy=remedy)
+            continue
         if waited_s >= flags.timeout:
             raise TimedOut(
                 f"{title(commit)} is still waiting", remedy="it is deployed when it can be"
@@ -319,6 +327,11 @@ def _until_ready(
 def _report(client: SyncClient, response: FollowStackResponse, flags: FollowFlags) -> None:
     """Print what became of the newest commit, wait for its outcome, and raise if that is bad."""
     commit = response.source.commits[-1]
+    if commit.state == COMMIT_STATE_REJECTED:
+        _show_build_log(commit)
+        raise InvalidInput(
+            f"{title(commit)} was not deployed: {commit.message}", remedy=commit.remedy
+        )
     FindingPrinter().show(response.findings or commit.findings or map(uncoded, response.warnings))
     if commit.state == COMMIT_STATE_HELD:
         for line in commit.plan:
@@ -405,6 +418,12 @@ _COLUMNS: Columns[GitCommit] = {
 }
 
 
+def _show_build_log(commit: GitCommit) -> None:
+    if commit.build_log:
+        for line in (f"build log of {title(commit)}:", *commit.build_log.splitlines()):
+            render.echo(line)
+
+
 def show_source(source: GitSource, *, truncate: bool) -> None:
     """Print what a stack follows, its latest commits, and what needs attention."""
     render.echo(_heading(source))
@@ -415,6 +434,8 @@ def show_source(source: GitSource, *, truncate: bool) -> None:
         if findings:
             render.note(f"findings of commit {', '.join(map(short_id, group))}:")
             FindingPrinter().show(findings)
+    for commit in source.commits[-1:]:
+        _show_build_log(commit)
     for commit in (one for one in source.commits if one.state == COMMIT_STATE_HELD):
         for line in (*commit.plan, f"to deploy this plan: {approval(source)}"):
             render.echo(line)

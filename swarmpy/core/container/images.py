@@ -50,6 +50,8 @@ class ImageBuild:
     """The service's `build.platforms`."""
     bases: Mapping[str, ImageBuild] = field(default_factory=dict)
     """Context name -> the build of the service whose image it is."""
+    keys: frozenset[str] = field(default=frozenset(), compare=False)
+    """The keys of its `build` section."""
 
 
 def stack_tasks(spec: StackSpec) -> list[TaskSpec]:

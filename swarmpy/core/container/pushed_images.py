@@ -116,6 +116,11 @@ def validate_name(namespace: str, name: str) -> None:
 # --- names
 
 
+def content_name(repository: str, content_id: str) -> str:
+    """Return the name of a built image, which changes only with its content."""
+    return f"{repository}:{content_id.removeprefix('sha256:')[:12]}"
+
+
 def subject_of(image: PushedImage) -> str:
     """Return "NAMESPACE/CONTENT_ID", which identifies an image on nodes and in transfers."""
     return f"{image.namespace}/{image.content_id}"

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from swarmpy.core.container.cleanup import image_key
 from swarmpy.core.container.images import (
     ImageBuild,
     bind_pushed_images,
@@ -183,6 +184,19 @@ def _bases_first(
     for index in range(len(builds)):
         visit(index)
     return ordered
+
+
+def named_bases(
+    build: ImageBuild, dockerfile: str, others: Sequence[ImageBuild]
+) -> dict[str, ImageBuild]:
+    """Return the builds that a Dockerfile uses as in `FROM shop-base`, as named contexts."""
+    lines = _IMAGE_LINE.findall(dockerfile) + list(build.options.get("build-arg", ()))
+    lead = r"FROM\s+(?:--\S+\s+)*|" + ("=" if _VARIABLE_IMAGE.search(dockerfile) else "from=")
+    names = set(re.findall(rf"""(?i)(?:{lead})["']?([\w./:-]+)""", "\n".join(lines)))
+    names -= set(re.findall(r"(?im)\sAS\s+(\S+)\s*$", "\n".join(lines)))
+    images = {image_key(one.image): one for one in others}
+    found = (name for name in sorted(names) if image_key(name) in images)
+    return {re.sub(r"^docker.io/(library/)?|:latest$", "", x): images[image_key(x)] for x in found}
 
 
 def _may_use(build: ImageBuild, dockerfile: str | None, earlier: Sequence[ImageBuild]) -> bool:

@@ -322,6 +322,15 @@ install_docker() {
         warn "Docker Engine did not start; see journalctl -u docker"
 }
 
+# Builds from Git need these, and some distributions do not install them with the engine.
+install_builder() {
+    docker buildx version >/dev/null 2>&1 && return 0
+    for package in docker-cli docker-buildx; do
+        ! is_available "$package" || install_packages "$package" ||
+            warn "$package is not installed; only builds from a Git repository need it"
+    done
+}
+
 # Only a warning without --with-docker: a client can build and push images with that engine.
 check_snap_docker() {
     [ -e /snap/bin/docker ] && ! have dockerd || return 0
@@ -354,7 +363,7 @@ install_system_packages() {
         have btrfs || { is_available btrfs-progs && install_packages --no-install-recommends btrfs-progs; } ||
             warn "btrfs-progs is not installed; only standby copies of volumes need it"
     fi
-    [ -z "$with_docker" ] || have dockerd || install_docker
+    [ -z "$with_docker" ] || have dockerd || { install_docker; install_builder; }
 }
 
 run_pip() { quietly "$work/pip/bin/python" -m pip --disable-pip-version-check --no-input "$@"; }

@@ -25,7 +25,9 @@ from swarmpy.rpc.transfer_port import TransferPort
 from swarmpy.security.node_identity import NodeIdentity
 
 if TYPE_CHECKING:
+    from swarmpy.agent.pressure_watch import MemoryReader
     from swarmpy.interfaces.fence import Fence
+    from swarmpy.interfaces.transfer import TransferHandler
     from swarmpy.manager.git.interface import GitBackend
     from swarmpy.runtime.docker.runtime import DockerRuntime
     from swarmpy.runtime.process.runtime import ProcessRuntime
@@ -190,3 +192,16 @@ def git_backend_factory(settings: Settings) -> Callable[[], GitBackend]:
         return GitDeployer(GitProgram(settings.state_dir / "git"), asyncio.to_thread)
 
     return backend
+
+
+def build_handler(settings: Settings, clock: Clock, read_memory: MemoryReader) -> TransferHandler:
+    """Return the handler of `image.build`, which imports the builder on first use."""
+
+    @cache
+    def handler() -> TransferHandler:
+        from swarmpy.gitops.builds.node import NodeBuilder  # noqa: PLC0415
+
+        directory = settings.state_dir / "builds"
+        return NodeBuilder(directory, settings.engine_host, clock, read_memory).serve
+
+    return lambda stream, subject: handler()(stream, subject)  # noqa: PLW0108

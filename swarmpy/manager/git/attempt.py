@@ -36,6 +36,7 @@ from swarmpy.errors import (
 )
 from swarmpy.manager.api.stack.stack_changes import StackChanges
 from swarmpy.manager.context import ManagerContext
+from swarmpy.manager.git.builds import Builds, built_images
 from swarmpy.manager.git.images import failed_digests, look_up, moved_tags, running_digests
 from swarmpy.manager.git.interface import LoadedCommit
 from swarmpy.manager.git.owner import OwnerCalls
@@ -125,11 +126,18 @@ class Attempt:
     starts_stopped_services = False
 
     def __init__(
-        self, ctx: ManagerContext, source: GitSource, commit: GitCommit, *, retries: Retries = ""
+        self,
+        ctx: ManagerContext,
+        source: GitSource,
+        commit: GitCommit,
+        builds: Builds,
+        *,
+        retries: Retries = "",
     ) -> None:
         self._ctx = ctx
         self._source = with_outcomes(ctx.store.view, source, ctx.now_ms)
         self._retries = retries
+        self._builds = builds
         self.missing_images: dict[str, str] = {}
         self._commit = commit
         self._head_findings = deepcopy([*commit.holds])
@@ -156,9 +164,9 @@ class Attempt:
             SourceChanged, NotLeader, OutcomeUnknown: the result could not be recorded.
         """
         commit, hosts = self._commit, self._owner.excluded_hosts()
-        expected_id = commit.id
+        expected_id, built = commit.id, built_images(self._ctx.store.view, self._source.name)
         try:
-            loaded = await self._ctx.git_backend().load(self._source, commit, hosts, self)
+            loaded = await self._ctx.git_backend().load(self._source, commit, hosts, self, built)
         except InvalidInput as error:
             self._refuse(error)
             return
@@ -178,14 +186,7 @@ class Attempt:
             commit.plan[:] = changes[:PLAN_LINES] + ["..."] * (len(changes) > PLAN_LINES)
             self._set_findings()
             self._require_accepted()
-            if needs_images and self._ctx.images:
-                self.missing_images.update(await loaded.missing_images())
-            if needs_images and self.missing_images:
-                missing = (f"image {x}: {why}" for x, why in sorted(self.missing_images.items()))
-                commit.state, commit.waits_for_image = COMMIT_STATE_WAITING, True
-                commit.message = "; ".join(missing)[:MESSAGE_MAX_CHARS]
-                command = approval(GitSource(name=self._source.name, commits=[commit]))
-                commit.remedy = f"push the image, or deploy without waiting for it: {command}"
+            if await self._waits(loaded, needs_images=needs_images):
                 self._set_holds(filter(holds, self.findings))
                 return
             self.deployment = await self._deploy(loaded, dry_run=False)
@@ -199,6 +200,24 @@ class Attempt:
             if commit.state == COMMIT_STATE_WAITING and approved:
                 commit.MergeFrom(GitCommit(holds=approved.holds, risks=approved.risks))
 
+    async def _waits(self, loaded: LoadedCommit, *, needs_images: bool) -> bool:
+        """Return whether the commit waits for a build or a registry. If so, set its state."""
+        commit = self._commit
+        if loaded.unbuilt is not None:
+            with reported_to(self.findings.append):
+                self._builds.submit(self._source, commit, loaded.unbuilt)
+            return True
+        if needs_images and self._ctx.images:
+            self.missing_images.update(await loaded.missing_images())
+        if needs_images and self.missing_images:
+            missing = (f"image {x}: {why}" for x, why in sorted(self.missing_images.items()))
+            commit.state, commit.waits_for_image = COMMIT_STATE_WAITING, True
+            commit.message = "; ".join(missing)[:MESSAGE_MAX_CHARS]
+            command = approval(GitSource(name=self._source.name, commits=[commit]))
+            commit.remedy = f"push the image, or deploy without waiting for it: {command}"
+            return True
+        return False
+
     async def _is_new_release(self) -> bool:
         """Return whether to deploy the commit. If not, give it the outcome of its predecessor."""
         commit, source, moved = self._commit, self._source, await self._choose_digests()
@@ -207,6 +226,7 @@ class Attempt:
             return True
         is_repeated = (newest.content_hash, newest.images) == (commit.content_hash, commit.images)
         if newest.state == COMMIT_STATE_REJECTED and is_repeated and not self._retries:
+            self.findings, commit.build_log = [*newest.findings], newest.build_log
             raise InvalidInput(newest.message, remedy=newest.remedy)
         if last is None or await self._content_hash(last) != commit.content_hash:
             return True
@@ -333,7 +353,7 @@ class Attempt:
             pending.add(COMMIT_STATE_IN_PROGRESS)
         for other in commits:
             if other.state in pending:
-                other.state = COMMIT_STATE_SUPERSEDED
+                other.state, other.pending_build = COMMIT_STATE_SUPERSEDED, ""
         deployed = last_deployed(source), last_release(source)
         kept = [
             x

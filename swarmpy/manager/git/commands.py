@@ -73,6 +73,8 @@ def _pause_or_stop(tx: Transaction, request: FollowStackRequest) -> None:
         return
     with tx.git_sources.edit(rows[0].id) as edited:
         edited.paused = True
+        for commit in (one for one in edited.commits if one.pending_build):
+            commit.pending_build, commit.message = "", "its build was stopped by --pause"
         edited.generation += 1
 
 
@@ -124,6 +126,7 @@ async def _poll(
         ctx,
         source,
         head,
+        poller.builds,
         retries="failed images" if request.approve and known.deployed_at_ms else retries,
     )
     needs_images = not (request.approve and known.waits_for_image)

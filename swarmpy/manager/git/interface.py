@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Protocol
+from dataclasses import dataclass
+from typing import IO, Any, Protocol
 
+from swarmpy.core.container.images import ImageBuild
 from swarmpy.errors import WrongState
 from swarmpy.pb.control_pb2 import DeployStackResponse
 from swarmpy.pb.findings_pb2 import Finding
 from swarmpy.pb.git_pb2 import GitCommit, GitSource
+from swarmpy.pb.specs_pb2 import StackSpec
 
 
 class ControlCalls(Protocol):
@@ -20,6 +23,19 @@ class ControlCalls(Protocol):
         """Return the first response of a streaming call."""
 
 
+@dataclass(frozen=True, eq=False, repr=False)
+class BuildInputs:
+    """The builds of a commit that have no image yet. Each is named REPOSITORY:HASH_OF_INPUTS."""
+
+    spec: StackSpec
+    builds: Sequence[ImageBuild]
+    dockerfiles: dict[str, str]
+    archive: IO[bytes]
+    """A tar file with the files that they read."""
+    private_values: Collection[str]
+    """What their log must not show."""
+
+
 class LoadedCommit(Protocol):
     @property
     def findings(self) -> Sequence[Finding]:
@@ -27,6 +43,10 @@ class LoadedCommit(Protocol):
 
     @property
     def silence(self) -> Sequence[str]: ...
+
+    @property
+    def unbuilt(self) -> BuildInputs | None:
+        """If set, it can only be planned, and must be loaded again after the build."""
 
     async def missing_images(self) -> Mapping[str, str]:
         """Return the error for each new image that its registry does not have."""
@@ -59,10 +79,12 @@ class GitBackend(Protocol):
         commit: GitCommit,
         managers: Collection[str] | None,
         calls: ControlCalls,
+        built: Mapping[str, str] | None = None,
     ) -> LoadedCommit:
         """Fetch and load a commit, or raise InvalidInput.
 
-        Sets its subject, author and content hash, and the keys of its `images`.
+        Sets its subject, author and content hash, and the keys of its `images`. `built` has the
+        names of the stack's images by the hash of their inputs.
         """
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES
 from swarmpy.manager.api.lookup import caller_may
+from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
 from swarmpy.pb.access_pb2 import AccessQuestion
@@ -23,14 +24,15 @@ if TYPE_CHECKING:
 class LeaderGit:
     """The pollers of one leadership term."""
 
-    def __init__(self, ctx: ManagerContext) -> None:
+    def __init__(self, ctx: ManagerContext, transfers: TransferBroker) -> None:
         self._ctx = ctx
+        self._transfers = transfers
 
     @cached_property
     def poller(self) -> Poller:
         from swarmpy.manager.git.poller import Poller
 
-        return Poller(self._ctx)
+        return Poller(self._ctx, self._transfers)
 
     async def run(self) -> None:
         await run_keyed_jobs(self._ctx.store, "git_sources", self._jobs, "git source")
@@ -38,6 +40,9 @@ class LeaderGit:
     def _jobs(self) -> Iterator[KeyedJob]:
         for row in self._ctx.store.view.git_sources:
             yield (row.id, row.generation), partial(self.poller.run, row.name)
+            if row.commits and (build_id := row.commits[-1].pending_build):
+                key = row.id, build_id, row.build_allowed, row.owner.account_id
+                yield key, partial(self.poller.builds.run, row.name, build_id)
 
 
 class GitSources:

@@ -15,8 +15,10 @@ from swarmpy.core.model.kubernetes.kubernetes_object import key_of
 from swarmpy.core.stack.git_source import INTERVAL_S, content_hash, is_newest, last_deployed
 from swarmpy.errors import InUse, InvalidInput, NotLeader, OutcomeUnknown, SwarmPyError, WrongState
 from swarmpy.manager.api.lookup import reject_if_file_used
+from swarmpy.manager.brokers.transfer import TransferBroker
 from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.git.attempt import Attempt, SourceChanged, deletion_of, save
+from swarmpy.manager.git.builds import Builds
 from swarmpy.manager.git.images import TagWatch, look_up
 from swarmpy.manager.git.owner import OwnerCalls
 from swarmpy.manager.git.status import drift, stored_objects, with_outcomes
@@ -60,8 +62,9 @@ def earlier_approval(source: GitSource, head: GitCommit) -> GitCommit:
 
 
 class Poller:
-    def __init__(self, ctx: ManagerContext) -> None:
+    def __init__(self, ctx: ManagerContext, transfers: TransferBroker) -> None:
         self._ctx = ctx
+        self.builds = Builds(ctx, transfers)
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._earlier: dict[str, tuple[bytes, list[tuple[GitCommit, list[str]]]]] = {}
         """Stack -> a cache key, and each earlier commit with the images that it lacked."""
@@ -88,8 +91,10 @@ class Poller:
     async def run(self, name: str) -> None:
         """Poll until cancelled. No error ends this, and each is recorded in the source."""
         clock, due_s, tags = self._ctx.clock, 0.0, TagWatch(self._ctx)
+        build_ended = self.builds.ended.setdefault(name, asyncio.Event())
         while True:
-            is_due = clock.monotonic() >= due_s
+            is_due = clock.monotonic() >= due_s or build_ended.is_set()
+            build_ended.clear()
             with suppress(SwarmPyError), handled_by(lambda _text: None):  # a write has failed
                 async with self.turn(name) as source:
                     if source.version:
@@ -102,7 +107,9 @@ class Poller:
                 due_s = clock.monotonic() + (min(interval_s, RETRY_S) if is_retry else interval_s)
             delay_s = max(0.0, due_s - clock.monotonic())
             is_open = COMMIT_STATE_IN_PROGRESS in states
-            await clock.sleep(min(delay_s, OUTCOME_CHECK_S) if is_open else delay_s)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(min(delay_s, OUTCOME_CHECK_S) if is_open else delay_s):
+                    await build_ended.wait()
 
     async def _step(self, stored: GitSource, tags: TagWatch, *, polls: bool) -> None:
         ctx = self._ctx
@@ -110,12 +117,13 @@ class Poller:
         try:
             if polls:
                 head = await self.head(source)
-                if (
+                is_building = is_newest(source, head) and self.builds.is_running(source)
+                if not is_building and (
                     not is_newest(source, head)
                     or source.commits[-1].state == COMMIT_STATE_WAITING
                     or await tags.has_moved(source)
                 ):
-                    attempt = Attempt(ctx, source, head)
+                    attempt = Attempt(ctx, source, head, self.builds)
                     await attempt.run(earlier_approval(source, head), needs_images=True)
                     if attempt.deployment is None:
                         await attempt.store()
@@ -148,7 +156,7 @@ class Poller:
                     continue
                 commit = deepcopy(candidate)
                 commit.is_earlier, commit.seen_at_ms = True, self._ctx.now_ms
-                attempt = Attempt(self._ctx, source, commit)
+                attempt = Attempt(self._ctx, source, commit, self.builds)
                 await attempt.run(source.commits[-1], needs_images=True)
                 if commit.unchanged:
                     await attempt.store()

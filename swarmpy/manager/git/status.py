@@ -224,7 +224,7 @@ def _commit_problems(source: GitSource, commit: GitCommit, now_ms: int) -> Itera
         yield Problem(SEVERITY_WARNING, "CommitFailed", f"{name}: {commit.message}", remedy)
     elif commit.state == COMMIT_STATE_WAITING and now_ms - commit.seen_at_ms >= (
         IMAGE_GRACE_MS
-        if commit.waits_for_image and is_named_in(commit, commit.message)
+        if commit.pending_build or (commit.waits_for_image and is_named_in(commit, commit.message))
         else FAILURE_GRACE_MS
     ):
         cause = f"{name} is waiting: {commit.message}"

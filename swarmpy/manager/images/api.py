@@ -51,6 +51,7 @@ from swarmpy.store.transaction import Transaction
 
 IMAGES_MAX = 2000
 """Per namespace."""
+HASHES_MAX = 10
 RESUME = "push again; the layers that arrived are not sent twice"
 _ID_PREFIX = re.compile(r"(?:sha256:)?([0-9a-f]{4,64})")
 
@@ -60,10 +61,17 @@ class PushedImages:
         self._ctx = ctx
         self._leader_state = leader_state
 
-    async def push_image(self, frames: AsyncIterator[PushImageRequest], send: Send) -> None:
+    async def push_image(
+        self,
+        frames: AsyncIterator[PushImageRequest],
+        send: Send,
+        node_id: str = "",
+        build_hash: str = "",
+    ) -> None:
         """Store an image on one node, record it, and have a second node copy it.
 
         The name refers to the new content only once a node has verified and stored all of it.
+        For a build from Git, the leader passes the node that has it and the hash of its inputs.
 
         Raises:
             InvalidInput: the name, the config or a layer is invalid.
@@ -75,10 +83,13 @@ class PushedImages:
         if not first.HasField("start"):
             raise InvalidInput("the first frame of a push must describe the image")
         image, keeper = _describe(first.start), self._leader_state().images
+        image.build_hashes.extend(filter(None, [build_hash]))
         result = PushImageResult(warnings=check_nodes((await self._ctx.read()).nodes, image))
         await self._ctx.write(lambda tx: self._enable(tx, image))
         with keeper.uploading(subject_of(image)):
-            node, result.sent_bytes = await self._upload(image, first.start.offer, frames, send)
+            node, result.sent_bytes = await self._upload(
+                image, first.start.offer, frames, send, node_id
+            )
             image.id = self._ctx.ids.new_id()
             image_id = await self._ctx.write(lambda tx: self._record(tx, image, node.id))
         result.copied_bytes, errors = await keeper.replicate(image_id)
@@ -104,10 +115,11 @@ class PushedImages:
         offer: ImageOffer,
         frames: AsyncIterator[PushImageRequest],
         send: Send,
+        node_id: str,
     ) -> tuple[Node, int]:
         """Relay the layers to the first node that accepts the offer. Return it and their size."""
         view, transfers = self._ctx.store.view, self._leader_state().transfers
-        nodes = filter(has_engine, view.nodes)
+        nodes = (node for node in view.nodes if has_engine(node) and node_id in {"", node.id})
         refusals: list[SwarmPyError] = []
         candidates = copy_candidates(image, nodes, view.pushed_images, self._ctx.node_id)
         for node in candidates[:COPY_ATTEMPTS]:
@@ -144,6 +156,7 @@ class PushedImages:
                     edited.superseded, edited.built = False, row.built and image.built
                     edited.pushed_at_ms, edited.stack_id = now_ms, stack_id
                     edited.node_ids[:] = list(dict.fromkeys([*row.node_ids, node_id]))
+                    edited.build_hashes[:] = [*image.build_hashes, *row.build_hashes][:HASHES_MAX]
             elif not row.superseded:
                 with tx.pushed_images.edit(row.id) as edited:
                     edited.superseded = True

@@ -36,21 +36,22 @@ STDERR = 2
 SEE_OUTPUT = "see its output above"
 
 
+def docker_output(*arguments: str) -> str:
+    """Return the output of a docker command, or "" if it fails."""
+    with contextlib.suppress(OSError):
+        result = subprocess.run(
+            ["docker", *arguments], stdin=subprocess.DEVNULL, capture_output=True, check=False
+        )
+        return "" if result.returncode else result.stdout.decode(errors="replace").strip()
+    return ""
+
+
 def inspect_builder() -> Builder:
     """Describe the builder. If it does not respond, the build will report that."""
-
-    def output(*arguments: str) -> str:
-        with contextlib.suppress(OSError):
-            result = subprocess.run(
-                ["docker", *arguments], stdin=subprocess.DEVNULL, capture_output=True, check=False
-            )
-            return "" if result.returncode else result.stdout.decode(errors="replace").strip()
-        return ""
-
     with ThreadPoolExecutor(1, "builder") as pool:
         # Unlike `docker buildx inspect`, this selects the builder that `docker build` uses.
-        inspection = pool.submit(output, "builder", "inspect")
-        native = os.environ.get("DOCKER_DEFAULT_PLATFORM") or output(
+        inspection = pool.submit(docker_output, "builder", "inspect")
+        native = os.environ.get("DOCKER_DEFAULT_PLATFORM") or docker_output(
             "version", "--format={{.Server.Os}}/{{.Server.Arch}}"
         )
     return parse_builder(native, inspection.result())
@@ -266,19 +267,19 @@ def _remedy(jobs: Sequence[BuildJob], builder: Builder) -> str:
 
 def _tag_by_content(builds: Sequence[ImageBuild]) -> dict[str, str]:
     template = "--format={{.Id}}{{range .RepoTags}} {{.}}{{end}}"
-    found = _docker(builds[0], "image", "inspect", template, *(one.image for one in builds))
+    found = run_docker(builds[0], "image", "inspect", template, *(one.image for one in builds))
     references = {}
     for build, line in zip(builds, found.splitlines(), strict=True):
         image_id, *tags = line.split()
         references[build.image] = f"{build.image}:{image_id.removeprefix('sha256:')[:TAG_LENGTH]}"
         if references[build.image] not in tags:
-            _docker(build, "tag", image_id, references[build.image])
+            run_docker(build, "tag", image_id, references[build.image])
     return references
 
 
 def push_to_registry(build: ImageBuild) -> None:
     """Push a built image to the registry in its name. Raises as `build_images`."""
-    os.write(STDERR, _docker(build, "push", "--quiet", build.image).encode())
+    os.write(STDERR, run_docker(build, "push", "--quiet", build.image).encode())
 
 
 def registry_digest(build: ImageBuild) -> str:
@@ -288,12 +289,12 @@ def registry_digest(build: ImageBuild) -> str:
     which like its future digest differs from that of any other content.
     """
     template = "--format={{.Id}}{{range .RepoDigests}} {{.}}{{end}}"
-    image_id, *references = _docker(build, "image", "inspect", template, build.image).split()
+    image_id, *references = run_docker(build, "image", "inspect", template, build.image).split()
     own = (one for one in references if repository_of(one) == repository_of(build.image))
     return next((reference.partition("@")[2] for reference in own), image_id)
 
 
-def _docker(build: ImageBuild, *arguments: str) -> str:
+def run_docker(build: ImageBuild, *arguments: str) -> str:
     argv = ["docker", *arguments]
     pipe = subprocess.PIPE
     with _start(build, argv, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe) as process:
@@ -313,9 +314,10 @@ def _start(build: ImageBuild, argv: list[str], **options: Any) -> subprocess.Pop
         raise EngineUnavailable(
             f"cannot build image {build.image}: the docker command {reason}",
             remedy="install the Docker CLI, or build the image elsewhere and set `image`",
+            fields={"cause": f"the docker command {reason}"},
         ) from None
 
 
 def _failed(image: str, command: str, exit_code: int, remedy: str) -> SwarmPyError:
-    message = f"image {image}: `docker {command}` failed with exit code {exit_code}"
-    return ImageMissing(message, remedy=remedy)
+    cause = f"`docker {command}` failed with exit code {exit_code}"
+    return ImageMissing(f"image {image}: {cause}", remedy=remedy, fields={"cause": cause})

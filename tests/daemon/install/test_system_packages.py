@@ -245,6 +245,12 @@ def test_the_wait_for_apts_lock_ends_with_an_error(jammy):
     assert "error: apt is still locked after 0 s: Could not get lock" in messages
 
 
+def test_buildx_is_installed_with_the_engine_if_it_is_a_separate_package(jammy):
+    jammy.offer("docker-buildx")
+    jammy.install("--with-docker")
+    assert jammy.commands()[-1] == "apt-get install -y docker-buildx"
+
+
 def test_docker_from_snap_is_named_before_anything_is_installed(jammy):
     jammy.program("snap/bin/docker", "")
     assert "snap remove docker" in jammy.install("--with-docker", code=1)[1]

@@ -33,3 +33,13 @@ DELETED_AT_ONCE = risk(
     "{object} is deleted at once, also if this commit fails, so that it does not write to its "
     "volumes together with a successor",
 )
+BUILD_FAILED = warning(
+    "BuildFailed",
+    "the build of {objects} failed on {node}: {cause_text}",
+    "see its log: swarmpy stack follow {stack}",
+)
+BUILD_NOT_ALLOWED = warning(
+    "BuildNotAllowed",
+    "building {objects} needs an administrator's permission, because a member owns {stack}",
+    "ask an administrator to run: swarmpy stack follow {stack} --allow-build",
+)

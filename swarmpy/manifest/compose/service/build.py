@@ -12,7 +12,6 @@ from pathlib import Path
 
 from swarmpy.core.container.images import ImageBuild, used_builds
 from swarmpy.core.container.platforms import SYSTEMS, parse_platform
-from swarmpy.manifest.checkout import BUILD_REMEDY, CHECKOUT
 from swarmpy.manifest.compose.context import Context
 from swarmpy.manifest.compose.files import DeclaredFile
 from swarmpy.manifest.compose.service.host import read_extra_hosts, read_ulimits
@@ -50,16 +49,16 @@ def read_build(
     """
     explicit_image = service.text("image")
     image = explicit_image or f"{context.stack}-{name}".lower()
-    if context.is_text_only or CHECKOUT.get():
+    if context.is_text_only:
         service.value("build")
         remedy = "name an existing image, or use swarmpy stack deploy"
-        remedy = remedy if context.is_text_only else BUILD_REMEDY
         service.error("build", "images cannot be built here", remedy=remedy)
         return image
     found = ImageBuild(
         image, bool(explicit_image), "", {}, service=name, platform=_platform(service)
     )
-    if isinstance(service.value("build"), MappingNode):
+    if isinstance(section := service.value("build"), MappingNode):
+        found = replace(found, keys=frozenset(section.entries))
         found = _with_section(found, service, declared, context)
     else:
         place = service.position_of("build")

@@ -1,0 +1,130 @@
+"""Serves the transfer `image.build`: runs one build process at a time, and enforces its limits."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import os
+import shutil
+import signal
+import sys
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+from subprocess import PIPE
+from typing import IO, Final
+
+from swarmpy.agent.images.exchange import disk_errors
+from swarmpy.agent.pressure_watch import MemoryReader
+from swarmpy.core.cluster.memory import memory_pressure
+from swarmpy.errors import Unavailable
+from swarmpy.interfaces import Clock
+from swarmpy.interfaces.transfer import TransferStream
+from swarmpy.manager.cancel_scope import run_until_first_done
+from swarmpy.pb.builds_pb2 import BuildRequest, BuildResult
+from swarmpy.rpc.transfer_stream import receive_file, send_file
+
+CHECK_INTERVAL_S: Final = 0.2
+CLEANUP_TIMEOUT_S: Final = 60.0
+LOG_MAX_BYTES: Final = 32 << 20
+LOG_TAIL_BYTES: Final = 64 << 10
+OTHER_NODE: Final = (
+    "build on a larger node: swarmpy node update NODE --label-add swarmpy.build=true"
+)
+_INHERITED: Final = ("PATH", "PYTHONPATH", "DOCKER_CERT_PATH", "DOCKER_TLS_VERIFY")
+"""They locate the programs and the engine."""
+
+
+class NodeBuilder:
+    """`directory` is private to it."""
+
+    def __init__(
+        self, directory: Path, engine_host: str, clock: Clock, read_memory: MemoryReader
+    ) -> None:
+        self._directory = directory.absolute()
+        self._engine_host = engine_host
+        self._clock = clock
+        self._read_memory = read_memory
+        self._lock = asyncio.Lock()
+        self._process: asyncio.subprocess.Process | None = None
+
+    async def serve(self, stream: TransferStream, _subject: str) -> None:
+        """See builds.proto. The process cleans up after this has returned."""
+        async with self._lock:
+            await self.wait_for_cleanup()
+            if pressure := memory_pressure(*self._read_memory(), ""):
+                raise Unavailable(pressure, remedy=OTHER_NODE)
+            with disk_errors():
+                self._directory.mkdir(mode=0o700, exist_ok=True)
+                work, data = Path(tempfile.mkdtemp(dir=self._directory)), io.BytesIO()
+                await receive_file(stream, data, asyncio.to_thread)
+                with (work / "tree.tar").open("wb") as file:
+                    await receive_file(stream, file, asyncio.to_thread)
+                (work / "request").write_bytes(data.getvalue())
+                process = self._process = await self._start(work)
+            assert process.stdin is not None, "it is a pipe"
+            try:
+                timeout_s = BuildRequest.FromString(data.getvalue()).timeout_s
+                await self._respond(stream, process, work / "log", timeout_s)
+            finally:
+                process.stdin.close()
+
+    async def wait_for_cleanup(self) -> None:
+        """Wait for the previous process, and remove what it or a crash has left."""
+        if self._process is not None:
+            try:
+                await asyncio.wait_for(self._process.wait(), CLEANUP_TIMEOUT_S)
+            except TimeoutError:
+                with suppress(ProcessLookupError):
+                    os.killpg(self._process.pid, signal.SIGKILL)
+        await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
+
+    async def _start(self, work: Path) -> asyncio.subprocess.Process:
+        environment = {name: os.environ[name] for name in _INHERITED if name in os.environ}
+        environment |= dict.fromkeys(("HOME", "TMPDIR", "DOCKER_CONFIG"), str(work))
+        environment |= {"DOCKER_HOST": self._engine_host, "BUILDX_GIT_INFO": "0"}
+        plugins = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker", "cli-plugins")
+        with (work / "log").open("ab") as log:
+            return await asyncio.create_subprocess_exec(
+                *(sys.executable, "-P", "-m", "swarmpy.gitops.builds.process", work, plugins),
+                stdin=PIPE, stdout=PIPE, stderr=log, env=environment, start_new_session=True,
+                umask=0o022,
+            )  # fmt: skip
+
+    async def _respond(
+        self, stream: TransferStream, process: asyncio.subprocess.Process, log: Path, timeout_s: int
+    ) -> None:
+        result, deadline_s = BuildResult(), self._clock.monotonic() + timeout_s
+
+        async def read_result() -> None:
+            assert process.stdout is not None, "it is a pipe"
+            if not result.MergeFromString(await process.stdout.read()):
+                result.error, result.aborted = "the build process ended without a result", True
+
+        async def enforce_limits() -> None:
+            while not result.error:
+                await self._clock.sleep(CHECK_INTERVAL_S)
+                if pressure := memory_pressure(*self._read_memory(), ""):
+                    result.error, result.remedy = f"it was aborted because {pressure}", OTHER_NODE
+                elif self._clock.monotonic() > deadline_s:
+                    result.error, result.remedy = f"it took more than {timeout_s} s", OTHER_NODE
+                elif output.seek(0, os.SEEK_END) > LOG_MAX_BYTES:
+                    result.error = f"it printed more than {LOG_MAX_BYTES >> 20} MiB"
+            result.aborted = True
+
+        async def until_closed() -> None:
+            await stream.receive()
+
+        with log.open("rb") as output:
+            await run_until_first_done(read_result(), enforce_limits(), until_closed())
+            result.log = _tail(output)
+        await send_file(stream, io.BytesIO(result.SerializeToString()), asyncio.to_thread)
+        if not result.error:
+            await until_closed()
+
+
+def _tail(log: IO[bytes]) -> str:
+    """Return only complete lines, because the leader could not recognize a part of a secret."""
+    if log.seek(max(0, log.seek(0, os.SEEK_END) - LOG_TAIL_BYTES)):
+        log.readline()
+    return log.read(LOG_TAIL_BYTES).rpartition(b"\n")[0].decode(errors="replace")

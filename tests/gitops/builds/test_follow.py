@@ -1,0 +1,190 @@
+"""Commits with `build` in a simulated swarm, whose nodes have a fake builder."""
+
+import asyncio
+import io
+import tarfile
+from functools import partial
+
+import pytest
+
+from swarmpy.pb.builds_pb2 import BuildRequest, BuildResult
+from swarmpy.pb.images_pb2 import ImageSweep, ImageSweepReport
+from swarmpy.rpc.transfer_stream import receive_file, send_file
+from swarmpy.testing.fake_runtime import FakeRuntime
+from tests.gitops.team import FOLLOW, simulated
+from tests.images import SampleImage
+
+WEB = "services: {web: {build: {context: app, args: [TOKEN]}}}"
+
+
+@pytest.fixture(autouse=True)
+def _engines(monkeypatch):
+    monkeypatch.setattr(FakeRuntime, "engine", "docker fake")
+
+
+async def inline(work):
+    return work()
+
+
+class Builders:
+    """An image depends only on its Dockerfile, which is "broken", "slow" or anything else."""
+
+    def __init__(self, team):
+        self.started, self.running = [], []
+        for name, host in team.cluster.hosts.items():
+            serve = host.daemon.running_agent.transfers.serve
+            serve("image.build", partial(self._build, name))
+            serve("image.push", self._store)
+            serve("image.copy", self._store)
+            serve("image.sweep", self._sweep)
+
+    async def _build(self, node, stream, _subject):
+        await receive_file(stream, data := io.BytesIO(), inline)
+        await receive_file(stream, archive := io.BytesIO(), inline)
+        with tarfile.open(fileobj=io.BytesIO(archive.getvalue())) as tar:
+            text = tar.extractfile("./app/Dockerfile").read()
+        self.started.append(node)
+        self.running.append(node)
+        try:
+            await asyncio.wait_for(stream.receive(), 300 if b"slow" in text else 2)
+        except TimeoutError:
+            result = BuildResult(offers=[{"config": SampleImage(text).config, "layer_sizes": [1]}])
+            if text == b"broken":
+                result = BuildResult(
+                    error="exit 1", log=str(BuildRequest.FromString(data.getvalue()))
+                )
+            await send_file(stream, io.BytesIO(result.SerializeToString()), inline)
+        finally:
+            self.running.remove(node)
+
+    async def _store(self, stream, _subject):
+        await stream.receive()
+        await stream.send(b"")
+        await stream.send(b"")
+
+    async def _sweep(self, stream, _subject):
+        held = ImageSweep.FromString(await stream.receive()).keep
+        await stream.send(ImageSweepReport(held=held, complete=True).SerializeToString())
+
+
+def image(dockerfile):
+    return f"shop-web:{SampleImage(dockerfile.encode()).content_id[7:19]}"
+
+
+async def follow(team, flags=""):
+    builders = Builders(team)
+    team.push("Add web", WEB, app__Dockerfile="1")
+    assert "succeeded" in await team.run(f"{FOLLOW} {flags}")
+    assert team.images() == [image("1")]
+    return builders
+
+
+@simulated()
+async def test_only_a_changed_context_builds_and_only_a_changed_image_deploys(team):
+    builders = await follow(team)
+    team.push("Release 2", app__Dockerfile="2")
+    await team.sleep(40)
+    assert team.images() == [image("2")]
+    await team.run("stack rollback shop")
+    tasks = team.tasks()
+    for files, count in (({"README_md": "text"}, 2), ({"app__unused": "text"}, 3)):
+        team.push("Edit", **files)
+        await team.sleep(40)
+        assert (len(builders.started), team.tasks()) == (count, tasks)
+
+
+@simulated()
+async def test_a_failed_build_changes_nothing_and_shows_its_log(team):
+    (file := team.directory / "env").write_text("TOKEN=s3cret")
+    builders, tasks = await follow(team, f"--env-file {file}"), team.tasks()
+    for files in ({"app__Dockerfile": "broken"}, {"README_md": "text"}):
+        team.push("Break it", **files)
+        await team.sleep(60)
+        commit = (await team.json("stack follow shop"))["commits"][-1]
+        assert "BuildFailed" in [one["code"] for one in commit["findings"]]
+        assert [one["reason"] for one in await team.problems()] == ["CommitRejected"]
+        assert "TOKEN=***" in await team.run("stack follow shop")
+    assert (len(builders.started), team.tasks()) == (2, tasks)
+    assert "TOKEN=***" in await team.run("stack follow shop --now", 2)
+    assert len(builders.started) == 3
+
+
+@simulated()
+async def test_without_builds_the_image_is_pulled(team):
+    builders = Builders(team)
+    team.push("Add web", WEB, app__Dockerfile="1")
+    assert "--build" in await team.run(f"{FOLLOW} --no-build", 2)
+    team.push("Name it", "services: {web: {build: app, image: 'r.example/web:1'}}")
+    await team.run(f"{FOLLOW} --no-build")
+    assert (team.images(), builders.started) == (["r.example/web:1"], [])
+    await team.run("stack follow shop --build")
+    assert team.images() == [image("1")]
+
+
+@simulated()
+async def test_a_member_builds_only_while_an_administrator_allows_it(team):
+    builders = Builders(team)
+    await team.invite("alice")
+    team.push("Add web", WEB, app__Dockerfile="1")
+    remedy = "stack follow shop --allow-build"
+    assert remedy in await team.run(FOLLOW, 1, "alice")
+    assert "BuildNotAllowed" in str(await team.json("stack follow shop"))
+    await team.run(remedy, 1, "alice")
+    assert builders.started == []
+    assert "trust" in await team.run(remedy)
+    team.push("Release 2", app__Dockerfile="slow")
+    await team.sleep(30)
+    assert builders.running
+    await team.run("stack follow shop --no-allow-build --detach")
+    await team.sleep(10)
+    assert (builders.running, await team.states()) == ([], ["succeeded", "rejected"])
+
+
+@simulated()
+async def test_a_build_outlasts_a_new_token_but_not_a_pause_or_a_newer_commit(team):
+    builders = await follow(team)
+    team.push("Release 2", app__Dockerfile="slow")
+    await team.sleep(30)
+    fetches = team.git.fetches
+    await team.sleep(200)
+    assert (await team.problems(), team.git.fetches) == ([], fetches)
+    (file := team.directory / "token").write_text("new")
+    for flag, counts in (
+        (f"--token-file {file}", (2, 1)),
+        ("--pause", (2, 0)),
+        ("--resume", (3, 1)),
+    ):
+        await team.run(f"stack follow shop --detach {flag}")
+        await team.sleep(10)
+        assert (len(builders.started), len(builders.running)) == counts
+    team.push("Release 3", app__Dockerfile="3")
+    await team.sleep(50)
+    assert (builders.running, await team.states()) == ([], ["succeeded", "superseded", "succeeded"])
+
+
+@simulated(workers=1)
+async def test_builds_take_turns_on_the_node_with_the_label(team):
+    builders = await follow(team)
+    await team.run(FOLLOW.replace("follow shop", "follow blog"))
+    await team.run("node update m1 --label-add swarmpy.build=true")
+    team.push("Release 2", app__Dockerfile="slow")
+    await team.sleep(60)
+    assert builders.started == ["w1", "w1", "m1"]
+    await team.run("stack follow shop --stop")
+    await team.run("stack rm blog")
+    await team.sleep(10)
+    assert builders.running == []
+
+
+@pytest.mark.long
+@simulated(managers=3, workers=1)
+async def test_a_build_starts_again_after_the_loss_of_the_leader_or_its_node(team):
+    builders = await follow(team)
+    team.push("Release 2", app__Dockerfile="slow")
+    await team.sleep(30)
+    for count, node in enumerate((team.cluster.leader().name, "w1"), 3):
+        await team.cluster.crash(node)
+        await team.sleep(90)
+        assert (len(builders.started), len(builders.running)) == (count, 1)
+    await team.sleep(300)
+    assert await team.states() == ["succeeded"] * 2
