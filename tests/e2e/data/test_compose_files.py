@@ -198,7 +198,7 @@ def test_small_directories_are_seeded_once_and_large_ones_are_refused_together(s
     files = [site.project("conf") / name / "app.ini" for name in ("one", "two")]
     for file in files:
         file.parent.mkdir()
-        file.write_bytes(bytes(2 << 20))
+        file.write_bytes(bytes(17 << 20))
     site.write("conf", {"app": service("", "./one:/etc/one", "./two:/etc/two")})
     error = site.plan("conf", code=1)
     assert [text for text in ("2 bind mounts", "./one", "./two") if text not in error] == []
