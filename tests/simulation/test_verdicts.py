@@ -164,6 +164,16 @@ async def test_a_late_crash_stops_an_unfinished_update(client, swarm, action):
 
 
 @simulated
+async def test_a_recreated_service_does_not_fail_the_revision_of_its_namesake(client, swarm):
+    await deploy(client, app(1), app(1, name="api"))
+    await deploy(client, app(1))
+    await swarm.run_for(10)
+    await deploy(client, app(1), app(2, name="api", life_s=20))
+    await swarm.run_for(62)
+    assert await history(client) == ["succeeded", "succeeded", "failed"]
+
+
+@simulated
 async def test_an_update_continues_when_a_crashed_task_has_recovered(client, swarm):
     await deploy(client, app(1, replicas=12, stop_s=2))
     script(swarm, lambda image: CRASHES if image == "web:2" else {})

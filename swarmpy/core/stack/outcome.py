@@ -77,10 +77,17 @@ def set_outcome(revision: StackRevision, action: SetRevisionOutcome) -> None:
         revision.rollback.CopyFrom(action.rollback)
 
 
-def revocation(revision: StackRevision, verdicts: Verdicts) -> Assessment | None:
-    """Return the new outcome of a revision that had succeeded, if its tasks crashed afterwards."""
+def revocation(
+    revision: StackRevision, verdicts: Verdicts, created_ms: Mapping[str, int]
+) -> Assessment | None:
+    """Return the new outcome of a revision that had succeeded, if its tasks crashed afterwards.
+
+    `created_ms` is by service name. A service that was created again counts its versions from 1.
+    """
     if revision.outcome == REVISION_OUTCOME_SUCCEEDED:
         for key in sorted(revision.spec_versions.items()):
+            if created_ms.get(key[0], 0) > revision.created_at_ms:
+                continue
             verdict = verdicts.get(key, Revision()).verdict
             if verdict.has_crash_loop:
                 remedy = "swarmpy stack rollback also undoes the revision's other changes"

@@ -209,10 +209,11 @@ class StackOutcomeController(_OpenKeyController):
             if row.outcome == REVISION_OUTCOME_IN_PROGRESS
         ]
         verdicts = verdicts_of(view, key)
+        created_ms = {x.spec.name: x.created_at_ms for x in view.services.by("stack_id", key)}
         actions += (
             SetRevisionOutcome(row.id, found.outcome, found.message, found.failure)
             for row in revisions
-            if (found := revocation(row, verdicts)) is not None
+            if (found := revocation(row, verdicts, created_ms)) is not None
         )
         newest = revisions[-1]
         if not is_open(newest):
