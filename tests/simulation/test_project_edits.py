@@ -2,12 +2,14 @@
 
 import asyncio
 
+import grpc
 import pytest
 
 from swarmpy.core.cluster.capabilities import RELEASE_0_4
 from swarmpy.core.findings.finding import is_risk
 from swarmpy.core.model.task import is_running
 from swarmpy.kubernetes.decode.load import load_objects
+from swarmpy.manager.brokers.storage import StorageBroker
 from swarmpy.pb.binds_pb2 import PATH_STATE_PRESENT
 from swarmpy.pb.findings_pb2 import FINDING_SEVERITY_NOTE
 from swarmpy.pb.specs_pb2 import StackSpec
@@ -178,6 +180,23 @@ def test_a_large_directory_is_delivered(simulate):
     simulate(scenario)
 
 
+@pytest.mark.long
+def test_a_large_directory_with_a_reader_and_a_mounted_file_is_delivered(simulate, tmp_path):
+    """mailcow mounts its web directory in these three ways."""
+    text = WEB.replace(":/c", ":/c:z") + API + "  job: {image: app, volumes: ['./conf/site:/s:z']}"
+
+    async def scenario(shop):
+        for number in range(2000):
+            (tmp_path / f"conf/{number}.php").write_bytes(bytes(7000))
+        await deploy(shop, text)
+        assert (await deploy(shop, text))[0] == []
+        shop.configure("two")
+        assert (await deploy(shop, text))[0] == ["shop_api", "shop_job", "shop_web"]
+        assert (len(files(shop)), files(shop)["site"]) == (2001, b"two")
+
+    simulate(scenario)
+
+
 def test_a_checkout_on_a_node_is_never_written(simulate, tmp_path):
     async def scenario(shop):
         checkout = shop.swarm.hosts["w1"].runtime.directories[f"{tmp_path}/conf"] = {"site": b"one"}
@@ -246,6 +265,28 @@ def test_a_drain_moves_the_directory_and_its_stack_to_one_node(simulate, written
         assert found == {"site": b"one" if written else b"two", **written}
         await shop.send(spec=StackSpec(name="shop"), revision=1)
         assert found == {"site": b"one", **written}
+
+    simulate(scenario)
+
+
+@pytest.mark.slow
+def test_a_deployment_that_a_move_overtakes_does_not_return_to_the_old_copy(simulate, monkeypatch):
+    async def scenario(shop):
+        async def after_the_switch(*args):
+            reports, draining = await compare(*args), asyncio.create_task(drain(shop))
+            await shop.swarm.stores()["m1"].until(
+                lambda view: any(row.move.switched_at_ms for row in view.volumes), ("volumes",)
+            )
+            draining.cancel()
+            monkeypatch.undo()
+            return reports
+
+        await deploy(shop)
+        compare = StorageBroker.compare_files
+        monkeypatch.setattr(StorageBroker, "compare_files", after_the_switch)
+        with pytest.raises(grpc.RpcError, match="has just moved"):
+            await deploy(shop)
+        assert await deploy(shop) == ([], {})
 
     simulate(scenario)
 

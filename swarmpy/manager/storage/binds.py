@@ -43,7 +43,7 @@ from swarmpy.manager.queries.volumes import volume_finder
 from swarmpy.manager.version_gate import managers_lacking
 from swarmpy.pb.binds_pb2 import BindSource, PathState
 from swarmpy.pb.findings_pb2 import Finding
-from swarmpy.pb.objects_pb2 import Stack
+from swarmpy.pb.objects_pb2 import Stack, Volume
 from swarmpy.pb.specs_pb2 import StackSpec, TaskSpec
 from swarmpy.rpc.call_warnings import warn
 from swarmpy.store.transaction import Transaction
@@ -149,7 +149,8 @@ def record_directories(
     view = tx.view
     for name, _, mount in (use for one in (plan.located if plan else ()) for use in one.uses):
         row = volume_finder(view)(path_key(name, mount.source))
-        if row and row.move.switched_at_ms and plan and row.move.switched_at_ms >= plan.at_ms:
+        move = (row or Volume()).move
+        if plan and move.source_node_id in mount.node_ids and move.switched_at_ms >= plan.at_ms:
             raise Conflict(f"{mount.source} has just moved to another node", remedy="deploy again")
     stored = recorded(view.nodes, stack)
     directories = set(stored if plan is None else plan.directories)

@@ -72,9 +72,11 @@ def resolve(
     # The stable path also exists if it only contains another source.
     known = (*state.in_use, *(one.path for one in recorded(state.nodes.values(), source.stack)))
     is_parent = source.has_local_data and any(is_below(one, source.stable_path) for one in known)
+    has_travelled = source.secret_name in state.secret_names
+    if has_copy and has_travelled and any(is_below(source.stable_path, one) for one in known):
+        return Travels()  # the file at its stable path belongs to the directory above it
     if not is_input and (earlier := _earlier_data(source, eligible, state, is_parent=is_parent)):
         return earlier
-    has_travelled = source.secret_name in state.secret_names
     if source.can_travel and (has_travelled or not state.allows_host_paths):
         return Travels()
     if holders := state.holders(path) & eligible:
