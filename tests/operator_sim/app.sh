@@ -4,7 +4,7 @@ say() { read -r now _ </proc/uptime; echo "$now $*"; }
 write() { for d in /mnt/*; do [ "$ONLY_READS" ] || echo 2>/dev/null >>"$d/$id.${d##*/}.rec"; done; say wrote; }
 trap 'sleep "${STOP_S:-0}"; exit 143' TERM
 id=$(cut -c-8 /proc/sys/kernel/random/uuid)
-say "start $id"
+say "start $id ${VERSION:-$(cat /mnt/code/version)}"
 for f in /mnt/*/*.rec; do [ -f "$f" ] && say "found $f $(wc -c <"$f")"; done
 write
 [ -z "$NEEDS" ] || [ -e "$NEEDS" ] || exit 1

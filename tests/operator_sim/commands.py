@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.operator_sim.scenario import OTHER_STACK, STACK, Step
+from tests.operator_sim.scenario import OTHER_STACK, STACK, Step, data_name
 
 MEMBER = "alice"
 TIMEOUT = ("--timeout", "4m")
@@ -25,7 +25,7 @@ NOW_LINE = ["stack", "follow", STACK, "--now", *TIMEOUT]
 
 def command_line(step: Step, index: int, node: str, directory: str) -> list[str]:
     """Return the arguments of `swarmpy`. `directory` has one project directory for each stack."""
-    stack, name = step.stack, f"{step.stack}_{step.name}"
+    stack, name = step.stack, data_name(step.stack, step.name)
     reason = ("--reason", reason_of(index))
     revision = ("--to", str(step.number)) if step.number else ()
     lines = {

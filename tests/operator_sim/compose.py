@@ -7,6 +7,7 @@ from pathlib import Path
 import yaml
 
 from tests.operator_sim.scenario import (
+    CODE_PATH,
     CRASH_AFTER_S,
     READY_PATH,
     SEEDED_PATH,
@@ -20,6 +21,7 @@ from tests.operator_sim.scenario import (
 
 APP = Path(__file__).with_name("app.sh").read_text()
 PROJECT_FILES = {"app.sh": APP, f"{SEEDED_PATH}/app.ini": "a=1\n", "./site/index.html": "ok\n"}
+PROJECT_FILES[f"{CODE_PATH}/version"] = "0\n"
 START_INTERVAL_S = 1
 """The first health check that can pass comes this long after a server has begun to listen."""
 STANDBY_EVERY_S = 10
@@ -45,7 +47,8 @@ spec:
 
 def compose_text(file: File, *, is_spread: bool = False) -> str:
     migrations = [one.name for one in file.active if one.role == "migration"]
-    text = "x-swarmpy: {colocate: false}\n" * is_spread + HEADER
+    settings = _given(colocate=False if is_spread else None, backup=file.has_backup or None)
+    text = f"x-swarmpy: {_inline(settings)}\n" * bool(settings) + HEADER
     for service in file.services:
         text += f"  {service.name}:\n    <<: *app\n"
         for key, value in _service(service, migrations).items():
@@ -54,6 +57,11 @@ def compose_text(file: File, *, is_spread: bool = False) -> str:
         text += "volumes:\n"
         text += "".join(f"  {one.name}: {_inline(_volume(one))}\n" for one in file.declared)
     return text
+
+
+def edited_files(file: File) -> dict[str, str]:
+    """Return the project's files that change with its Compose file."""
+    return {f"{CODE_PATH}/version": f"{x.version}\n" for x in file.services if x.mounts_code}
 
 
 def _service(service: Service, migrations: list[str]) -> dict:
@@ -81,7 +89,7 @@ def _service(service: Service, migrations: list[str]) -> dict:
 
 
 def _environment(service: Service) -> dict:
-    variables = {"VERSION": service.version}
+    variables = {} if service.mounts_code else {"VERSION": service.version}
     if service.role != "server":
         variables["EXIT_AFTER_S"] = service.start_s
     elif service.start_s:

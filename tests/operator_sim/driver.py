@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Protocol
 
 from tests.operator_sim import commands
-from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text
+from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text, edited_files
 from tests.operator_sim.following import Following
 from tests.operator_sim.observations import (
     LEFTOVER,
@@ -20,7 +20,7 @@ from tests.operator_sim.observations import (
     StepResult,
     Task,
 )
-from tests.operator_sim.scenario import OTHER_STACK, STACK, Step
+from tests.operator_sim.scenario import OTHER_STACK, STACK, Step, data_name
 
 REQUEST_INTERVAL_S = 0.5
 REQUEST_TIMEOUT_S = 60
@@ -101,6 +101,7 @@ class Driver:
         self._entries: dict[str, None] = {}
         self._backed_up = sorted(
             {one.name for _, file in self._scenario.files for one in file.volumes if one.keep}
+            | {x.name for x in self._scenario.steps if x.action == "backup" and "/" in x.name}
         )
         run.tasks, run.epoch_s = swarm.tasks, swarm.epoch_s
 
@@ -131,7 +132,7 @@ class Driver:
         for name, text in files.items():
             (self._directory / name).parent.mkdir(parents=True, exist_ok=True)
             (self._directory / name).write_text(text)
-        if self._backed_up:
+        if self._backed_up or any(file.has_backup for _, file in self._scenario.files):
             password = ("--password-file", str(self._directory / "password"))
             flags = (self._swarm.repository, *password, "--state-schedule", "off")
             added = await self._swarm.swarmpy([*commands.REPOSITORY, *flags])
@@ -159,6 +160,8 @@ class Driver:
         path, user = commands.file_path(step, directory), commands.user_of(step)
         if step.file:
             Path(path).write_text(compose_text(step.file, is_spread=self._scenario.is_spread))
+            for name, text in edited_files(step.file).items():
+                (Path(path).parent / name).write_text(text)
             self._entries |= {entry: None for one in step.file.active for entry in one.entries}
         if step.has_plan:
             result.plan = await swarm.swarmpy(commands.plan_line(step, directory), user)
@@ -231,7 +234,9 @@ class Driver:
         result.source = await self._following.source()
         result.volumes = await self._listing("volume", "ls")
         for name in self._backed_up:
-            result.snapshots[name] = await self._listing("volume", "snapshots", f"{STACK}_{name}")
+            result.snapshots[name] = await self._listing(
+                "volume", "snapshots", data_name(STACK, name)
+            )
         lost = {fault.node for fault in self._run.faults if fault.kind == "lose"}
         result.stored = await self._swarm.stored([n for n in self._scenario.nodes if n not in lost])
         result.ended_s = self._swarm.now()

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from tests.operator_sim import commands
-from tests.operator_sim.compose import PROJECT_FILES, compose_text
+from tests.operator_sim.compose import PROJECT_FILES, compose_text, edited_files
 from tests.operator_sim.observations import Command, Commit, Line, StepResult, commit_row
 from tests.operator_sim.oracle.history import was_applied
 
@@ -48,7 +48,7 @@ class Following:
         await self.source()
         profiles = self._source["spec"].get("profiles", []) if self._source else None
         files = PROJECT_FILES | {"compose.yaml": compose_text(step.file, is_spread=self._is_spread)}
-        self._newest = await swarm.push(commands.reason_of(index), files)
+        self._newest = await swarm.push(commands.reason_of(index), files | edited_files(step.file))
         commit = result.commit = Commit(self._newest)
         commit.is_setup = profiles != step.file.profile.split()
         if commit.is_setup or step.commit == "now":

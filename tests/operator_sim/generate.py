@@ -10,6 +10,7 @@ import random
 from dataclasses import replace
 
 from tests.operator_sim.scenario import (
+    CODE_PATH,
     OTHER_STACK,
     SEEDED_PATH,
     SHARED_VOLUME,
@@ -60,6 +61,8 @@ OUTAGES = {
 NAMES = ("web", "db", "worker", "api", "proxy")
 ERRORS_SHARE = 0.1
 """Of all seeds, those that end with a release that answers with 500."""
+DIRECTORIES_SHARE = 0.12
+"""Of all seeds, those that end with edits to a project directory and a backup of the stack."""
 FOLLOWING_SHARE = 0.25
 """Of all seeds, those in which the main stack follows a repository."""
 
@@ -102,6 +105,7 @@ def without_commits(seed: int) -> Scenario:
     scenario = Scenario((), managers, workers, seed, is_spread=seed % 4 >= 2)
     history = list(_Operator(rng, scenario).history())
     history += _release_with_errors(random.Random(f"errors {seed}"), history)
+    history += _use_directories(random.Random(f"directories {seed}"), history[:])
     steps = (_with_variants(seed, step) for step in history)
     return with_versions(replace(scenario, steps=tuple(steps)))
 
@@ -130,6 +134,34 @@ def _release_with_errors(rng: random.Random, steps: list[Step]) -> list[Step]:
     ]
 
 
+def _use_directories(rng: random.Random, steps: list[Step]):
+    """Add a server whose code is in the project, and a service with data beside that."""
+    if rng.random() >= DIRECTORIES_SHARE:
+        return
+    last = [step for step in steps if (step.action, step.stack) == ("deploy", STACK)][-1]
+    others = [replace(one, flaw="") for one in last.file.services]
+    others.append(Service("store", mounts=(Mount("/mnt/store", "./store"),)))
+    code = (Mount("/mnt/code", CODE_PATH),)
+    site = Service("site", only_reads=True, has_health_check=True, published=8070, mounts=code)
+
+    def deploy(release: int, flaw: str = "") -> Step:
+        services = (*others, replace(site, release=release, flaw=flaw))
+        file = replace(last.file, services=services, has_backup=True)
+        return Step("deploy", file=file, client=last.client, has_plan=rng.random() < 0.4, wait_s=45)
+
+    yield deploy(1)
+    kinds = (
+        [Step("drain", node="@site", wait_s=30), Step("activate", node="@drained")],
+        [deploy(2), Step("rollback", wait_s=30)],
+        [deploy(3, "crash")],
+        [Step("backup", name="./store"), Step("restore", name="./store", wait_s=20)],
+        [Step("backup", name=CODE_PATH), deploy(4), Step("restore", name=CODE_PATH, wait_s=20)],
+    )
+    for kind in rng.sample(kinds, 2):
+        yield from kind
+    yield deploy(5)
+
+
 def _with_variants(seed: int, step: Step) -> Step:
     """Give half of the routes `path: /`. The choice goes by name, so a rename can change it.
 
@@ -138,7 +170,7 @@ def _with_variants(seed: int, step: Step) -> Step:
 
     def varied(service: Service) -> Service:
         rng = random.Random(f"writes {seed} {service.key} {service.release} {service.flaw}")
-        if service.flaw and service.role == "server":
+        if service.flaw and service.role == "server" and not service.mounts_code:
             service = replace(service, only_reads=rng.random() < 2 / 3)
         path = random.Random(f"path {seed} {step.stack} {service.name}").choice(("", "/"))
         return replace(service, path=path) if service.host else service

@@ -517,7 +517,7 @@ class _Container:
         if verb == "start":
             if self.running or at_s > until_s:
                 return False
-            self._last = self._new_task(arguments[0], at_s)
+            self._last = self._new_task(arguments[0], at_s, int(arguments[1]))
         elif verb == "found":
             target, _, name = arguments[0].rpartition("/")
             task.found[target][name] = int(arguments[1])
@@ -527,11 +527,9 @@ class _Container:
                 self._add(task)
         return True
 
-    def _new_task(self, task_id: str, at_s: float) -> Task:
+    def _new_task(self, task_id: str, at_s: float, version: int = 0) -> Task:
         config = self._inspected["Config"]
         stack, service = names_of(config["Labels"][SERVICE_LABEL])
-        variables = dict(one.split("=", 1) for one in config["Env"])
-        version = int(variables["VERSION"]) if self._runs_app else 0
         slot = int(config["Labels"][SLOT_LABEL])
         targets = sorted(mount["Destination"] for mount in self._inspected["Mounts"])
         found = {target: {} for target in targets if target.startswith("/mnt/")}

@@ -19,6 +19,8 @@ SHARED_VOLUME = f"{STACK}_data"
 """The other stack may mount this volume of the main stack, as an external one."""
 SEEDED_PATH = "./conf"
 """A directory of the project that has a file. Other relative paths do not exist in it."""
+CODE_PATH = "./code"
+"""A service that mounts it reads its version from a file there, so a release is only an edit."""
 
 CRASH_AFTER_S = {"crash": 0, "early-crash": 4, "late-crash": 20, "rare-crash": 75}
 """Flaw -> how long a task with it runs."""
@@ -88,6 +90,10 @@ class Service:
         return self.renamed_from or self.name
 
     @property
+    def mounts_code(self) -> bool:
+        return any(mount.source == CODE_PATH for mount in self.mounts)
+
+    @property
     def target_port(self) -> int:
         """Where the file sends its traffic."""
         return self.port + 1000 * (self.flaw == "wrong-port")
@@ -106,6 +112,8 @@ class File:
     """Those with settings. The others are declared because a service mounts them."""
     profile: str = ""
     """The profile that the command enables."""
+    has_backup: bool = False
+    """It has the backup setting for the whole stack."""
 
     @property
     def active(self) -> tuple[Service, ...]:
@@ -177,6 +185,12 @@ class Scenario:
 
 def is_volume(source: str) -> bool:
     return bool(source) and "/" not in source
+
+
+def data_name(stack: str, source: str) -> str:
+    """Return the name of a volume or a project directory in commands."""
+    is_directory = source.startswith("./")
+    return f"/var/lib/swarmpy-projects/{stack}{source[1:]}" if is_directory else f"{stack}_{source}"
 
 
 def with_versions(scenario: Scenario) -> Scenario:

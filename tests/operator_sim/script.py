@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from tests.operator_sim import commands, sdk_deploy
-from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text
+from tests.operator_sim.compose import PROJECT_FILES, WORKLOAD, compose_text, edited_files
 from tests.operator_sim.driver import FAULTS
 from tests.operator_sim.observations import LEFTOVER, Run, StepResult
 from tests.operator_sim.scenario import HOST_PATHS, READY_PATH
@@ -53,7 +53,7 @@ def _preamble(run: Run) -> Iterator[str]:
             path = Path(stack, name)
             if path.parent.name == stack or f"./{path.parent.name}:" in texts:
                 yield f"mkdir -p {path.parent}; {_write(path, text)}"
-    if any(one.keep for _, file in scenario.files for one in file.volumes):
+    if any(x.has_backup or any(one.keep for one in x.volumes) for _, x in scenario.files):
         location = '"${REPOSITORY:?set it to a restic location that all nodes reach}"'
         add = shlex.join(commands.REPOSITORY)
         yield f"echo example | swarmpy {add} {location} --password-file -"
@@ -64,6 +64,8 @@ def _step(index: int, result: StepResult, *, is_spread: bool) -> Iterator[str]:
     swarmpy = f"swarmpy --context {user}" if user else "swarmpy"
     if step.file:
         yield _write(commands.file_path(step, "."), compose_text(step.file, is_spread=is_spread))
+        edits = edited_files(step.file).items()
+        yield from (_write(Path(step.stack, name), text) for name, text in edits)
     if step.action == "apply":
         yield _write("workload.yaml", WORKLOAD)
     if step.has_plan:

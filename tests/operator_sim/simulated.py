@@ -362,6 +362,8 @@ class _App:
         self._mounts = [one for one in spec.mounts if one.target.startswith("/mnt/")]
         stack, service = names_of(task.service_name)
         version = int(self._variables.get("VERSION", "0"))
+        if any(mount.target == "/mnt/code" for mount in self._mounts):
+            version = int(host.runtime.files_at(task.id, "/mnt/code")["version"])
         self.seen = Task(run_id, stack, service, version, task.slot, host.name, now_s)
         for mount in self._mounts:
             self.seen.found[mount.target] = _records(host.runtime.files_at(task.id, mount.target))

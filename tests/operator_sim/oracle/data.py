@@ -117,7 +117,7 @@ def _requested_losses(history: History, data: Data) -> Iterator[Loss]:
             continue
         if step.action == "remove-volumes" and data.kind in {"volume", "anonymous"}:
             yield Loss(-math.inf, command.ended_s)
-        elif step.action == "restore" and data.name == f"{step.stack}_{step.name}":
+        elif step.action == "restore" and data.name in {f"{step.stack}_{step.name}", step.name}:
             listed = (one.snapshots.get(step.name) for one in history.run.results)
             times_s = [
                 row["at_ms"] / 1000 - history.run.epoch_s for rows in listed for row in rows or ()
