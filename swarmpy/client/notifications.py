@@ -25,7 +25,7 @@ _SEVERITIES = {"warning": SEVERITY_WARNING, "critical": SEVERITY_CRITICAL}
 class NotificationCalls(Calls):
     """All of these need a cluster administrator."""
 
-    async def add_receiver(
+    async def add_receiver(  # noqa: PLR0913
         self,
         name: str,
         url: str,
@@ -34,12 +34,14 @@ class NotificationCalls(Calls):
         namespaces: Iterable[str] = (),
         heartbeat: bool = False,
         stop_on_problems: bool | None = None,
+        deployments: bool = False,
     ) -> AddReceiverResponse:
         """Send problems of at least `severity` to an Apprise URL. A known name is replaced.
 
         With `namespaces`, only their problems count. With `heartbeat`, `url` is an HTTP URL that is
         requested every minute while the swarm can report problems, or with `stop_on_problems` while
         no problem counts; None keeps that setting. Raises InvalidInput for an invalid URL.
+        With `deployments`, each successful deployment of a stack is also a message.
         """
         if severity not in _SEVERITIES:
             raise InvalidInput(f"invalid severity {severity!r}: expected warning or critical")
@@ -48,6 +50,7 @@ class NotificationCalls(Calls):
             url=url,
             heartbeat=heartbeat,
             stop_on_problems=stop_on_problems,
+            deployments=deployments,
             severity=_SEVERITIES[severity],
             namespaces=[namespaces] if isinstance(namespaces, str) else namespaces,
         )

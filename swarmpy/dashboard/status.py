@@ -24,6 +24,7 @@ from swarmpy.core.model.task import (
 from swarmpy.core.status.replicas import Replicas
 from swarmpy.core.status.service import ServiceLookup, ServiceState, service_status
 from swarmpy.dashboard.cache import SwarmState
+from swarmpy.manager.health.gateway import gateway_problems
 from swarmpy.pb.objects_pb2 import (
     REVISION_OUTCOME_FAILED,
     REVISION_OUTCOME_IN_PROGRESS,
@@ -137,7 +138,9 @@ def worst_of(statuses: Iterable[Status], default: Status = RUNNING) -> Status:
 def service_badge(state: SwarmState, service: Service, now_ms: int) -> Status:
     lookup = ServiceLookup(state.service_named, partial(replicas_of, state), state.verdict_of)
     status = service_status(service, lookup, now_ms)
-    return Status(status.state.value, _TONES.get(status.state, "neutral"), status.reason)
+    own = Status(status.state.value, _TONES.get(status.state, "neutral"), status.reason)
+    errors = (Status("error responses", "warn", x.cause) for x in gateway_problems(status, now_ms))
+    return worst_of([own, *errors])
 
 
 def node_status(node: Node) -> Status:

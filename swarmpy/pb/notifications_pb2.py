@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/notifications.proto\x12\nswarmpy.v1\x1a\x1bswarmpy/pb/monitoring.proto\"\xa9\x02\n\x08Receiver\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x04 \x01(\x03\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\x0b\n\x03url\x18\x06 \x01(\t\x12\x0f\n\x07service\x18\x07 \x01(\t\x12\x11\n\theartbeat\x18\x08 \x01(\x08\x12&\n\x08severity\x18\t \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12\x12\n\nnamespaces\x18\n \x03(\t\x12\x12\n\ngeneration\x18\x0b \x01(\x04\x12(\n\x05state\x18\x0c \x01(\x0b\x32\x19.swarmpy.v1.ReceiverState\x12\x19\n\x10ignores_problems\x18\xc0\x07 \x01(\x08\"\xc1\x02\n\rReceiverState\x12+\n\x08reported\x18\x01 \x03(\x0b\x32\x19.swarmpy.v1.HealthProblem\x12\x13\n\x0b\x65vent_index\x18\x02 \x01(\x04\x12\'\n\x05queue\x18\x03 \x03(\x0b\x32\x18.swarmpy.v1.Notification\x12\x0f\n\x07\x64ropped\x18\x04 \x01(\r\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x17\n\x0f\x64\x65livered_at_ms\x18\x06 \x01(\x03\x12>\n\nrecipients\x18\xc0\x07 \x03(\x0b\x32).swarmpy.v1.ReceiverState.RecipientsEntry\x1aL\n\x0fRecipientsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12(\n\x05value\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.ReceiverState:\x02\x38\x01\"\xab\x01\n\x0cNotification\x12&\n\x08severity\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12\r\n\x05title\x18\x02 \x01(\t\x12\x0c\n\x04\x62ody\x18\x03 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x11\n\x08incident\x18\xc0\x07 \x01(\t\x12,\n\x08problems\x18\xc1\x07 \x03(\x0b\x32\x19.swarmpy.v1.HealthProblem\"\xb7\x01\n\x12\x41\x64\x64ReceiverRequest\x12\x10\n\x08receiver\x18\x01 \x01(\t\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\x11\n\theartbeat\x18\x03 \x01(\x08\x12&\n\x08severity\x18\x04 \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12\x12\n\nnamespaces\x18\x05 \x03(\t\x12\x1e\n\x10stop_on_problems\x18\xc0\x07 \x01(\x08H\x00\x88\x01\x01\x42\x13\n\x11_stop_on_problems\"N\n\x13\x41\x64\x64ReceiverResponse\x12&\n\x08receiver\x18\x01 \x01(\x0b\x32\x14.swarmpy.v1.Receiver\x12\x0f\n\x07updated\x18\x02 \x01(\x08\"\x16\n\x14ListReceiversRequest\"@\n\x15ListReceiversResponse\x12\'\n\treceivers\x18\x01 \x03(\x0b\x32\x14.swarmpy.v1.Receiver\"\'\n\x13TestReceiverRequest\x12\x10\n\x08receiver\x18\x01 \x01(\t\"\x16\n\x14TestReceiverResponse\")\n\x15RemoveReceiverRequest\x12\x10\n\x08receiver\x18\x01 \x01(\t\"\x18\n\x16RemoveReceiverResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1eswarmpy/pb/notifications.proto\x12\nswarmpy.v1\x1a\x1bswarmpy/pb/monitoring.proto\"\xc8\x02\n\x08Receiver\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12\x15\n\rcreated_at_ms\x18\x03 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x04 \x01(\x03\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\x0b\n\x03url\x18\x06 \x01(\t\x12\x0f\n\x07service\x18\x07 \x01(\t\x12\x11\n\theartbeat\x18\x08 \x01(\x08\x12&\n\x08severity\x18\t \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12\x12\n\nnamespaces\x18\n \x03(\t\x12\x12\n\ngeneration\x18\x0b \x01(\x04\x12(\n\x05state\x18\x0c \x01(\x0b\x32\x19.swarmpy.v1.ReceiverState\x12\x19\n\x10ignores_problems\x18\xc0\x07 \x01(\x08\x12\x1d\n\x14\x64\x65ployments_since_ms\x18\x8c\x0b \x01(\x03\"\xbc\x03\n\rReceiverState\x12+\n\x08reported\x18\x01 \x03(\x0b\x32\x19.swarmpy.v1.HealthProblem\x12\x13\n\x0b\x65vent_index\x18\x02 \x01(\x04\x12\'\n\x05queue\x18\x03 \x03(\x0b\x32\x18.swarmpy.v1.Notification\x12\x0f\n\x07\x64ropped\x18\x04 \x01(\r\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x17\n\x0f\x64\x65livered_at_ms\x18\x06 \x01(\x03\x12>\n\nrecipients\x18\xc0\x07 \x03(\x0b\x32).swarmpy.v1.ReceiverState.RecipientsEntry\x12\x44\n\x0e\x64\x65ployed_at_ms\x18\x8c\x0b \x03(\x0b\x32+.swarmpy.v1.ReceiverState.DeployedAtMsEntry\x1aL\n\x0fRecipientsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12(\n\x05value\x18\x02 \x01(\x0b\x32\x19.swarmpy.v1.ReceiverState:\x02\x38\x01\x1a\x33\n\x11\x44\x65ployedAtMsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x03:\x02\x38\x01\"\xab\x01\n\x0cNotification\x12&\n\x08severity\x18\x01 \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12\r\n\x05title\x18\x02 \x01(\t\x12\x0c\n\x04\x62ody\x18\x03 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x11\n\x08incident\x18\xc0\x07 \x01(\t\x12,\n\x08problems\x18\xc1\x07 \x03(\x0b\x32\x19.swarmpy.v1.HealthProblem\"\xcd\x01\n\x12\x41\x64\x64ReceiverRequest\x12\x10\n\x08receiver\x18\x01 \x01(\t\x12\x0b\n\x03url\x18\x02 \x01(\t\x12\x11\n\theartbeat\x18\x03 \x01(\x08\x12&\n\x08severity\x18\x04 \x01(\x0e\x32\x14.swarmpy.v1.Severity\x12\x12\n\nnamespaces\x18\x05 \x03(\t\x12\x1e\n\x10stop_on_problems\x18\xc0\x07 \x01(\x08H\x00\x88\x01\x01\x12\x14\n\x0b\x64\x65ployments\x18\x8c\x0b \x01(\x08\x42\x13\n\x11_stop_on_problems\"N\n\x13\x41\x64\x64ReceiverResponse\x12&\n\x08receiver\x18\x01 \x01(\x0b\x32\x14.swarmpy.v1.Receiver\x12\x0f\n\x07updated\x18\x02 \x01(\x08\"\x16\n\x14ListReceiversRequest\"@\n\x15ListReceiversResponse\x12\'\n\treceivers\x18\x01 \x03(\x0b\x32\x14.swarmpy.v1.Receiver\"\'\n\x13TestReceiverRequest\x12\x10\n\x08receiver\x18\x01 \x01(\t\"\x16\n\x14TestReceiverResponse\")\n\x15RemoveReceiverRequest\x12\x10\n\x08receiver\x18\x01 \x01(\t\"\x18\n\x16RemoveReceiverResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,28 +34,32 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_RECEIVERSTATE_RECIPIENTSENTRY']._loaded_options = None
   _globals['_RECEIVERSTATE_RECIPIENTSENTRY']._serialized_options = b'8\001'
+  _globals['_RECEIVERSTATE_DEPLOYEDATMSENTRY']._loaded_options = None
+  _globals['_RECEIVERSTATE_DEPLOYEDATMSENTRY']._serialized_options = b'8\001'
   _globals['_RECEIVER']._serialized_start=76
-  _globals['_RECEIVER']._serialized_end=373
-  _globals['_RECEIVERSTATE']._serialized_start=376
-  _globals['_RECEIVERSTATE']._serialized_end=697
-  _globals['_RECEIVERSTATE_RECIPIENTSENTRY']._serialized_start=621
-  _globals['_RECEIVERSTATE_RECIPIENTSENTRY']._serialized_end=697
-  _globals['_NOTIFICATION']._serialized_start=700
-  _globals['_NOTIFICATION']._serialized_end=871
-  _globals['_ADDRECEIVERREQUEST']._serialized_start=874
-  _globals['_ADDRECEIVERREQUEST']._serialized_end=1057
-  _globals['_ADDRECEIVERRESPONSE']._serialized_start=1059
-  _globals['_ADDRECEIVERRESPONSE']._serialized_end=1137
-  _globals['_LISTRECEIVERSREQUEST']._serialized_start=1139
-  _globals['_LISTRECEIVERSREQUEST']._serialized_end=1161
-  _globals['_LISTRECEIVERSRESPONSE']._serialized_start=1163
-  _globals['_LISTRECEIVERSRESPONSE']._serialized_end=1227
-  _globals['_TESTRECEIVERREQUEST']._serialized_start=1229
-  _globals['_TESTRECEIVERREQUEST']._serialized_end=1268
-  _globals['_TESTRECEIVERRESPONSE']._serialized_start=1270
-  _globals['_TESTRECEIVERRESPONSE']._serialized_end=1292
-  _globals['_REMOVERECEIVERREQUEST']._serialized_start=1294
-  _globals['_REMOVERECEIVERREQUEST']._serialized_end=1335
-  _globals['_REMOVERECEIVERRESPONSE']._serialized_start=1337
-  _globals['_REMOVERECEIVERRESPONSE']._serialized_end=1361
+  _globals['_RECEIVER']._serialized_end=404
+  _globals['_RECEIVERSTATE']._serialized_start=407
+  _globals['_RECEIVERSTATE']._serialized_end=851
+  _globals['_RECEIVERSTATE_RECIPIENTSENTRY']._serialized_start=722
+  _globals['_RECEIVERSTATE_RECIPIENTSENTRY']._serialized_end=798
+  _globals['_RECEIVERSTATE_DEPLOYEDATMSENTRY']._serialized_start=800
+  _globals['_RECEIVERSTATE_DEPLOYEDATMSENTRY']._serialized_end=851
+  _globals['_NOTIFICATION']._serialized_start=854
+  _globals['_NOTIFICATION']._serialized_end=1025
+  _globals['_ADDRECEIVERREQUEST']._serialized_start=1028
+  _globals['_ADDRECEIVERREQUEST']._serialized_end=1233
+  _globals['_ADDRECEIVERRESPONSE']._serialized_start=1235
+  _globals['_ADDRECEIVERRESPONSE']._serialized_end=1313
+  _globals['_LISTRECEIVERSREQUEST']._serialized_start=1315
+  _globals['_LISTRECEIVERSREQUEST']._serialized_end=1337
+  _globals['_LISTRECEIVERSRESPONSE']._serialized_start=1339
+  _globals['_LISTRECEIVERSRESPONSE']._serialized_end=1403
+  _globals['_TESTRECEIVERREQUEST']._serialized_start=1405
+  _globals['_TESTRECEIVERREQUEST']._serialized_end=1444
+  _globals['_TESTRECEIVERRESPONSE']._serialized_start=1446
+  _globals['_TESTRECEIVERRESPONSE']._serialized_end=1468
+  _globals['_REMOVERECEIVERREQUEST']._serialized_start=1470
+  _globals['_REMOVERECEIVERREQUEST']._serialized_end=1511
+  _globals['_REMOVERECEIVERRESPONSE']._serialized_start=1513
+  _globals['_REMOVERECEIVERRESPONSE']._serialized_end=1537
 # @@protoc_insertion_point(module_scope)

@@ -38,6 +38,7 @@ class Receiver(_message.Message):
     GENERATION_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     IGNORES_PROBLEMS_FIELD_NUMBER: _builtins.int
+    DEPLOYMENTS_SINCE_MS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -55,6 +56,8 @@ class Receiver(_message.Message):
     """counts the changes by users; the leader then reloads `state`"""
     ignores_problems: _builtins.bool
     """for a heartbeat; false: it stops while a problem matches"""
+    deployments_since_ms: _builtins.int
+    """if set, it is told of each later deployment that succeeds"""
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """empty: all, and also cluster-scoped objects"""
@@ -77,10 +80,11 @@ class Receiver(_message.Message):
         generation: _builtins.int = ...,
         state: Global___ReceiverState | None = ...,
         ignores_problems: _builtins.bool = ...,
+        deployments_since_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["state", b"state"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "generation", b"generation", "heartbeat", b"heartbeat", "id", b"id", "ignores_problems", b"ignores_problems", "name", b"name", "namespaces", b"namespaces", "service", b"service", "severity", b"severity", "state", b"state", "updated_at_ms", b"updated_at_ms", "url", b"url", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_at_ms", b"created_at_ms", "deployments_since_ms", b"deployments_since_ms", "generation", b"generation", "heartbeat", b"heartbeat", "id", b"id", "ignores_problems", b"ignores_problems", "name", b"name", "namespaces", b"namespaces", "service", b"service", "severity", b"severity", "state", b"state", "updated_at_ms", b"updated_at_ms", "url", b"url", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -113,6 +117,26 @@ class ReceiverState(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class DeployedAtMsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     REPORTED_FIELD_NUMBER: _builtins.int
     EVENT_INDEX_FIELD_NUMBER: _builtins.int
     QUEUE_FIELD_NUMBER: _builtins.int
@@ -120,6 +144,7 @@ class ReceiverState(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     DELIVERED_AT_MS_FIELD_NUMBER: _builtins.int
     RECIPIENTS_FIELD_NUMBER: _builtins.int
+    DEPLOYED_AT_MS_FIELD_NUMBER: _builtins.int
     event_index: _builtins.int
     """events up to this version have been handled"""
     dropped: _builtins.int
@@ -140,6 +165,10 @@ class ReceiverState(_message.Message):
     def recipients(self) -> _containers.MessageMap[_builtins.int, Global___ReceiverState]:
         """The recipients that have missed a message that others got, by their position in the URL, starting at 1."""
 
+    @_builtins.property
+    def deployed_at_ms(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """stack -> its last deployment that has been handled"""
+
     def __init__(
         self,
         *,
@@ -150,10 +179,11 @@ class ReceiverState(_message.Message):
         error: _builtins.str = ...,
         delivered_at_ms: _builtins.int = ...,
         recipients: _abc.Mapping[_builtins.int, Global___ReceiverState] | None = ...,
+        deployed_at_ms: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivered_at_ms", b"delivered_at_ms", "dropped", b"dropped", "error", b"error", "event_index", b"event_index", "queue", b"queue", "recipients", b"recipients", "reported", b"reported"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivered_at_ms", b"delivered_at_ms", "deployed_at_ms", b"deployed_at_ms", "dropped", b"dropped", "error", b"error", "event_index", b"event_index", "queue", b"queue", "recipients", b"recipients", "reported", b"reported"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -210,6 +240,7 @@ class AddReceiverRequest(_message.Message):
     SEVERITY_FIELD_NUMBER: _builtins.int
     NAMESPACES_FIELD_NUMBER: _builtins.int
     STOP_ON_PROBLEMS_FIELD_NUMBER: _builtins.int
+    DEPLOYMENTS_FIELD_NUMBER: _builtins.int
     receiver: _builtins.str
     """its name; a receiver with this name is replaced"""
     url: _builtins.str
@@ -219,6 +250,8 @@ class AddReceiverRequest(_message.Message):
     """unset: warning"""
     stop_on_problems: _builtins.bool
     """unset: false, but a replaced heartbeat keeps its setting"""
+    deployments: _builtins.bool
+    """also send a message for each successful deployment of a stack"""
     @_builtins.property
     def namespaces(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -230,10 +263,11 @@ class AddReceiverRequest(_message.Message):
         severity: _monitoring_pb2.Severity.ValueType = ...,
         namespaces: _abc.Iterable[_builtins.str] | None = ...,
         stop_on_problems: _builtins.bool | None = ...,
+        deployments: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_stop_on_problems", b"_stop_on_problems", "stop_on_problems", b"stop_on_problems"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stop_on_problems", b"_stop_on_problems", "heartbeat", b"heartbeat", "namespaces", b"namespaces", "receiver", b"receiver", "severity", b"severity", "stop_on_problems", b"stop_on_problems", "url", b"url"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stop_on_problems", b"_stop_on_problems", "deployments", b"deployments", "heartbeat", b"heartbeat", "namespaces", b"namespaces", "receiver", b"receiver", "severity", b"severity", "stop_on_problems", b"stop_on_problems", "url", b"url"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__stop_on_problems: _TypeAlias = _typing.Literal["stop_on_problems"]  # noqa: Y015
     _WhichOneofArgType__stop_on_problems: _TypeAlias = _typing.Literal["_stop_on_problems", b"_stop_on_problems"]  # noqa: Y015

@@ -351,6 +351,7 @@ async def test_a_stack_that_follows_a_repository_shows_its_commits():
                 "subject": "Break it",
                 "state": "COMMIT_STATE_REJECTED",
                 "message": "m",
+                "build_log": "log",
             },
             {"id": "2" * 40, "subject": "Rename", "state": "COMMIT_STATE_HELD", "risks": ["risk"]},
         ]
@@ -360,7 +361,9 @@ async def test_a_stack_that_follows_a_repository_shows_its_commits():
             tx.git_sources.create(row)
         async with open_tab(swarm.ed) as tab:
             assert (await tab.open("stack", id="a"))["follows_git"]
+            assert (await tab.open("stacks"))["rows"][0]["status"][1] == "warn"
             shown = await tab.open("stack_commits", id="a")
+    assert [(x["output"], labels(x)) for x in shown["commits"]] == [("", ["Approve"]), ("log", [])]
     assert "https://git.example/a.git" in shown["summary"]
     assert [(one["id"], one["subject"], *one["outcome"]) for one in shown["commits"]] == [
         ("2222222", "Rename", "held", "warn", "risk"),

@@ -5,6 +5,7 @@ import re
 import pytest
 
 from swarmpy.core.stack.stored_inputs import refuse_stored
+from swarmpy.dashboard.pages.commits import live_commit
 from swarmpy.errors import InvalidInput
 from swarmpy.manifest.dotenv import load_dotenv, merge_dotenv
 from swarmpy.manifest.limits import ExpansionBudget
@@ -191,3 +192,33 @@ def test_new_variables_are_merged_with_the_stored_ones(old, new, values):
     text, found = merge_dotenv(old, new, ()), {}
     load_dotenv(text, "env", found, {}, problems=Problems(), budget=ExpansionBudget())
     assert (found, merge_dotenv(text, new, ())) == (values, merge_dotenv(old, new, ()))
+
+
+@pytest.mark.slow
+@simulated()
+async def test_a_receiver_can_ask_for_one_message_for_each_successful_deployment(team):
+    checkout = team.git.checkout
+
+    def with_an_author(source, commit, managers):
+        commit.author = "Ada"
+        return checkout(source, commit, managers)
+
+    team.git.checkout = with_an_author
+    team.push("Before the receiver", WEB % 1)
+    await team.run(FOLLOW)
+    messages = await team.inbox()
+    await team.run("notify add ops json://ops --deployments --severity critical")
+    await team.run("notify add blog json://ops --deployments -n blog")
+    await team.run("notify add others json://ops --severity critical")
+    await team.run("notify add alive https://ops --deployments --heartbeat", 2)
+    good = team.push("Release 2", WEB % 2)
+    await team.run(f"{SET} --now")
+    team.push("Edit the README", README_md="text")
+    await team.run(f"{SET} --now")
+    await team.run("stack rollback shop")
+    team.push("Break it", WEB % "crash")
+    await team.sleep(90)
+    first, second = re.findall("Deployed stack shop: (.*)", "".join(x.body for x in messages))
+    assert (first, second[:10]) == (f"commit {good} (Release 2) by Ada", "revision 3")
+    [source], revisions = team.view.git_sources, list(team.view.stack_revisions)
+    assert live_commit(source, revisions).subject == "Before the receiver"

@@ -38,6 +38,8 @@ SAFE_TO_IGNORE: dict[str, str] = {
     "GitSource.accepted": "it compares the sentences in `accepted_risks`",
     "GitSource.stored_variables": "it is set only in responses",
     "GitSource.stored_files": "it is set only in responses",
+    "Receiver.deployments_since_ms": "it announces no deployments",
+    "ReceiverState.deployed_at_ms": "it announces no deployments",
     "NetworkPolicy.covers_routes": "it exempts the router of a task's own node",
     "StackSpec.colocate": "it spreads the stack's new tasks",
     "Stack.colocate": "it spreads the stack's new tasks",

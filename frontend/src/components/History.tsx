@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { capitalize, userName } from "../format";
 import { useView } from "../live";
-import { Actions, type Offer } from "./Actions";
+import { Actions, type Offer, useActionCount } from "./Actions";
 import { Badge, Card, Empty, Loaded, Time } from "./basics";
 import { type Status, StatusBadge } from "./status";
 
@@ -100,26 +100,47 @@ interface Commit {
   subject: string;
   at_ms: number;
   outcome: Status;
+  author: string;
+  live: boolean;
+  findings: string[];
+  /** The plan of a held commit, or the log of a failed build. */
+  output: string;
+  offers: Offer[];
 }
 
 /** The latest commits of the repository that a stack follows. */
 export function Commits({ id }: { id: string }) {
+  type Model = { summary: string; offers: Offer[]; commits: Commit[] };
   return (
     <Card flush>
-      <Loaded view={useView<{ summary: string; commits: Commit[] }>("stack_commits", { id })}>
-        {({ summary, commits }) => (
+      <Loaded view={useView<Model>("stack_commits", { id, after: useActionCount() })}>
+        {({ summary, offers, commits }) => (
           <ol class="list history">
-            <li>{summary}</li>
+            <li>
+              <div class="spread">
+                <p>{summary}</p>
+                <Actions offers={offers} />
+              </div>
+            </li>
             {commits.map((commit) => (
               <li key={`${commit.id}-${commit.at_ms}`}>
                 <div class="row">
                   <h2>{commit.id}</h2>
                   <StatusBadge status={commit.outcome} />
+                  {commit.live && <Badge tone="info">live</Badge>}
+                  <Actions offers={commit.offers} />
                 </div>
                 <div class="muted small">
-                  {commit.subject} · <Time ms={commit.at_ms} />
+                  {commit.subject} · {commit.author && `${commit.author} · `}
+                  <Time ms={commit.at_ms} />
                 </div>
                 {commit.outcome[2] && <p>{commit.outcome[2]}</p>}
+                {commit.findings.map((text) => (
+                  <p key={text} class="muted">
+                    {text}
+                  </p>
+                ))}
+                {commit.output && <pre class="output">{commit.output}</pre>}
               </li>
             ))}
           </ol>

@@ -1,12 +1,12 @@
 import { Pencil, Plus } from "lucide";
 import { Actions, type Offer } from "../components/Actions";
-import { Card, Facts, Icon, ObjectPage, Page, Time } from "../components/basics";
+import { Card, Facts, Icon, Notice, ObjectPage, Page, Time } from "../components/basics";
 import { Commits, History } from "../components/History";
 import { Replicas, type Status, StatusBadge } from "../components/status";
 import { type Column, PagedTable } from "../components/Table";
 import { Tabs } from "../components/Tabs";
 import { EditStack, NewStack } from "../editor/StackEditor";
-import { count } from "../format";
+import { capitalize, count } from "../format";
 import { useView } from "../live";
 import { StackLogs } from "../observe/Logs";
 import { href, useRoute } from "../router";
@@ -31,6 +31,7 @@ interface StackDetail extends StackRow {
   offers: Offer[];
   has_history: boolean;
   follows_git: boolean;
+  notices: Status[];
 }
 
 const OBJECT_LABELS = {
@@ -117,6 +118,11 @@ function Stack({ id }: { id: string }) {
             </div>
           }
         >
+          {stack.notices.map(([label, tone, reason]) => (
+            <Notice key={label} tone={tone} title={capitalize(label)}>
+              <a href={href(["stacks", stack.name], { tab: "commits" })}>{capitalize(reason)}</a>
+            </Notice>
+          ))}
           <Card>
             <Facts
               items={[

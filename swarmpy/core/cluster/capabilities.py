@@ -178,6 +178,9 @@ DELIVERED_FILES: Final = _register_for_tasks(
     lambda spec: any(delivered_mounts(spec)),
     fields=("Mount.project", "DataPolicy.DATA_POLICY_PROJECT", "HostPath.movable"),
 )
+DEPLOYMENT_MESSAGES: Final = _register(
+    "deployment-messages", "announce deployments", fields=("AddReceiverRequest.deployments",)
+)
 DEVICE_NODES: Final = _register(
     "device-nodes", "look for a device", fields=("ContainerSpec.device_node_ids",)
 )

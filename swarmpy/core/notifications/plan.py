@@ -36,6 +36,8 @@ EVENT_SEVERITIES: Final = {
 }
 """The events that are announced each time, even if their problem is brief or already known."""
 
+DEPLOYED: Final = "Deployed"
+
 _OVERFLOW: Final = HealthProblem(
     reason="TooManyProblems",
     kind="cluster",
@@ -112,12 +114,27 @@ def plan_messages(
         alarms = (_about(writer.incident(one, is_open=True), [one]) for one in new.values())
         queue_by_incident(state, *(writer.incident(one, is_open=False) for one in ended), *alarms)
     else:
+        _add_deployments(state, receiver, occurrences, writer)
         over = [_changed(event, remedy="") for event, at_ms in events if is_over(event, at_ms)]
         state.queue.extend([writer.earlier(over)] if over else ())
         state.queue.extend([writer.resolved(ended)] if ended else ())
         state.queue.extend([_about(writer.problems(new.values()), new.values())] if new else ())
         _drop_surplus(state, writer.now_ms)
     return state
+
+
+def _add_deployments(
+    state: ReceiverState, receiver: Receiver, occurrences: Sequence[Occurrence], writer: Writer
+) -> None:
+    since_ms, names = receiver.deployments_since_ms, receiver.namespaces
+    found = [x for x in occurrences if since_ms and x.problem.reason == DEPLOYED]
+    found = [x for x in found if not names or x.problem.name in names]
+    if new := [
+        x for _, x, at_ms in found if at_ms > max(since_ms, state.deployed_at_ms.get(x.name, 0))
+    ]:
+        state.queue.append(writer.deployed(new))
+        state.deployed_at_ms.clear()
+        state.deployed_at_ms.update({x.name: at_ms for _, x, at_ms in found})
 
 
 def queue_by_incident(state: ReceiverState, *messages: Notification) -> None:

@@ -51,6 +51,10 @@ class Writer:
         body = "This happened earlier and is over:\n" + _listed(ordered, _details, "\n\n")
         return self._message(SEVERITY_OK, f"Earlier: {_headline(ordered)}", body)
 
+    def deployed(self, events: Sequence[HealthProblem]) -> Notification:
+        body = _listed(events, lambda one: f"{_subject(one)}: {printable(one.cause)}", "\n")
+        return self._message(SEVERITY_OK, _headline(events), body)
+
     def incident(self, problem: HealthProblem, *, is_open: bool) -> Notification:
         """Open or close an incident. NoLeader has one key, so that any leader can close it."""
         message = self.problems([problem]) if is_open else self.resolved([problem])

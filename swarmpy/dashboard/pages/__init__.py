@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from swarmpy.dashboard.pages import (
     audit,
+    commits,
     containers,
     cron_jobs,
     editor,
@@ -26,6 +27,7 @@ from swarmpy.dashboard.views import Action, Stream, View
 VIEWS: Mapping[str, View | Stream] = {
     **overview.VIEWS,
     **stacks.VIEWS,
+    **commits.VIEWS,
     **editor.VIEWS,
     **services.VIEWS,
     **tasks.VIEWS,
@@ -42,6 +44,7 @@ VIEWS: Mapping[str, View | Stream] = {
 }
 ACTIONS: Mapping[str, Action] = {
     **stacks.ACTIONS,
+    **commits.ACTIONS,
     **editor.ACTIONS,
     **services.ACTIONS,
     **nodes.ACTIONS,

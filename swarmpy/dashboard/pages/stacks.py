@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
+from contextlib import suppress
 
 from swarmpy.client.client import Client
 from swarmpy.core.auth.rbac import STACK_HISTORY_RESOURCES, needed_to_deploy
-from swarmpy.core.model.service import is_job, rules_of
-from swarmpy.core.stack.git_source import followed_ref, short_id, state_name
+from swarmpy.core.model.service import is_job, phase, rules_of
 from swarmpy.core.stack.history import describe_outcome
 from swarmpy.dashboard.cache import SwarmState
+from swarmpy.dashboard.pages.commits import git_statuses
 from swarmpy.dashboard.pages.services import STATUS_REFRESH_S, changes_between, with_statuses
-from swarmpy.dashboard.status import Status, Tone, outcome_status, replicas_of, worst_of
+from swarmpy.dashboard.status import Status, outcome_status, replicas_of, worst_of
 from swarmpy.dashboard.views import Field, Json, Offer, Params, View, ViewContext, paged, permitted
-from swarmpy.errors import InvalidInput
+from swarmpy.errors import InvalidInput, SwarmPyError
 from swarmpy.pb.access_pb2 import AccessQuestion
+from swarmpy.pb.git_pb2 import GitSource
 from swarmpy.pb.objects_pb2 import (
     Service,
     Stack,
@@ -23,10 +26,6 @@ from swarmpy.pb.objects_pb2 import (
 from swarmpy.pb.specs_pb2 import StackSpec
 
 TABLES = ("stacks", "services", "tasks", "nodes")
-COMMIT_TONES: dict[str, Tone] = {
-    "succeeded": "ok", "failed": "bad", "rejected": "bad", "held": "warn", "waiting": "info",
-    "in progress": "info",
-}  # fmt: skip
 OBJECT_TABLES = {
     "cronjobs": "cron_jobs",
     "routes": "routes",
@@ -53,14 +52,18 @@ async def deployable_namespaces(ctx: ViewContext) -> list[str]:
     return [name for name in unused_stacks(ctx.state) if await ctx.may_act(*needed_to_deploy(name))]
 
 
-def _row(ctx: ViewContext, stack: Stack, services: list[tuple[Service, Status]]) -> Json:
+def _row(
+    ctx: ViewContext, stack: Stack, services: list[tuple[Service, Status]], sources: list[GitSource]
+) -> Json:
     counts = [replicas_of(ctx.state, row) for row, _ in services if not is_job(row)]
     statuses = sorted((status for _, status in services), key=lambda item: item.tone == "neutral")
-    status = worst_of(statuses, Status("no services", "neutral"))
+    notices = list(git_statuses(sources, stack.name))
+    status = worst_of(statuses + notices, Status("no services", "neutral"))
     return {
         "id": stack.id,
         "name": stack.name,
         "status": Status("removing", "neutral") if stack.removing else status._replace(reason=""),
+        "notices": notices,
         "services": len(services),
         "ready": sum(replicas.ready for replicas in counts),
         "wanted": sum(replicas.desired for replicas in counts),
@@ -68,13 +71,20 @@ def _row(ctx: ViewContext, stack: Stack, services: list[tuple[Service, Status]])
     }
 
 
+async def _git_sources(ctx: ViewContext) -> list[GitSource]:
+    """Without a leader, the pages still show what the cache has."""
+    with suppress(SwarmPyError, TimeoutError):
+        return await asyncio.wait_for(ctx.client.git_sources(), STATUS_REFRESH_S)
+    return []
+
+
 async def stacks(ctx: ViewContext) -> Json:
-    by_stack = defaultdict(list)
+    by_stack, sources = defaultdict(list), await _git_sources(ctx)
     for item in await with_statuses(ctx):
         by_stack[item[0].stack_id].append(item)
     ordered = sorted(ctx.state.stacks.values(), key=lambda row: row.name)
     return await paged(
-        ctx, ordered, lambda row: _row(ctx, row, by_stack[row.id]), lambda row: row.name
+        ctx, ordered, lambda row: _row(ctx, row, by_stack[row.id], sources), lambda row: row.name
     )
 
 
@@ -103,16 +113,25 @@ async def stack(ctx: ViewContext) -> Json:
     may_read_history = await ctx.may_read(*read_history)
     has_nothing_to_remove = found.removing or (is_unused and not deletes_namespace)
     offers = [] if has_nothing_to_remove else [_removal(found, with_namespace=deletes_namespace)]
+    states = {phase(row).is_stopped for row, _ in services if is_compose and not row.removing}
+    offers[:0] = (_stop_or_start(found.name, stop=not state) for state in sorted(states))
+    sources = await _git_sources(ctx)
     return {
-        **_row(ctx, found, services),
+        **_row(ctx, found, services, sources),
         "objects": objects,
         "can_deploy": may_deploy and is_compose and not is_unused,
         "can_create": may_deploy and is_unused,
         "can_read_logs": await ctx.permissions.allows(read_logs),
         "offers": await permitted(ctx, found.name, offers),
         "has_history": is_compose and may_read_history,
-        "follows_git": may_read_history and bool(await ctx.client.git_sources(found.name)),
+        "follows_git": any(one.name == found.name for one in sources),
     }
+
+
+def _stop_or_start(name: str, *, stop: bool) -> Offer:
+    effect = "Its services and cron jobs stop until you start them. Data is kept." if stop else ""
+    label, params = "Stop" if stop else "Start", {"name": name, "stop": stop}
+    return Offer("stop_stack", label, params, needed_to_deploy(name), effect, danger=stop)
 
 
 def _removal(stack: Stack, *, with_namespace: bool) -> Offer:
@@ -187,31 +206,10 @@ async def history(ctx: ViewContext) -> Json:
     return {"revisions": models[::-1]}
 
 
-async def commits(ctx: ViewContext) -> Json:
-    """Describe the repository that a stack follows, and list its commits, newest first."""
-    name = ctx.state.stack(ctx.params.text("id")).name
-    for source in await ctx.client.git_sources(name):
-        notes = (
-            "Polling is paused." if source.paused else "",
-            source.drift and f"The stack differs from Git: {source.drift}.",
-            source.error and f"The last poll failed: {source.error}.",
-        )
-        rows = [
-            {
-                "id": short_id(one),
-                "subject": one.subject,
-                "at_ms": one.seen_at_ms,
-                "outcome": Status(
-                    state_name(one),
-                    COMMIT_TONES.get(state_name(one), "neutral"),
-                    one.message or "; ".join(one.risks),
-                ),
-            }
-            for one in reversed(source.commits)
-        ]
-        summary = f"Follows {followed_ref(source.spec)} of {source.spec.url}."
-        return {"summary": " ".join(filter(None, (summary, *notes))), "commits": rows}
-    return {"summary": "The stack follows no repository.", "commits": []}
+async def set_stopped(client: Client, params: Params) -> Json:
+    name, stops = params.reference("name"), params.flag("stop")
+    await (client.stop_services if stops else client.start_services)(stack=name)
+    return {"message": f"{'Stopping' if stops else 'Starting'} {name}"}
 
 
 async def roll_back(client: Client, params: Params) -> Json:
@@ -235,7 +233,6 @@ async def remove(client: Client, params: Params) -> Json:
 VIEWS = {
     "stacks": View(stacks, TABLES, STATUS_REFRESH_S),
     "stack": View(stack, (*TABLES, *OBJECT_TABLES.values()), STATUS_REFRESH_S),
-    "stack_commits": View(commits, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1),
     "stack_history": View(history, ("stacks", "services"), STATUS_REFRESH_S, throttle_s=1),
 }
-ACTIONS = {"roll_back_stack": roll_back, "remove_stack": remove}
+ACTIONS = {"roll_back_stack": roll_back, "remove_stack": remove, "stop_stack": set_stopped}

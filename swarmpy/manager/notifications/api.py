@@ -16,7 +16,7 @@ from swarmpy.core.notifications.receivers import (
     without_url,
 )
 from swarmpy.core.notifications.text import Writer
-from swarmpy.errors import WrongState
+from swarmpy.errors import InvalidInput, WrongState
 from swarmpy.manager.context import ManagerContext
 from swarmpy.pb.monitoring_pb2 import SEVERITY_WARNING, HealthProblem
 from swarmpy.pb.notifications_pb2 import (
@@ -55,7 +55,9 @@ class Receivers:
             severity=request.severity or SEVERITY_WARNING,
             namespaces=sorted(set(request.namespaces)),
             ignores_problems=request.heartbeat and not request.stop_on_problems,
+            deployments_since_ms=ctx.now_ms if request.deployments else 0,
         )
+        _check_deployments(wanted)
 
         def decide(tx: Transaction) -> tuple[Receiver | None, Receiver]:
             wanted.state.event_index = ctx.store.index
@@ -162,6 +164,13 @@ class Receivers:
         return Writer(self._ctx.store.view.cluster.id, self._ctx.now_ms)
 
 
+def _check_deployments(row: Receiver) -> None:
+    is_pager = keeps_incidents(row) or row.service in SERVICES_WITHOUT_CLOSE
+    if row.deployments_since_ms and (row.heartbeat or is_pager):
+        remedy = "use --deployments with a receiver for mail, chat or a webhook"
+        raise InvalidInput("a heartbeat or a pager cannot get deployments", remedy=remedy)
+
+
 def _replace(row: Receiver, wanted: Receiver) -> None:
     """Incidents belong to a URL, and are closed when they end even if the filter has changed."""
     has_incidents = keeps_incidents(row) or keeps_incidents(wanted)
@@ -173,4 +182,5 @@ def _replace(row: Receiver, wanted: Receiver) -> None:
     row.url, row.service = wanted.url, wanted.service
     row.heartbeat, row.severity = wanted.heartbeat, wanted.severity
     row.ignores_problems = wanted.ignores_problems
+    row.deployments_since_ms = wanted.deployments_since_ms
     row.namespaces[:] = wanted.namespaces

@@ -30,6 +30,7 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.snapshot import take_snapshot
 from swarmpy.manager.health.summary import health_of
 from swarmpy.manager.keyed_jobs import KeyedJob, run_keyed_jobs
+from swarmpy.manager.notifications.deployments import deployments
 from swarmpy.manager.notifications.outbox import RETRIES_AT_ONCE, Outbox
 from swarmpy.manager.queries.git_sources import after_commit
 from swarmpy.pb.monitoring_pb2 import HealthProblem
@@ -80,6 +81,8 @@ class Notifier:
         ]
         for one in (one for one in occurrences if one.problem.kind == "service"):
             one.problem.cause += after_commit(view, one.problem.namespace)
+        if any(row.deployments_since_ms for row in view.receivers):
+            occurrences += deployments(view)
         health = await self._ctx.executor(partial(health_of, snapshot))
         self._problems, self._occurrences = health.problems, occurrences
         self._missing_managers = snapshot.managers - snapshot.reachable

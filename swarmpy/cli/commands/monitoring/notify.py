@@ -85,6 +85,9 @@ def add(  # noqa: PLR0913, PLR0917
     stop_on_problems: Annotated[
         bool | None, typer.Option(help="Also stop the heartbeat while a problem matches.")
     ] = None,
+    deployments: Annotated[
+        bool, typer.Option("--deployments", help="Also announce each successful deployment.")
+    ] = False,
 ) -> None:
     """Add a receiver, or replace the one with this name."""
     if bool(url) == bool(url_file):
@@ -101,6 +104,7 @@ def add(  # noqa: PLR0913, PLR0917
             namespaces=namespace or (),
             heartbeat=heartbeat,
             stop_on_problems=stop_on_problems,
+            deployments=deployments,
         )
     verb, kind = "updated" if added.updated else "added", _COLUMNS["TYPE"](added.receiver)
     render.echo(f"✔ {verb} receiver {name} ({kind}); try it with: swarmpy notify test {name}")
