@@ -297,3 +297,16 @@ async def test_a_member_needs_a_git_that_can_pin_the_address(
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     with pytest.raises(WrongState, match=error):
         await git.head(source_of(f"{scheme}://localhost/shop"), managers)
+
+
+async def test_the_content_hash_covers_exactly_the_files_that_the_stack_uses(git, repository):
+    async def hash_after(files):
+        repository.commit("Edit", files)
+        return (await load(git, source_of(repository.path))).commit.content_hash
+
+    compose = WEB % "env_file: env, secrets: [s], volumes: [./a:/a:ro, ./b:/b, ./c:/c, ./data:/d]"
+    used = dict.fromkeys(("env", "s", "a", "b/file"), "A=1")
+    others = {"compose.yaml": compose + "secrets: {s: {file: s}}", "c/link": repository.path.parent}
+    first = await hash_after(used | others)
+    assert await hash_after({"README.md": "text"}) == first
+    assert len({first, *[await hash_after({name: "A=2"}) for name in used]}) == 1 + len(used)

@@ -170,6 +170,7 @@ async def test_docker_hub_is_checked_seldom_and_a_failing_check_is_reported(team
     assert (registry.lookups, team.git.fetches) == (["web:1"], 1)
     [problem] = await team.problems()
     assert "cannot check image web:1" in problem["cause"]
+    assert "TagNotChecked" in await team.run(NOW)
 
 
 @simulated()
@@ -190,3 +191,21 @@ async def test_the_newest_commit_that_has_an_image_is_deployed(team):
         await team.sleep(60)
         assert team.images() == [expected]
     assert await team.states() == ["succeeded"] * 3
+
+
+@simulated()
+async def test_only_a_command_retries_a_rejected_stack(team):
+    team.push("Add web", WEB % 1)
+    await team.run(FOLLOW)
+    team.push(
+        "Use a secret",
+        "services: {web: {image: web, secrets: [s]}}\nsecrets: {s: {external: true}}",
+    )
+    await team.sleep(25)
+    (file := team.directory / "s").write_text("text")
+    await team.run(f"secret create s {file}")
+    team.push("Edit the README", README_md="text")
+    await team.sleep(25)
+    assert await team.states() == ["succeeded", "rejected", "rejected"]
+    await team.run(NOW)
+    assert team.images() == ["web"]

@@ -16,6 +16,7 @@ from swarmpy.core.findings.catalogue.git import (
     DELETED_AT_ONCE,
     FAILED_IMAGE_SKIPPED,
     POD_MOUNT_DROPPED,
+    TAG_NOT_CHECKED,
 )
 from swarmpy.core.findings.finding import merged
 from swarmpy.core.findings.policy import unsilenced
@@ -238,6 +239,8 @@ class Attempt:
         was_requested = not newest.deployed_at_ms and newest.id == last.id == commit.id
         if was_requested or unapproved(self.findings, [self._lasting]):
             return True
+        self.findings += self._head_findings
+        self.findings += (TAG_NOT_CHECKED(x, error_text=y) for x, y in self.missing_images.items())
         commit.unchanged, commit.state, commit.message = True, last.state, last.message
         commit.deployed_at_ms, commit.revision = last.deployed_at_ms, last.revision
         commit.new_digest = last.new_digest

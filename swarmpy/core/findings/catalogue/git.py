@@ -27,6 +27,7 @@ FAILED_IMAGE_SKIPPED = warning(
     "the newest image of {objects} has failed before, so the running one stays",
     "push a corrected image, or try it again: swarmpy stack follow {stack} --approve {commit}",
 )
+TAG_NOT_CHECKED = warning("TagNotChecked", "cannot check whether {object} has moved: {error_text}")
 POD_MOUNT_DROPPED = risk("PodMountDropped", "{object} no longer writes to {source} at {target}")
 DELETED_AT_ONCE = risk(
     "DeletedAtOnce",
