@@ -23,6 +23,7 @@ from swarmpy.pb.control_pb2 import (
     UpdateNodeRequest,
 )
 from swarmpy.pb.objects_pb2 import Cluster, JoinToken, Node
+from swarmpy.pb.reboot_pb2 import AdvanceRebootRequest, AdvanceRebootResponse
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_UNSPECIFIED,
     NODE_ROLE_UNSPECIFIED,
@@ -54,14 +55,27 @@ class NodeCalls(Calls):
         """Return one node. Raises NotFound or Ambiguous."""
         return await self._connection.read(lambda c: c.GetNode, GetNodeRequest(node=ref))
 
-    async def node_what_if(self, ref: str) -> NodeLoss:
+    async def node_what_if(
+        self, ref: str, *, planned: Sequence[str] = (), move_volumes: bool = False
+    ) -> NodeLoss:
         """Return what the loss of a node would cost now, and the commands that recover from it.
+
+        With `planned`, its `drain` is that of all these nodes, and it has the cost of a `reboot`.
+        Both assume that every volume moves if `move_volumes` is set.
 
         Raises:
             NotFound, Ambiguous: `ref` does not name one node.
             WrongState: a manager runs a version that cannot tell.
         """
-        return await self._connection.read(lambda c: c.NodeWhatIf, NodeWhatIfRequest(node=ref))
+        request = NodeWhatIfRequest(node=ref, planned=planned, move_volumes=move_volumes)
+        return await self._connection.read(lambda c: c.NodeWhatIf, request)
+
+    async def advance_reboot(self, request: AdvanceRebootRequest) -> AdvanceRebootResponse:
+        """Enter or continue a phase of a planned reboot. Repeat the call until nothing is awaited.
+
+        The caller reboots the host, as `swarmpy machine reboot` does over SSH.
+        """
+        return await self._connection.write(lambda c: c.AdvanceReboot, request)
 
     async def update_node(
         self,

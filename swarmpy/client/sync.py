@@ -170,6 +170,7 @@ class SyncClient:
     explain_network = _blocking(Client.explain_network)
     node = _blocking(Client.node)
     node_what_if = _blocking(Client.node_what_if)
+    advance_reboot = _blocking(Client.advance_reboot)
     update_node = _blocking(Client.update_node)
     taint_node = _blocking(Client.taint_node)
     maintain_node = _blocking(Client.maintain_node)

@@ -14,6 +14,7 @@ from swarmpy.pb import metric_history_pb2 as swarmpy_dot_pb_dot_metric__history_
 from swarmpy.pb import monitoring_pb2 as swarmpy_dot_pb_dot_monitoring__pb2
 from swarmpy.pb import notifications_pb2 as swarmpy_dot_pb_dot_notifications__pb2
 from swarmpy.pb import objects_pb2 as swarmpy_dot_pb_dot_objects__pb2
+from swarmpy.pb import reboot_pb2 as swarmpy_dot_pb_dot_reboot__pb2
 from swarmpy.pb import sso_pb2 as swarmpy_dot_pb_dot_sso__pb2
 from swarmpy.pb import standby_pb2 as swarmpy_dot_pb_dot_standby__pb2
 from swarmpy.pb import storage_pb2 as swarmpy_dot_pb_dot_storage__pb2
@@ -150,6 +151,11 @@ class ControlStub:
                 '/swarmpy.v1.Control/UpdateNode',
                 request_serializer=swarmpy_dot_pb_dot_control__pb2.UpdateNodeRequest.SerializeToString,
                 response_deserializer=swarmpy_dot_pb_dot_objects__pb2.Node.FromString,
+                _registered_method=True)
+        self.AdvanceReboot = channel.unary_unary(
+                '/swarmpy.v1.Control/AdvanceReboot',
+                request_serializer=swarmpy_dot_pb_dot_reboot__pb2.AdvanceRebootRequest.SerializeToString,
+                response_deserializer=swarmpy_dot_pb_dot_reboot__pb2.AdvanceRebootResponse.FromString,
                 _registered_method=True)
         self.RemoveNode = channel.unary_unary(
                 '/swarmpy.v1.Control/RemoveNode',
@@ -874,6 +880,12 @@ class ControlServicer:
         raise NotImplementedError('Method not implemented!')
 
     def UpdateNode(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AdvanceReboot(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1746,6 +1758,11 @@ def add_ControlServicer_to_server(servicer, server):
                     servicer.UpdateNode,
                     request_deserializer=swarmpy_dot_pb_dot_control__pb2.UpdateNodeRequest.FromString,
                     response_serializer=swarmpy_dot_pb_dot_objects__pb2.Node.SerializeToString,
+            ),
+            'AdvanceReboot': grpc.unary_unary_rpc_method_handler(
+                    servicer.AdvanceReboot,
+                    request_deserializer=swarmpy_dot_pb_dot_reboot__pb2.AdvanceRebootRequest.FromString,
+                    response_serializer=swarmpy_dot_pb_dot_reboot__pb2.AdvanceRebootResponse.SerializeToString,
             ),
             'RemoveNode': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveNode,
@@ -2883,6 +2900,33 @@ class Control:
             '/swarmpy.v1.Control/UpdateNode',
             swarmpy_dot_pb_dot_control__pb2.UpdateNodeRequest.SerializeToString,
             swarmpy_dot_pb_dot_objects__pb2.Node.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AdvanceReboot(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/swarmpy.v1.Control/AdvanceReboot',
+            swarmpy_dot_pb_dot_reboot__pb2.AdvanceRebootRequest.SerializeToString,
+            swarmpy_dot_pb_dot_reboot__pb2.AdvanceRebootResponse.FromString,
             options,
             channel_credentials,
             insecure,

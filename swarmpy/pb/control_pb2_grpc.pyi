@@ -18,6 +18,7 @@ from swarmpy.pb import metric_history_pb2 as _metric_history_pb2
 from swarmpy.pb import monitoring_pb2 as _monitoring_pb2
 from swarmpy.pb import notifications_pb2 as _notifications_pb2
 from swarmpy.pb import objects_pb2 as _objects_pb2
+from swarmpy.pb import reboot_pb2 as _reboot_pb2
 from swarmpy.pb import sso_pb2 as _sso_pb2
 from swarmpy.pb import standby_pb2 as _standby_pb2
 from swarmpy.pb import storage_pb2 as _storage_pb2
@@ -78,6 +79,7 @@ class ControlStub:
     NodeWhatIf: _grpc.UnaryUnaryMultiCallable[_what_if_pb2.NodeWhatIfRequest, _what_if_pb2.NodeLoss]
     """changes nothing"""
     UpdateNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.UpdateNodeRequest, _objects_pb2.Node]
+    AdvanceReboot: _grpc.UnaryUnaryMultiCallable[_reboot_pb2.AdvanceRebootRequest, _reboot_pb2.AdvanceRebootResponse]
     RemoveNode: _grpc.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.RemoveNodeResponse]
     Rebalance: _grpc.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]
     """Evicts tasks to spread their services more evenly, as fast as disruption budgets allow."""
@@ -282,6 +284,7 @@ class ControlAsyncStub(ControlStub):
     NodeWhatIf: _aio.UnaryUnaryMultiCallable[_what_if_pb2.NodeWhatIfRequest, _what_if_pb2.NodeLoss]  # type: ignore[assignment]
     """changes nothing"""
     UpdateNode: _aio.UnaryUnaryMultiCallable[_control_pb2.UpdateNodeRequest, _objects_pb2.Node]  # type: ignore[assignment]
+    AdvanceReboot: _aio.UnaryUnaryMultiCallable[_reboot_pb2.AdvanceRebootRequest, _reboot_pb2.AdvanceRebootResponse]  # type: ignore[assignment]
     RemoveNode: _aio.UnaryUnaryMultiCallable[_control_pb2.RemoveNodeRequest, _control_pb2.RemoveNodeResponse]  # type: ignore[assignment]
     Rebalance: _aio.UnaryUnaryMultiCallable[_control_pb2.RebalanceRequest, _control_pb2.RebalanceResponse]  # type: ignore[assignment]
     """Evicts tasks to spread their services more evenly, as fast as disruption budgets allow."""
@@ -603,6 +606,13 @@ class ControlServicer(metaclass=_abc_1.ABCMeta):
         request: _control_pb2.UpdateNodeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_objects_pb2.Node, _abc.Awaitable[_objects_pb2.Node]]: ...
+
+    @_abc_1.abstractmethod
+    def AdvanceReboot(
+        self,
+        request: _reboot_pb2.AdvanceRebootRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_reboot_pb2.AdvanceRebootResponse, _abc.Awaitable[_reboot_pb2.AdvanceRebootResponse]]: ...
 
     @_abc_1.abstractmethod
     def RemoveNode(

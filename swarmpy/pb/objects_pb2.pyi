@@ -17,6 +17,7 @@ from swarmpy.pb import causes_pb2 as _causes_pb2
 from swarmpy.pb import dashboard_pb2 as _dashboard_pb2
 from swarmpy.pb import http_pb2 as _http_pb2
 from swarmpy.pb import images_pb2 as _images_pb2
+from swarmpy.pb import reboot_pb2 as _reboot_pb2
 from swarmpy.pb import specs_pb2 as _specs_pb2
 from swarmpy.pb import sso_pb2 as _sso_pb2
 from swarmpy.pb import standby_pb2 as _standby_pb2
@@ -911,6 +912,7 @@ class Node(_message.Message):
     MANAGER_FIELD_NUMBER: _builtins.int
     IN_MAINTENANCE_FIELD_NUMBER: _builtins.int
     BIND_DIRECTORIES_FIELD_NUMBER: _builtins.int
+    REBOOT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     version: _builtins.int
     created_at_ms: _builtins.int
@@ -933,6 +935,8 @@ class Node(_message.Message):
     def bind_directories(self) -> _containers.RepeatedCompositeFieldContainer[_binds_pb2.BindDirectory]:
         """also those of removed stacks"""
 
+    @_builtins.property
+    def reboot(self) -> _reboot_pb2.PlannedReboot: ...
     def __init__(
         self,
         *,
@@ -947,10 +951,11 @@ class Node(_message.Message):
         manager: Global___ManagerStatus | None = ...,
         in_maintenance: _builtins.bool = ...,
         bind_directories: _abc.Iterable[_binds_pb2.BindDirectory] | None = ...,
+        reboot: _reboot_pb2.PlannedReboot | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "spec", b"spec", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "manager", b"manager", "reboot", b"reboot", "spec", b"spec", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_directories", b"bind_directories", "created_at_ms", b"created_at_ms", "description", b"description", "id", b"id", "in_maintenance", b"in_maintenance", "manager", b"manager", "role", b"role", "spec", b"spec", "status", b"status", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bind_directories", b"bind_directories", "created_at_ms", b"created_at_ms", "description", b"description", "id", b"id", "in_maintenance", b"in_maintenance", "manager", b"manager", "reboot", b"reboot", "role", b"role", "spec", b"spec", "status", b"status", "updated_at_ms", b"updated_at_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2599,19 +2604,23 @@ class Eviction(_message.Message):
 
     REASON_FIELD_NUMBER: _builtins.int
     AT_ONCE_FIELD_NUMBER: _builtins.int
+    STARTS_FIRST_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """human-readable, for example the service that preempts it"""
     at_once: _builtins.bool
     """false: as soon as its service's disruption budget allows"""
+    starts_first: _builtins.bool
+    """for a planned reboot: it stops only once its replacement is ready"""
     def __init__(
         self,
         *,
         reason: _builtins.str = ...,
         at_once: _builtins.bool = ...,
+        starts_first: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_once", b"at_once", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_once", b"at_once", "reason", b"reason", "starts_first", b"starts_first"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

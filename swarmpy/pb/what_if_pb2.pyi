@@ -23,16 +23,26 @@ class NodeWhatIfRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NODE_FIELD_NUMBER: _builtins.int
+    PLANNED_FIELD_NUMBER: _builtins.int
+    MOVE_VOLUMES_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """id, unique id prefix or hostname"""
+    move_volumes: _builtins.bool
+    """the drain or reboot first moves every volume that can move"""
+    @_builtins.property
+    def planned(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the nodes that are drained with it; also asks for `reboot`"""
+
     def __init__(
         self,
         *,
         node: _builtins.str = ...,
+        planned: _abc.Iterable[_builtins.str] | None = ...,
+        move_volumes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["move_volumes", b"move_volumes", "node", b"node", "planned", b"planned"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -53,6 +63,7 @@ class NodeLoss(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     AT_MS_FIELD_NUMBER: _builtins.int
     DRAIN_FIELD_NUMBER: _builtins.int
+    REBOOT_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """its hostname"""
     keeps_quorum: _builtins.bool
@@ -84,6 +95,10 @@ class NodeLoss(_message.Message):
     def drain(self) -> Global___DrainForecast:
         """if the node is drained instead; a leader of 0.4 omits it"""
 
+    @_builtins.property
+    def reboot(self) -> Global___RebootForecast:
+        """if it is rebooted instead"""
+
     def __init__(
         self,
         *,
@@ -98,14 +113,103 @@ class NodeLoss(_message.Message):
         notes: _abc.Iterable[_builtins.str] | None = ...,
         at_ms: _builtins.int = ...,
         drain: Global___DrainForecast | None = ...,
+        reboot: Global___RebootForecast | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["drain", b"drain"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["drain", b"drain", "reboot", b"reboot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "commands", b"commands", "commands_host", b"commands_host", "data", b"data", "drain", b"drain", "keeps_quorum", b"keeps_quorum", "node", b"node", "notes", b"notes", "only_copies", b"only_copies", "unplaceable", b"unplaceable", "wait_s", b"wait_s"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_ms", b"at_ms", "commands", b"commands", "commands_host", b"commands_host", "data", b"data", "drain", b"drain", "keeps_quorum", b"keeps_quorum", "node", b"node", "notes", b"notes", "only_copies", b"only_copies", "reboot", b"reboot", "unplaceable", b"unplaceable", "wait_s", b"wait_s"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeLoss: _TypeAlias = NodeLoss  # noqa: Y015
+
+@_typing.final
+class RebootForecast(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MOVING_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    STAYING_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def moving(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """the services whose stateless tasks move first"""
+
+    @_builtins.property
+    def volumes(self) -> _containers.RepeatedCompositeFieldContainer[Global___MovingVolumes]: ...
+    @_builtins.property
+    def staying(self) -> _containers.RepeatedCompositeFieldContainer[Global___StayingTasks]: ...
+    def __init__(
+        self,
+        *,
+        moving: _abc.Iterable[_builtins.str] | None = ...,
+        volumes: _abc.Iterable[Global___MovingVolumes] | None = ...,
+        staying: _abc.Iterable[Global___StayingTasks] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["moving", b"moving", "staying", b"staying", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RebootForecast: _TypeAlias = RebootForecast  # noqa: Y015
+
+@_typing.final
+class MovingVolumes(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAMES_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    IS_HANDOVER_FIELD_NUMBER: _builtins.int
+    target: _builtins.str
+    """a hostname; empty: not chosen yet"""
+    is_handover: _builtins.bool
+    """the target is their standby"""
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+        target: _builtins.str = ...,
+        is_handover: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_handover", b"is_handover", "names", b"names", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MovingVolumes: _TypeAlias = MovingVolumes  # noqa: Y015
+
+@_typing.final
+class StayingTasks(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    IS_OUTAGE_FIELD_NUMBER: _builtins.int
+    IS_FINAL_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    reason: _builtins.str
+    is_outage: _builtins.bool
+    """the service has no other ready task"""
+    is_final: _builtins.bool
+    """its restart policy does not start them again"""
+    def __init__(
+        self,
+        *,
+        service: _builtins.str = ...,
+        reason: _builtins.str = ...,
+        is_outage: _builtins.bool = ...,
+        is_final: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_final", b"is_final", "is_outage", b"is_outage", "reason", b"reason", "service", b"service"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StayingTasks: _TypeAlias = StayingTasks  # noqa: Y015
 
 @_typing.final
 class DrainForecast(_message.Message):

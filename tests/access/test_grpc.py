@@ -88,7 +88,7 @@ EXPECTED = {
         """GetCluster UpdateCluster GetUnlockKey RotateUnlockKey GetBackup RotateCa ListAuditEntries
         CreateToken ListTokens RevokeToken CertifyAccount ListCredentials RevokeCredential
         ListNodes GetNode UpdateNode RemoveNode Rebalance GetDiskUsage PruneNodes ExplainNetwork
-        ListPools RemovePool
+        ListPools RemovePool AdvanceReboot
         NodeWhatIf LoginRegistry ListRegistries LogoutRegistry GetIngress ExplainUrl
         AddRepository ListRepositories VerifyRepository RemoveRepository
         AddReceiver ListReceivers TestReceiver RemoveReceiver

@@ -66,11 +66,13 @@ class SystemdBox:
 
 
 @contextlib.contextmanager
-def systemd_box(directory):
+def systemd_box(directory, **environment):
     if os.geteuid() != 0 or not Path("/lib/systemd/systemd").exists():
         pytest.skip("needs root and systemd: run scripts/test --ci as root")
     try:
-        subprocess.run([SCRIPT, "start", str(directory)], check=True, timeout=150)
+        subprocess.run(
+            [SCRIPT, "start", str(directory)], env=os.environ | environment, check=True, timeout=150
+        )
         yield SystemdBox(directory)
     finally:
         subprocess.run([SCRIPT, "stop", str(directory)], check=True, timeout=60)

@@ -35,7 +35,7 @@ from swarmpy.cli.output.volumes import (
     warn_about_old_hosts,
 )
 from swarmpy.core.cluster.protocol_versions import UPGRADE_REMEDY
-from swarmpy.core.model.node import is_incompatible, task_obstacle
+from swarmpy.core.model.node import is_closed_for_reboot, is_incompatible, task_obstacle
 from swarmpy.pb.control_pb2 import NodeGossip
 from swarmpy.pb.gossip_pb2 import GossipState
 from swarmpy.pb.objects_pb2 import Node
@@ -84,6 +84,8 @@ class _Row:
 
     @property
     def availability(self) -> str:
+        if is_closed_for_reboot(self.node):
+            return "reboot"
         if self.node.in_maintenance:
             return "maintenance"
         return enum_value_name(Availability.DESCRIPTOR, self.node.spec.availability)
@@ -302,6 +304,13 @@ def drain(
             help="First move the pinned and slot volumes to other nodes, one task at a time.",
         ),
     ] = False,
+    wait: Annotated[
+        bool,
+        typer.Option("--wait", help="Wait until it is empty; fail first if a task fits nowhere."),
+    ] = False,
+    timeout: Annotated[
+        float, typer.Option(parser=duration_s, metavar="DURATION", help="Limit for --wait.")
+    ] = "1h",  # type: ignore[assignment]  # typer parses defaults as well
 ) -> None:
     """Drain one or more nodes.
 
@@ -309,6 +318,11 @@ def drain(
     scope moves with its tasks, which keep running until it has been copied.
     """
     with SyncClient.connect() as client:
+        if wait:
+            from swarmpy.cli.machine.drain import check_fit, wait_until_empty  # noqa: PLC0415
+
+            check_fit(client, nodes, move_volumes=move_volumes)
+        awaited = {node: client.tasks(node=node) for node in nodes if wait}
         if move_volumes:
             from swarmpy.cli.commands.volume.move import move_off_nodes  # noqa: PLC0415
 
@@ -320,6 +334,8 @@ def drain(
                 f"{node} is draining; to undo, run: swarmpy node update {node} "
                 "--availability active"
             )
+        for node, tasks in awaited.items():
+            wait_until_empty(client, node, tasks, timeout)
 
 
 @app.command("maintenance")
@@ -336,7 +352,9 @@ def maintenance(
     lasts: Annotated[
         str, typer.Option("--for", metavar="DURATION", help="Length of the window.")
     ] = "",
-    clear: Annotated[bool, typer.Option("--clear", help="End or cancel the window.")] = False,
+    clear: Annotated[
+        bool, typer.Option("--clear", help="End the window, or cancel a planned reboot.")
+    ] = False,
 ) -> None:
     """Schedule a maintenance window during which a node is drained."""
     if clear == bool(lasts) or (clear and begin):

@@ -1,4 +1,4 @@
-"""`swarmpy machine`: sets up, upgrades and removes hosts over SSH."""
+"""`swarmpy machine`: sets up, upgrades, reboots and removes hosts over SSH."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from swarmpy.cli.flags.parse import duration_s
 from swarmpy.cli.lazy import group_app
 from swarmpy.cli.machine import inventory, provision
 from swarmpy.cli.machine.package import Package
+from swarmpy.cli.machine.reboot import Reboot
 from swarmpy.cli.machine.remove import remove
 from swarmpy.cli.machine.upgrade import Upgrade
 from swarmpy.cli.output import render, time
@@ -26,9 +27,9 @@ from swarmpy.errors import InvalidInput
 from swarmpy.pb.types_pb2 import NodeState
 
 app = group_app(
-    "Set up, upgrade and remove hosts over SSH.\n\nThe commands use the system's ssh, and log in "
-    "as root or as a user who may use sudo without a password. Each can be run again after an "
-    "interruption."
+    "Set up, upgrade, reboot and remove hosts over SSH.\n\nThe commands use the system's ssh, and "
+    "log in as root or as a user who may use sudo without a password. Each can be run again after "
+    "an interruption."
 )
 
 UNSUPPORTED_NODE_FLAGS = frozenset(
@@ -282,3 +283,33 @@ def upgrade(
         return
     stamp = re.sub(r"[-:]|\.[0-9]+", "", time.format_timestamp(time.now_ms()))
     procedure.swarm(None if flags.no_backup else flags.backup or Path(f"swarmpy-{stamp}.backup"))
+
+
+@app.command("reboot")
+def reboot_hosts(  # noqa: PLR0913
+    machines: Annotated[list[str] | None, typer.Argument(metavar="[NODE...]")] = None,
+    *,
+    every: Annotated[bool, typer.Option("--all", help="Reboot every host.")] = False,
+    if_required: Annotated[
+        bool, typer.Option("--if-required", help="Skip hosts that ask for no reboot.")
+    ] = False,
+    move_volumes: Annotated[
+        bool, typer.Option("--move-volumes", help="Also move volumes that have no standby.")
+    ] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show the cost.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Accept outages.")] = False,
+    timeout: Annotated[
+        float,
+        typer.Option(parser=duration_s, metavar="DURATION", help="Maximum time for each step."),
+    ] = "10m",  # type: ignore[assignment]  # typer parses defaults as well
+) -> None:
+    """Show what rebooting hosts costs, then reboot them one at a time, the leader last.
+
+    Stateless tasks and volumes with a standby move first. Other tasks stay, and their traffic is
+    held. The command stops at a host that does not return; run it again to continue.
+    """
+    if bool(machines) == every:
+        raise InvalidInput("name the hosts to reboot, or use --all, but not both")
+    with SyncClient.connect() as client:
+        procedure = Reboot(client, timeout, move_volumes, is_confirmed=yes)
+        procedure.run(machines or (), if_required=if_required, dry_run=dry_run)

@@ -11,7 +11,7 @@ from swarmpy.client import contexts
 from swarmpy.client.address import selected_context, selected_target
 from swarmpy.client.ssh import Ssh
 from swarmpy.client.targets import SshAddress, SshManagers
-from swarmpy.errors import InvalidInput, SwarmPyError, Unavailable, WrongState
+from swarmpy.errors import InvalidInput, Locked, SwarmPyError, TimedOut, Unavailable, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.security.certificates import Subject
 
@@ -117,19 +117,38 @@ def forget(node_id: str) -> None:
     _update(drop)
 
 
-def wait_until(is_done: Callable[[], bool], timeout_s: float, error: SwarmPyError) -> None:
+def wait_until(
+    is_done: Callable[[], bool], timeout_s: float, error: SwarmPyError, interval_s: float = POLL_S
+) -> None:
     """Poll the swarm, also through elections and restarts. Raises `error` after the timeout."""
     deadline_s = time.monotonic() + timeout_s
     while True:
         try:
             if is_done():
                 return
-        except Unavailable:
+        except (Unavailable, TimedOut, Locked):
             if time.monotonic() > deadline_s:
                 raise
         if time.monotonic() > deadline_s:
             raise error
-        time.sleep(POLL_S)  # noqa: TID251  a command, not a daemon
+        time.sleep(interval_s)  # noqa: TID251  a command, not a daemon
+
+
+def wait_for(
+    awaited: Callable[[], Sequence[str]], timeout_s: float, show: Callable[[str], None], remedy: str
+) -> None:
+    """Poll until nothing is awaited, and show each item once. Raises TimedOut."""
+    late, shown = TimedOut("", remedy=remedy), set[str]()
+
+    def is_done() -> bool:
+        items = awaited()
+        for item in sorted(set(items) - shown):
+            show(f"Waiting for {item}")
+        shown.update(items)
+        late.message = f"still waiting after {timeout_s:g} s for {', '.join(items)}"
+        return not items
+
+    wait_until(is_done, timeout_s, late, interval_s=1.0)
 
 
 def _update(change: Callable[[contexts.Context], contexts.Context]) -> None:

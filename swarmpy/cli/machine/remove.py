@@ -7,15 +7,15 @@ from contextlib import ExitStack
 from swarmpy import SyncClient
 from swarmpy.cli.local.locate import local_node_id
 from swarmpy.cli.machine import inventory
+from swarmpy.cli.machine.drain import left_on
 from swarmpy.cli.machine.host import Host, log_in, report
-from swarmpy.cli.machine.volumes import awaits_moves, check_moved, check_volumes, stuck_services
+from swarmpy.cli.machine.volumes import check_moved, check_volumes
 from swarmpy.cli.output import render
 from swarmpy.cli.output.volumes import warn_about_old_hosts
 from swarmpy.client import contexts
 from swarmpy.client.address import selected_context, selected_target
 from swarmpy.client.targets import ADDRESSES_LIMIT, SshAddress, SshManagers
 from swarmpy.core.model.node import is_ready
-from swarmpy.core.model.task import is_live
 from swarmpy.errors import DaemonUnreachable, TimedOut, WrongState
 from swarmpy.pb.objects_pb2 import Node
 from swarmpy.pb.types_pb2 import (
@@ -167,13 +167,6 @@ def _evacuate(
     def is_worker() -> bool:
         return not client.node(node.id).HasField("manager")
 
-    def is_empty() -> bool:
-        if not is_ready(client.node(node.id)):
-            return True  # it reports no task as stopped
-        stuck = stuck_services(client, node, force=force)
-        tasks = (task for task in client.tasks(node=node.id) if task.service_name not in stuck)
-        return not any(map(is_live, tasks)) and not awaits_moves(client, node, stuck)
-
     if node.spec.role == NODE_ROLE_MANAGER:  # first, because the swarm may refuse it
         report(address, "Demoting the node")
         client.update_node(node.id, role=NODE_ROLE_WORKER)
@@ -186,7 +179,7 @@ def _evacuate(
             f"{name} still has tasks or volumes after {timeout_s:g} s, and stays drained",
             remedy=f"see swarmpy node ps {name}, then run this command again",
         )
-        inventory.wait_until(is_empty, timeout_s, late)
+        inventory.wait_until(lambda: not any(left_on(client, node, force=force)), timeout_s, late)
         check_moved(client, node, force=force)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,16 +11,14 @@ from typing import IO
 
 from swarmpy import SyncClient, __version__
 from swarmpy.cli.local.backup import backup
-from swarmpy.cli.machine import inventory
+from swarmpy.cli.machine import inventory, rolling
 from swarmpy.cli.machine.host import Host, log_in, report, secret_line
 from swarmpy.cli.machine.package import Package
 from swarmpy.cli.output import render
-from swarmpy.client.targets import SshAddress
 from swarmpy.daemon.install.version_skew import skew_problem
 from swarmpy.errors import SwarmPyError, TimedOut, WrongState
 from swarmpy.pb.control_pb2 import ListNodesResponse
 from swarmpy.pb.objects_pb2 import Node
-from swarmpy.pb.types_pb2 import NODE_STATE_READY
 
 READY_TIMEOUT_S = 120.0
 
@@ -43,7 +41,7 @@ class Upgrade:
         try:
             with SyncClient.connect() as client:
                 nodes, cluster_id = client.nodes().nodes, client.cluster().id
-                unlock_key = _unlock_key(client)
+                unlock_key = rolling.unlock_key(client)
         except SwarmPyError as error:
             render.warn(f"continuing without the swarm's list of nodes: {error.message}")
         for address, node in [inventory.find_machine(text, nodes) for text in texts]:
@@ -67,26 +65,20 @@ class Upgrade:
             swarm = client.nodes()
             if "--force" not in self.flags:
                 _check_swarm(swarm)
-            remaining = {
-                node.id: _log_in(logins, inventory.address_of(node), node) for node in swarm.nodes
+            hosts = {
+                node.id: rolling.log_in_to(logins, inventory.address_of(node), node)
+                for node in swarm.nodes
             }
-            unlock_key = _unlock_key(client)
+            unlock_key = rolling.unlock_key(client)
             if backup_file is not None:
                 backup(backup_file)
-            while remaining:
-                node = next_node(client.nodes(), list(remaining))
-                if node is None:  # they were removed meanwhile
-                    break
-                host = remaining.pop(node.id)
-                try:
-                    self._upgrade(host, unlock_key if node.HasField("manager") else "")
-                    _wait_until_ready(client, node)
-                except SwarmPyError:
-                    if remaining:
-                        names = ", ".join(sorted(left.address.host for left in remaining.values()))
-                        render.warn(f"the upgrade stopped; these hosts were not changed: {names}")
-                    raise
+
+            def upgrade(node: Node, host: Host) -> None:
+                self._upgrade(host, unlock_key if node.HasField("manager") else "")
+                _wait_until_ready(client, node)
                 render.echo(f"✔ {host.address.host} runs SwarmPy {__version__}")
+
+            rolling.one_at_a_time(client, hosts, next_node, upgrade)
 
     def _upgrade(self, host: Host, unlock_key: str) -> None:
         """The key unlocks a manager after its restart. The shell's printf starts no process."""
@@ -112,7 +104,7 @@ class Upgrade:
         host.run(f"read -r key; {self.package.unpack_script()}; {command}", send)
 
 
-def next_node(swarm: ListNodesResponse, remaining: Sequence[str]) -> Node | None:
+def next_node(swarm: ListNodesResponse, remaining: Collection[str]) -> Node | None:
     """Return the node to upgrade next: the other managers, then the leader, then the workers."""
     return min(
         (node for node in swarm.nodes if node.id in remaining),
@@ -129,33 +121,19 @@ def _check_swarm(swarm: ListNodesResponse) -> None:
     versions = {inventory.node_name(node): node.description.swarmpy_version for node in swarm.nodes}
     if problem := skew_problem(__version__, versions):
         raise WrongState(problem, remedy="upgrade one minor version at a time")
-    if names := [inventory.node_name(node) for node in swarm.nodes if not _is_ready(node, swarm)]:
+    if names := [
+        inventory.node_name(node) for node in swarm.nodes if not rolling.is_ready(node, swarm)
+    ]:
         raise WrongState(
             f"nothing was upgraded, because these nodes are not ready: {', '.join(names)}",
             remedy="start or remove them first, or name the hosts to upgrade instead of --all",
         )
 
 
-def _log_in(logins: ExitStack, address: SshAddress, node: Node) -> Host:
-    report(address, "Checking the host")
-    host = logins.enter_context(log_in(address))
-    inventory.require_node(host, host.facts().node, node)
-    return host
-
-
-def _unlock_key(client: SyncClient) -> str:
-    return client.unlock_key() if client.cluster().spec.autolock else ""
-
-
-def _is_ready(node: Node, swarm: ListNodesResponse) -> bool:
-    is_reachable = not node.HasField("manager") or node.id in swarm.manager_ids_reachable
-    return node.status.state == NODE_STATE_READY and is_reachable
-
-
 def _wait_until_ready(client: SyncClient, upgraded: Node) -> None:
     def is_ready() -> bool:
         swarm = client.nodes()
-        return all(_is_ready(node, swarm) for node in swarm.nodes if node.id == upgraded.id)
+        return all(rolling.is_ready(node, swarm) for node in swarm.nodes if node.id == upgraded.id)
 
     late = TimedOut(
         f"{inventory.node_name(upgraded)} was upgraded, but the swarm does not see it as ready",

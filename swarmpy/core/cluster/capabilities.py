@@ -277,6 +277,14 @@ ORPHANED_WORKLOADS: Final = _register(
 PARTIAL_DEPLOYMENTS: Final = _register(
     "partial-deployments", "deploy single services", fields=("DeployStackRequest.services",)
 )
+PLANNED_REBOOTS: Final = _register(
+    "planned-reboots",
+    "plan a reboot, or check a drain",
+    fields=(
+        "Node.reboot", "Eviction.starts_first", "AdvanceRebootRequest.node",
+        "NodeWhatIfRequest.planned", "NodeWhatIfRequest.move_volumes",
+    ),
+)  # fmt: skip
 POD_METADATA: Final = _register(
     "pod-metadata",
     "change the labels or annotations of a running pod",

@@ -114,6 +114,8 @@ class Evict:
     """A verb phrase whose subject is the task: "was preempted by db"."""
     at_once: bool = False
     """Ignore the service's disruption budget."""
+    starts_first: bool = False
+    """Stop it only once its replacement is ready, whatever the service's update order is."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +124,14 @@ class Nominate:
 
     task_id: str
     node_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class EndReboot:
+    """Remove a node's planned reboot, or mark it as overdue. Its evictions are withdrawn."""
+
+    node_id: str
+    is_overdue: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -428,6 +438,7 @@ Action: TypeAlias = (
     | EndTask
     | DeleteTask
     | SetMaintenance
+    | EndReboot
     | AllocatePorts
     | AllocateVirtualAddresses
     | AllocateBalancer

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from swarmpy.pb.objects_pb2 import Node, NodeFault
+from swarmpy.pb.reboot_pb2 import REBOOT_PHASE_NONE, REBOOT_PHASE_PREPARING, REBOOT_PHASE_REBOOTING
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,
     AVAILABILITY_PAUSE,
@@ -48,6 +49,7 @@ def as_recovered(node: Node) -> Node:
     recovered.status.state, recovered.in_maintenance = NODE_STATE_READY, False
     recovered.status.engine_silence = recovered.status.disk_pressure = ""
     del recovered.status.faults[:], recovered.description.missing_addresses[:]
+    recovered.ClearField("reboot")
     return recovered
 
 
@@ -59,6 +61,21 @@ def is_incompatible(node: Node) -> bool:
 def is_drained(node: Node) -> bool:
     """Return whether the node is drained, by an operator or by its maintenance window."""
     return node.spec.availability == AVAILABILITY_DRAIN or node.in_maintenance
+
+
+def reboot_phase(node: Node | None) -> int:
+    """Return the phase of the node's planned reboot. An overdue one has no effect, and no phase."""
+    return REBOOT_PHASE_NONE if node is None or node.reboot.is_overdue else node.reboot.phase
+
+
+def is_closed_for_reboot(node: Node) -> bool:
+    """Return whether a planned reboot keeps new tasks off the node. Its own still restart there."""
+    return reboot_phase(node) in {REBOOT_PHASE_PREPARING, REBOOT_PHASE_REBOOTING}
+
+
+def is_rebooting(node: Node | None) -> bool:
+    """Return whether the node may be away as planned, so that its tasks wait for it."""
+    return reboot_phase(node) >= REBOOT_PHASE_REBOOTING
 
 
 def task_obstacle(node: Node) -> NodeFault | None:
@@ -77,8 +94,9 @@ def needs_repair(node: Node) -> bool:
 
 
 def is_schedulable(node: Node) -> bool:
-    """Return whether the node is ready, can start tasks, and is not paused or drained."""
-    return is_ready(node) and task_obstacle(node) is None and is_active(node)
+    """Return whether the node is ready, can start tasks, and accepts new ones."""
+    is_open = is_active(node) and not (node.reboot.phase and is_closed_for_reboot(node))
+    return is_ready(node) and task_obstacle(node) is None and is_open
 
 
 def is_active(node: Node) -> bool:

@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from swarmpy.core.findings.causes import cause_of
-from swarmpy.core.model.node import is_down
+from swarmpy.core.model.node import is_down, is_rebooting
 from swarmpy.core.model.pod import follows_kubernetes_rules, needs_sandbox, restarts_of
 from swarmpy.pb.causes_pb2 import CAUSE_HANDOVER
 from swarmpy.pb.objects_pb2 import Node, Task
@@ -198,7 +198,8 @@ def reachable_tasks(tasks: Iterable[Task], nodes: Mapping[str, Node]) -> list[Ta
     If there are none, return the tasks on down nodes: they may still be running, and no others are.
     """
     known = sorted((task for task in tasks if task.node_id in nodes), key=lambda task: task.id)
-    return [task for task in known if not is_down(nodes[task.node_id])] or known
+    up = [task for task in known if not is_down(nodes[task.node_id])]
+    return up or [task for task in known if not is_rebooting(nodes[task.node_id])]
 
 
 def slot_occupancy_changed(old: Task | None, new: Task | None) -> bool:

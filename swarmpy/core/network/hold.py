@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from swarmpy.core.container.step import drain_timeout_s, stop_grace_period_s
 from swarmpy.core.model.diff import changed_keys, patched
+from swarmpy.core.model.node import is_rebooting
 from swarmpy.core.model.pod import restarts_of
 from swarmpy.core.model.service import desired_replicas, is_bare, is_job, phase
 from swarmpy.core.model.task import (
@@ -30,7 +31,7 @@ from swarmpy.core.network.gossip_endpoints import tasks_of
 from swarmpy.core.orchestrator.restart import count_failure
 from swarmpy.core.storage.affinity import awaits_data
 from swarmpy.pb.dispatcher_pb2 import ServiceEndpoints
-from swarmpy.pb.objects_pb2 import Service, Task
+from swarmpy.pb.objects_pb2 import Node, Service, Task
 from swarmpy.pb.types_pb2 import RESTART_CONDITION_NONE
 
 START_S = 60.0
@@ -49,6 +50,16 @@ def hold_s(service: Service, tasks: Collection[Task]) -> float:
         if should_run(task) and (has_served or _follows_a_run(task))
     )
     return hold_time_s(service) if is_replacing else 0.0
+
+
+def reboot_hold_s(service: Service, tasks: Iterable[Task], nodes: Mapping[str, Node]) -> float:
+    """Return how long a service without endpoints holds its traffic for a planned reboot."""
+    if len(nodes) == 1:
+        return 0.0  # held requests would only delay the shutdown
+    awaited = (nodes.get(task.node_id or task.last_node_id) for task in tasks if should_run(task))
+    away_s = max((one.reboot.timeout_s for one in awaited if one and is_rebooting(one)), default=0)
+    endpoint = service.spec.endpoint
+    return endpoint.hold_s if away_s and endpoint.HasField("hold_s") else away_s
 
 
 def handover_hold_s(successor: Service, tasks: Iterable[Task]) -> float:

@@ -33,7 +33,7 @@ from swarmpy.core.model.actions import (
     SetDesiredState,
     batch_steps,
 )
-from swarmpy.core.model.node import is_down, is_drained, is_schedulable
+from swarmpy.core.model.node import is_down, is_drained, is_rebooting, is_schedulable
 from swarmpy.core.model.service import desired_replicas
 from swarmpy.core.model.slots import Slot
 from swarmpy.core.model.task import (
@@ -53,7 +53,7 @@ from swarmpy.core.model.volumes import (
     no_volume,
 )
 from swarmpy.core.orchestrator.disruption import RemainingBudget
-from swarmpy.core.orchestrator.stop_first import hold_for_predecessors
+from swarmpy.core.orchestrator.stop_first import hold_for_predecessors, is_at_most_one
 from swarmpy.core.orchestrator.task_factory import successor
 from swarmpy.core.scheduler.constraint import matches
 from swarmpy.core.scheduler.taint import (
@@ -116,11 +116,11 @@ def eviction_reason(
     """Return why a task cannot stay on a node, as a phrase about the node, or "" if it can.
 
     A paused node keeps its tasks, and so does a node that has not yet contacted a new leader. With
-    `may_be_down`, a down node does too.
+    `may_be_down`, or during its planned reboot, a down node does too.
     """
     if node is None:
         return "was removed"
-    if is_down(node) and not may_be_down:
+    if is_down(node) and not (may_be_down or is_rebooting(node)):
         return "is down"
     if is_drained(node):
         return "is in maintenance" if node.in_maintenance else "is drained"
@@ -208,14 +208,15 @@ def _evict_within_budget(
     """Return the actions that evict a serving task within the budget, or none if it must wait."""
     is_single = any(task.anonymous_volumes.values()) and desired_replicas(service) == 1
     has_data = is_single or any(mounted_volumes(task.spec)) or written_keys(task.spec)
-    if has_data or not budget.uses_surge:
+    starts_first = task.eviction.starts_first and not is_at_most_one(task)
+    if has_data or not (budget.uses_surge or starts_first):
         return (_stop(task), _create_replacement(slot, task)) if budget.take_unavailable() else ()
     replacements = surge_replacements(slot, task)
     if not replacements:
-        return (_create_replacement(slot, task),) if budget.take_surge() else ()
+        return (_create_replacement(slot, task),) if starts_first or budget.take_surge() else ()
     if any(is_serving(replacement) for replacement in replacements):
         return (_stop(task),)
-    is_late = surge_deadline_ms(service, replacements) <= now_ms
+    is_late = not starts_first and surge_deadline_ms(service, replacements) <= now_ms
     return (_stop(task),) if is_late and budget.take_unavailable() else ()
 
 

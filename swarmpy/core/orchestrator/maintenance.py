@@ -1,11 +1,12 @@
-"""Opens and closes a node's maintenance window, during which the node is drained."""
+"""Opens and closes a node's maintenance window, and marks its planned reboot as overdue."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarmpy.core.model.actions import Decision, SetMaintenance
+from swarmpy.core.model.actions import Decision, EndReboot, SetMaintenance
 from swarmpy.core.model.events import RecordEvent, node_event
+from swarmpy.core.model.node import reboot_phase
 from swarmpy.core.model.volumes import local_data_warnings
 from swarmpy.pb.objects_pb2 import Node, Service, Task, Volume
 
@@ -24,6 +25,10 @@ def reconcile(
     window = node.spec.maintenance
     is_open = window.starts_at_ms <= now_ms < window.ends_at_ms
     next_ms = next((at for at in (window.starts_at_ms, window.ends_at_ms) if now_ms < at), None)
+    if reboot_phase(node):
+        if node.reboot.deadline_ms <= now_ms:
+            return Decision((EndReboot(node.id, is_overdue=True),))
+        next_ms = min(filter(None, (next_ms, node.reboot.deadline_ms)))
     if is_open == node.in_maintenance:
         return Decision(requeue_at_ms=next_ms)
     events = (

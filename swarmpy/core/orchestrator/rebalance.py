@@ -13,7 +13,7 @@ task of a colocated service moves only to the node of its stack.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
@@ -42,9 +42,16 @@ class Move:
 
 
 def plan_rebalance(
-    nodes: Iterable[Node], tasks: Iterable[Task], context: SchedulingContext, now_ms: int
+    nodes: Iterable[Node],
+    tasks: Iterable[Task],
+    context: SchedulingContext,
+    now_ms: int,
+    only: Collection[str] | None = None,
 ) -> Iterator[Move]:
-    """Yield moves, most unbalanced service first. Each assumes that the earlier ones are done."""
+    """Yield moves, most unbalanced service first. Each assumes that the earlier ones are done.
+
+    `only` limits them to the services with these ids.
+    """
     all_tasks = list(tasks)
     if any(_is_being_evicted(task) for task in all_tasks):
         return
@@ -52,7 +59,11 @@ def plan_rebalance(
     colocation = Colocation(context.stacks, node_infos)
     by_service: dict[str, list[Task]] = {}
     for task in all_tasks:
-        if is_serving(task) and task.node_id in node_infos:
+        if (
+            is_serving(task)
+            and task.node_id in node_infos
+            and (only is None or task.service_id in only)
+        ):
             by_service.setdefault(task.service_id, []).append(task)
     for service_id, own in sorted(
         by_service.items(), key=lambda pair: (-_max_per_node(pair[1]), pair[0])

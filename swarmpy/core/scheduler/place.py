@@ -20,7 +20,7 @@ from functools import partial
 from typing import TypeAlias
 
 from swarmpy.core.model.actions import AssignTask, SetPendingReason
-from swarmpy.core.model.node import can_restart_tasks, is_active
+from swarmpy.core.model.node import can_restart_tasks, is_active, is_drained, is_rebooting
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.task import occupies_slot
 from swarmpy.core.network.loopback import node_conflict
@@ -117,9 +117,18 @@ def _accepts(
         must_return = is_last_resort or task.previous.state == TASK_STATE_REJECTED
         if task.resumes_on_node and task.bound_by:
             filters = USAGE_FILTERS
-        elif must_return and info.id == task.last_node_id and is_active(info.node):
+        elif (
+            must_return
+            and info.id == task.last_node_id
+            and (is_active(info.node) or _awaits_tasks(info))
+        ):
             filters = RESTART_FILTERS
     return pass_all(applicable_filters(filters, requirements), requirements, info)
+
+
+def _awaits_tasks(info: NodeInfo) -> bool:
+    """Return whether a node's tasks return to it after its planned reboot, even if it is paused."""
+    return is_rebooting(info.node) and not is_drained(info.node)
 
 
 def _preferred_node_id(task: Task) -> str:
@@ -213,10 +222,26 @@ class _SchedulingPass:
         if not group:
             return
         requirements = self._requirements(group[0])
-        if not group[0].node_id:
+        if group[0].last_node_id and not group[0].bound_by:
+            yield from self._assign_after_reboot(group, requirements)
+        if group and not group[0].node_id:
             yield from self._assign_anywhere(group, requirements)
         if group and (group[0].node_id or group[0].last_node_id):
             yield from self._assign_preselected(group, requirements, is_last_resort=True)
+
+    def _assign_after_reboot(
+        self, group: Group, requirements: TaskRequirements
+    ) -> Iterator[AssignTask]:
+        """A task that has stayed for a planned reboot waits for that node, where its data is."""
+        for _ in range(len(group)):
+            task = group.popleft()
+            info = self._node_infos.get(task.last_node_id)
+            if info is None or not _awaits_tasks(info):
+                group.append(task)
+            elif _accepts(info, task, requirements, is_last_resort=True):
+                yield self._assign(task, footprint_of(task), info, requirements)
+            else:
+                self._on_unschedulable((task,), Obstacle.CAPACITY)
 
     def _assign_anywhere(
         self, group: Group, requirements: TaskRequirements

@@ -15,6 +15,14 @@ from swarmpy.pb.objects_pb2 import Node
 def node_problems(node: Node) -> Iterator[Problem]:
     """Yield a node's problems. A drained node may be down, because that is planned maintenance."""
     status, name = node.status, node_name(node, node.id)
+    if node.reboot.is_overdue:
+        began = format_utc_time(node.reboot.began_at_ms)
+        cause = f"its planned reboot of {began} was interrupted, or has not finished in time"
+        remedy = (
+            "once the host is up, repeat the swarmpy machine reboot command to continue; "
+            f"to cancel it: swarmpy node maintenance --clear {name}"
+        )
+        yield Problem(SEVERITY_WARNING, "RebootOverdue", cause, remedy)
     if is_incompatible(node):
         remedy = "upgrade it; see docs/operations/upgrades.md"
         yield Problem(SEVERITY_CRITICAL, "NodeIncompatible", status.incompatibility, remedy)
@@ -27,8 +35,12 @@ def node_problems(node: Node) -> Iterator[Problem]:
         )
         detail = f": {status.message}" if status.message else ""
         yield Problem(SEVERITY_CRITICAL, "NodeDown", cause + detail, remedy)
-    if is_down(node):
-        return  # the other fields are outdated
+    if not is_down(node):  # otherwise its reports are outdated
+        yield from _reported_problems(node)
+
+
+def _reported_problems(node: Node) -> Iterator[Problem]:
+    status, name = node.status, node_name(node, node.id)
     if status.engine_silence:
         yield Problem(SEVERITY_CRITICAL, "EngineUnavailable", status.engine_silence, ENGINE_REMEDY)
     for fault in (one for one in status.faults if not one.peer):

@@ -15,7 +15,9 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
+from functools import partial
 
+from swarmpy.core.cluster.reboot import forecast_reboot
 from swarmpy.core.model.events import format_utc_time, node_display_name
 from swarmpy.core.model.node import is_down, keeps_quorum
 from swarmpy.core.model.service import is_one_off
@@ -31,7 +33,7 @@ from swarmpy.core.storage.recovery.volume_restore import choose_node
 from swarmpy.core.storage.survey import Survey
 from swarmpy.core.storage.volumes.archive_node import restore_node
 from swarmpy.core.storage.volumes.failover import begin_failover, plan_unplanned
-from swarmpy.core.storage.volumes.move_plan import ClusterState, tasks_with, volumes_with
+from swarmpy.core.storage.volumes.move_plan import ClusterState, plan_move, tasks_with, volumes_with
 from swarmpy.core.storage.volumes.relocation import plan_relocation
 from swarmpy.errors import CannotBePlaced, InUse, SwarmPyError
 from swarmpy.pb.backups_pb2 import Repository
@@ -57,11 +59,16 @@ class LossState:
     """With the facts about the directories of repositories."""
 
 
-def what_if(node: Node, state: LossState) -> NodeLoss:
+def what_if(
+    node: Node, state: LossState, planned: Sequence[Node] = (), *, move_volumes: bool = False
+) -> NodeLoss:
     """Return the cost of losing a node and its disks now. No argument is changed."""
     loss = _Recovery(node, state).result()
     loss.drain.SetInParent()
-    loss.drain.unplaceable.extend(_unplaceable_on_drain(node, state))
+    drained = sorted({one.id for one in (node, *planned)})
+    loss.drain.unplaceable.extend(_unplaceable_on_drain(drained, state, move_volumes=move_volumes))
+    if planned:
+        loss.reboot.CopyFrom(forecast_reboot(node, state.cluster, move_volumes=move_volumes))
     return loss
 
 
@@ -116,7 +123,7 @@ class _Recovery:
         loss.data.extend(entry for _, entry in entries)
         loss.only_copies.extend(self._only_copies())
         loss.unplaceable.extend(
-            _unplaceable(self._node, self._recovered, self._remaining.values(), self._state)
+            _unplaceable([self._node.id], self._recovered, self._remaining.values(), self._state)
         )
         return loss
 
@@ -388,16 +395,20 @@ class _Recovery:
         return self._after.nodes.keys() & node_ids == {self._node.id}
 
 
-def _unplaceable_on_drain(node: Node, state: LossState) -> list[UnplaceableTasks]:
+def _unplaceable_on_drain(
+    node_ids: Sequence[str], state: LossState, *, move_volumes: bool
+) -> list[UnplaceableTasks]:
     """Unlike a loss, a drain keeps the managers, and moves plain volumes with their tasks."""
     cluster = state.cluster
-    others = [row for row in cluster.nodes.values() if row.id != node.id]
+    others = [row for row in cluster.nodes.values() if row.id not in node_ids]
     new_nodes: dict[str, list[str]] = {}
     moving: set[str] = set()
+    planner = partial(plan_move, force=True) if move_volumes else plan_relocation
     for row in cluster.volumes:
-        if follows_tasks(row) and node.id in row.node_ids and row.id not in new_nodes:
+        may_move = is_bound(row) if move_volumes else follows_tasks(row)
+        if may_move and set(row.node_ids).intersection(node_ids) and row.id not in new_nodes:
             try:
-                plan = plan_relocation(row, others, cluster)
+                plan = planner(row, others, cluster)
             except InUse:  # it moves when its backup has ended, or is moving already
                 new_nodes[row.id] = []
             except SwarmPyError:
@@ -405,7 +416,7 @@ def _unplaceable_on_drain(node: Node, state: LossState) -> list[UnplaceableTasks
             else:
                 new_nodes.update((one.id, [plan.target_id]) for one in plan.volumes)
                 moving.update(task.service_name for task in tasks_with(plan.volumes, cluster))
-    found = _unplaceable(node, _with_volumes_on(new_nodes, cluster), others, state)
+    found = _unplaceable(node_ids, _with_volumes_on(new_nodes, cluster), others, state)
     return [one for one in found if one.service not in moving]
 
 
@@ -423,9 +434,11 @@ def _with_volumes_on(new_nodes: Mapping[str, list[str]], cluster: ClusterState) 
 
 
 def _unplaceable(
-    node: Node, after: ClusterState, remaining: Iterable[Node], state: LossState
+    node_ids: Sequence[str], after: ClusterState, remaining: Iterable[Node], state: LossState
 ) -> Iterator[UnplaceableTasks]:
-    tasks = (task for task in after.tasks_on(node.id) if task.slot and is_live(task))
+    tasks = (
+        task for key in node_ids for task in after.tasks_on(key) if task.slot and is_live(task)
+    )
     lost = {task.id: task.service_id for task in tasks if occupies_slot(task)}
     counts = Counter(lost.values())
     services = [after.services[key] for key in counts if key in after.services]
@@ -441,7 +454,7 @@ def _unplaceable(
     for one in forecast((by_name[name] for name in sorted(by_name)), cluster):
         pending = one.started + one.replaced - sum(one.nodes.values())
         if count := min(pending, counts[by_name[one.service].id]):
-            is_tied = f"on node {node.id}, " in one.reason
+            is_tied = any(f"on node {key}, " in one.reason for key in node_ids)
             reason = "its data cannot leave that node" if is_tied else one.reason
             yield UnplaceableTasks(service=one.service, count=count, reason=reason)
 

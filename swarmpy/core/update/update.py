@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from swarmpy.core.model.node import is_down
+from swarmpy.core.model.node import is_closed_for_reboot, is_down
 from swarmpy.core.model.pod import follows_kubernetes_rules
 from swarmpy.core.model.service import (
     SETTLED_ROLLOUT_STATES,
@@ -219,4 +219,6 @@ def _is_on_down_node(task: Task, nodes: Mapping[str, Node]) -> bool:
 def _is_paused(slot: Slot, nodes: Mapping[str, Node]) -> bool:
     """Return whether this is a global slot on a paused node, whose task is left unchanged."""
     node = nodes.get(slot.node_id)
-    return node is not None and node.spec.availability == AVAILABILITY_PAUSE
+    return node is not None and (
+        node.spec.availability == AVAILABILITY_PAUSE or is_closed_for_reboot(node)
+    )

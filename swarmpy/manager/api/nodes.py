@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from swarmpy.core.cluster.capabilities import PUBLIC_ADDRESSES, require_capability
-from swarmpy.core.model.actions import Evict
+from swarmpy.core.model.actions import EndReboot, Evict
 from swarmpy.core.model.events import node_display_name
 from swarmpy.core.model.volumes import local_data_warnings
 from swarmpy.core.network.policy import restricted_services
@@ -42,6 +42,7 @@ from swarmpy.pb.control_pb2 import (
     UpdateNodeRequest,
 )
 from swarmpy.pb.objects_pb2 import Node
+from swarmpy.pb.reboot_pb2 import AdvanceRebootRequest, AdvanceRebootResponse
 from swarmpy.pb.types_pb2 import (
     AVAILABILITY_DRAIN,
     NODE_ROLE_MANAGER,
@@ -129,7 +130,15 @@ class Nodes:
     async def node_what_if(self, request: NodeWhatIfRequest) -> NodeLoss:
         from swarmpy.manager.storage.what_if import predict_loss  # noqa: PLC0415  seldom used
 
-        return await predict_loss(self._ctx, self._leader_state().storage, request.node)
+        return await predict_loss(self._ctx, self._leader_state().storage, request)
+
+    async def advance_reboot(self, request: AdvanceRebootRequest) -> AdvanceRebootResponse:
+        from swarmpy.manager.reboots import advance  # noqa: PLC0415  seldom used
+
+        await self._ctx.read()
+        return await self._ctx.write(
+            lambda tx: advance(self._ctx, self._leader_state(), request, tx)
+        )
 
     async def update_node(self, request: UpdateNodeRequest) -> Node:
         """Apply the fields that the request sets. After a role change, the node's certificate is
@@ -151,8 +160,7 @@ class Nodes:
                             node, volumes, tx.view.tasks.by("node_id", node.id), tx.view.services
                         )
                         apply_actions(tx, events, self._ctx.ids, self._ctx.now_ms)
-                if request.role:
-                    node.spec.role = request.role
+                node.spec.role = request.role or node.spec.role
                 node.spec.name = request.name if request.HasField("name") else node.spec.name
                 if request.HasField("public_address"):
                     require_capability([found], PUBLIC_ADDRESSES)  # for its certificates
@@ -167,6 +175,8 @@ class Nodes:
                     node.spec.maintenance.CopyFrom(request.maintenance)
                 if node.spec.maintenance == MaintenanceWindow():
                     node.spec.ClearField("maintenance")
+            if request.HasField("maintenance") and not request.maintenance.ends_at_ms:
+                apply_actions(tx, [EndReboot(found.id)], self._ctx.ids, self._ctx.now_ms)
             return found.id
 
         node_id = await self._ctx.write(decide)

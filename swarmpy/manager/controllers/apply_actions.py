@@ -29,6 +29,7 @@ from swarmpy.core.model.actions import (
     CreateTask,
     DeleteRow,
     DeleteTask,
+    EndReboot,
     EndTask,
     Evict,
     Nominate,
@@ -63,6 +64,7 @@ from swarmpy.core.model.actions import (
 from swarmpy.core.model.events import RecordEvent
 from swarmpy.core.model.kubernetes.claims import release
 from swarmpy.core.model.service import resize
+from swarmpy.core.model.slots import slots_of
 from swarmpy.core.model.task import is_serving, is_valid_transition
 from swarmpy.core.model.volumes import data_kind, volume_uses
 from swarmpy.core.network.loopback import stamp_claims
@@ -141,6 +143,8 @@ def apply_actions(  # noqa: C901, PLR0912  # one case per group of actions
                 | SetMaintenance()
             ):
                 _edit_other(tx, action)
+            case EndReboot():
+                _end_reboot(tx, action, now_ms)
             case (
                 AllocatePorts()
                 | AllocateVirtualAddresses()
@@ -435,13 +439,30 @@ def _edit_task(  # noqa: C901  one case for each action
             case SetPendingReason(_, reason):
                 set_message(task, reason)
                 tx.reserve(len(reason))
-            case Evict(_, reason, at_once):
+            case Evict(_, reason, at_once, starts_first):
                 task.eviction.CopyFrom(Eviction(reason=reason, at_once=at_once))
+                task.eviction.starts_first = starts_first
             case Nominate(_, node_id):
                 task.nominated_node_id = node_id
             case EndTask(_, state, error):
                 set_message(task.status, error)
                 _set_state(task, state, now_ms)
+
+
+def _end_reboot(tx: Transaction, action: EndReboot, now_ms: int) -> None:
+    record = tx.view.nodes.get(action.node_id).reboot
+    for service_id in sorted(record.moved):
+        for slot in slots_of(tx.view.tasks.by("service_id", service_id)):
+            if slot.holders and slot.holders[0].eviction.starts_first:
+                with tx.tasks.edit(slot.holders[0].id) as task:
+                    task.ClearField("eviction")
+                for new in (x for x in slot.holders[1:] if x.spec_version == task.spec_version):
+                    _edit_task(tx, SetDesiredState(new.id, TASK_STATE_SHUTDOWN), now_ms)
+    if record.phase:
+        with tx.nodes.edit(action.node_id) as node:
+            node.reboot.is_overdue = True
+            if not action.is_overdue:
+                node.ClearField("reboot")
 
 
 def _assign(tx: Transaction, task_id: str, node_id: str, ids: IdSource, now_ms: int) -> None:

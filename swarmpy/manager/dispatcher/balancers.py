@@ -14,13 +14,13 @@ from itertools import filterfalse
 from swarmpy.core.model.kubernetes.kubernetes_index import ENDPOINT_KINDS
 from swarmpy.core.model.kubernetes.kubernetes_object import TABLE
 from swarmpy.core.model.labels import label_strings
-from swarmpy.core.model.node import is_down
+from swarmpy.core.model.node import is_down, is_rebooting
 from swarmpy.core.model.service import phase
 from swarmpy.core.model.task import is_running, should_run
 from swarmpy.core.network.balancer import balancer_endpoints, is_published
 from swarmpy.core.network.endpoints import is_sent_to_all_nodes, service_endpoints
 from swarmpy.core.network.gossip_endpoints import tasks_of
-from swarmpy.core.network.hold import handover_hold_s, hold_s
+from swarmpy.core.network.hold import handover_hold_s, hold_s, reboot_hold_s
 from swarmpy.core.network.lost_tasks import has_ended_silently, lost_tasks
 from swarmpy.core.network.manual_endpoints import add_manual_backends
 from swarmpy.core.network.task_names import are_peers, has_started_unready
@@ -103,7 +103,9 @@ class Balancers:
             return {*self._endpoints, *(row.id for row in (*view.services, *view.load_balancers))}
         tasks = [row for _, _, old, new in changes_of(commits, "tasks") for row in (old, new)]
         for change in changes_of(commits, "nodes"):
-            if _address_changed(change) or is_down(change.old) != is_down(change.new):
+            if _address_changed(change) or any(
+                test(change.old) != test(change.new) for test in (is_down, is_rebooting)
+            ):
                 tasks += view.tasks.by("node_id", change.id)
         named = {change.id for change in changes_of(commits, "services", "load_balancers")}
         for _, _, old, new in changes_of(commits, "services") if self._awaiting_peers else ():
@@ -207,7 +209,7 @@ def compute_endpoints(
         return None
     balancer.lost_tasks.extend(lost_tasks(selected, nodes))
     if not tasks_of(balancer) and not balancer.external_endpoints:
-        balancer.hold_s = _longest_hold_s(view, selected) or _handover_hold_s(view, row)
+        balancer.hold_s = _longest_hold_s(view, selected, nodes) or _handover_hold_s(view, row)
     if balancer.frontends:
         # A service's own networks count too: nodes may learn of its new tasks by gossip first.
         used = {held.network_id for task in tasks for held in task.addresses}
@@ -229,13 +231,17 @@ def _peer_ids(view: View, service: Service, stack: str) -> list[str]:
     )
 
 
-def _longest_hold_s(view: View, tasks: Iterable[Task]) -> float:
+def _longest_hold_s(view: View, tasks: Iterable[Task], nodes: Mapping[str, Node]) -> float:
     """Return the longest hold of the services of these tasks, which may be several."""
     by_service: dict[str, list[Task]] = {}
     for task in tasks:
         by_service.setdefault(task.service_id, []).append(task)
     services = filter(None, map(view.services.find, by_service))
-    holds = (hold_s(row, [*by_service[row.id], *_replaced_tasks(view, row)]) for row in services)
+    holds = (
+        reboot_hold_s(row, by_service[row.id], nodes)
+        or hold_s(row, [*by_service[row.id], *_replaced_tasks(view, row)])
+        for row in services
+    )
     return max(holds, default=0.0)
 
 

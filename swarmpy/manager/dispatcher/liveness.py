@@ -36,7 +36,7 @@ from swarmpy.core.cluster.restart import (
     next_restarts,
 )
 from swarmpy.core.model.events import node_display_name
-from swarmpy.core.model.node import is_drained
+from swarmpy.core.model.node import is_drained, is_rebooting
 from swarmpy.errors import Conflict, StorageFull
 from swarmpy.manager.context import HEARTBEAT_S, ManagerContext
 from swarmpy.manager.dispatcher.session_registry import SessionRegistry
@@ -240,7 +240,9 @@ class LivenessMonitor:
 def is_expected(node: Node) -> bool:
     """Return whether a node should be connected now."""
     is_ready = node.status.state == NODE_STATE_READY
-    return is_ready and not (node.status.restart_announced_ms or is_drained(node))
+    return is_ready and not (
+        node.status.restart_announced_ms or is_drained(node) or is_rebooting(node)
+    )
 
 
 def state_changes(

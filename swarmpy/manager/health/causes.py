@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from swarmpy.core.findings.catalogue.status import reason_of
-from swarmpy.core.model.node import needs_repair
+from swarmpy.core.model.node import needs_repair, reboot_phase
 from swarmpy.core.model.task import is_live, is_up, occupies_slot
 from swarmpy.manager.health.snapshot import Snapshot
 from swarmpy.pb.monitoring_pb2 import HealthProblem
@@ -24,6 +24,26 @@ def mark_consequences(snapshot: Snapshot, problems: Sequence[HealthProblem]) -> 
     for problem in problems:
         if problem.reason == "RolloutPaused" and problem.id in failing:
             problem.caused_by = problem.id
+
+
+def is_planned(snapshot: Snapshot, problem: HealthProblem) -> bool:
+    """Return whether a reboot that is on schedule explains a problem.
+
+    That includes the failures of all services in the stacks of the node's tasks, which may need
+    one that is down.
+    """
+    view, reason = snapshot.view, reason_of(problem.reason)
+    nodes = {node.id: node for node in view.nodes if reboot_phase(node)}
+    if not nodes or problem.kind == "node":
+        return problem.id in nodes
+    behind = set(_nodes_behind(snapshot, problem))
+    if problem.kind == "cluster":
+        return bool(behind) and behind <= nodes.keys()
+    if "TasksFailing" in {reason.code, reason.stage_of} and (own := view.services.find(problem.id)):
+        rows = (view.services.find(key) for node in nodes.values() for key in node.reboot.ready)
+        return (own.stack_id or own.id) in {row.stack_id or row.id for row in rows if row}
+    has_standby = any(problem.id in node.reboot.standby_volume_ids for node in nodes.values())
+    return not behind.isdisjoint(nodes) or (has_standby and problem.reason == "StandbyMissing")
 
 
 def _nodes_behind(snapshot: Snapshot, problem: HealthProblem) -> Iterator[str]:

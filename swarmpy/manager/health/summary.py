@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from swarmpy.core.auth.rbac import EVERYTHING, READ, Authorizer
@@ -14,12 +14,13 @@ from swarmpy.core.model.clock_steps import CATCH_UP_MS
 from swarmpy.core.model.events import node_name
 from swarmpy.core.model.kubernetes.kubernetes_index import section_at
 from swarmpy.core.model.kubernetes.kubernetes_object import is_gateway_route, object_of
-from swarmpy.core.model.node import is_down, is_ready
+from swarmpy.core.model.node import is_down, is_ready, reboot_phase
 from swarmpy.core.model.service import desired_slots, is_job
 from swarmpy.core.model.task import is_live, occupies_slot
 from swarmpy.core.network.paths.broken import broken_paths, unobserved_paths
 from swarmpy.core.network.reserved_ports import DNS_PORT
 from swarmpy.core.notifications.receivers import failure_of
+from swarmpy.core.notifications.tracker import Key, key_of
 from swarmpy.core.status.backup import repository_problems, state_backup_problems
 from swarmpy.core.status.cron_job import cron_job_status
 from swarmpy.core.status.node import node_problems
@@ -39,7 +40,7 @@ from swarmpy.core.storage.protection import (
 )
 from swarmpy.core.storage.standby.quota import is_unlimited
 from swarmpy.manager.auth.rbac import namespace_of, permission_for
-from swarmpy.manager.health.causes import mark_consequences
+from swarmpy.manager.health.causes import is_planned, mark_consequences
 from swarmpy.manager.health.certificates import certificate_states, dns_problems, expiry_problems
 from swarmpy.manager.health.gateway import gateway_problems, own_proxy_problems
 from swarmpy.manager.health.offline import unstored_secrets_note
@@ -71,16 +72,18 @@ def health_of(
     snapshot: Snapshot,
     rights: Authorizer | None = None,
     services: Sequence[ServiceStatus] | None = None,
+    announced: Collection[Key] = (),
 ) -> Health:
     """Return the health of the objects that `rights` may read; of all objects if it is None.
 
     A caller that already has the snapshot's `service_statuses` can pass them as `services`.
+    What a planned reboot explains is left out, unless it has been `announced` before.
     """
     summary = _Summary(snapshot, rights)
     if services is None:
         services = service_statuses(snapshot.view, snapshot.now_ms)
     summary.add_lasting(services)
-    return summary.health()
+    return summary.health(keeps_planned=lambda one: key_of(one) in announced)
 
 
 def health_with_notes(
@@ -95,8 +98,8 @@ def health_with_notes(
     services = service_statuses(snapshot.view, snapshot.now_ms)
     summary.add_lasting(services)
     summary.add_passing(services, unconfirmed)
-    health = summary.health()
-    health.notes.extend(summary.notes())
+    health = summary.health(keeps_planned=lambda one: one.kind == "service")
+    health.notes.extend((*summary.reboot_notes(), *summary.notes()))
     return health
 
 
@@ -113,9 +116,12 @@ class _Summary:
         self.problems: list[HealthProblem] = []
         self.totals = HealthTotals()
 
-    def health(self) -> Health:
+    def health(self, keeps_planned: Callable[[HealthProblem], bool]) -> Health:
+        found = self.problems
+        if found and any(map(reboot_phase, self._view.nodes)):
+            found = [x for x in found if keeps_planned(x) or not is_planned(self._snapshot, x)]
         problems = sorted(
-            self.problems, key=lambda item: (-item.severity, item.kind, item.name, item.reason)
+            found, key=lambda item: (-item.severity, item.kind, item.name, item.reason)
         )
         mark_consequences(self._snapshot, problems)
         totals, now_ms = self.totals, self._snapshot.now_ms
@@ -248,6 +254,16 @@ class _Summary:
             )
             if problems and self._may_read("persistentvolumeclaims", volume):
                 self._add_for_row(problems, "volume", volume)
+
+    def reboot_notes(self) -> Iterator[HealthProblem]:
+        for node in filter(reboot_phase, self._view.nodes):
+            if self._may_list_nodes or self._uses_node(node.id):
+                name = node_name(node, node.id)
+                yield HealthProblem(
+                    reason="Rebooting", kind="node", id=node.id, name=name,
+                    cause=f"the planned reboot of {name} is in progress",
+                    remedy="if swarmpy machine reboot is no longer running, run it again",
+                )  # fmt: skip
 
     def notes(self) -> Iterator[HealthProblem]:
         view, nodes = self._view, self._view.nodes.by_id()

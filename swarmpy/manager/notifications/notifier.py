@@ -23,7 +23,7 @@ from swarmpy.core.notifications.plan import (
 )
 from swarmpy.core.notifications.receivers import keeps_incidents
 from swarmpy.core.notifications.text import NO_LEADER, Writer
-from swarmpy.core.notifications.tracker import CHECK_S, Tracker
+from swarmpy.core.notifications.tracker import CHECK_S, Tracker, key_of
 from swarmpy.errors import SwarmPyError
 from swarmpy.manager.auth.rbac import namespace_of
 from swarmpy.manager.context import ManagerContext
@@ -83,7 +83,8 @@ class Notifier:
             one.problem.cause += after_commit(view, one.problem.namespace)
         if any(row.deployments_since_ms for row in view.receivers):
             occurrences += deployments(view)
-        health = await self._ctx.executor(partial(health_of, snapshot))
+        announced = {key_of(one) for row in view.receivers for one in row.state.reported}
+        health = await self._ctx.executor(partial(health_of, snapshot, announced=announced))
         self._problems, self._occurrences = health.problems, occurrences
         self._missing_managers = snapshot.managers - snapshot.reachable
         self._tracker.observe(health.problems, self._ctx.clock.monotonic())

@@ -11,6 +11,7 @@ from copy import copy
 from typing import Final
 
 from swarmpy.core.model.events import node_name
+from swarmpy.core.model.node import reboot_phase
 from swarmpy.core.notifications.receivers import keeps_incidents
 from swarmpy.core.notifications.tracker import CHECK_S, DELAY_S, Tracker
 from swarmpy.errors import NoLeader, lost_managers_hint
@@ -69,6 +70,9 @@ class QuorumReporter:
         if ctx.consensus.leadership.leader_id is not None or ctx.node_id not in members:
             return []
         nodes, reachable = ctx.store.view.nodes, self._reachable()
+        away = [nodes.find(key) for key in members.keys() - reachable]
+        if away and all(x and reboot_phase(x) and ctx.now_ms < x.reboot.deadline_ms for x in away):
+            return []
         missing = sorted(node_name(nodes.find(one), one) for one in members.keys() - reachable)
         counts = NoLeader.counted(len(reachable), len(members)).message
         unreachable = ", ".join(missing) or "none"

@@ -13,10 +13,12 @@ from swarmpy.manager.context import ManagerContext
 from swarmpy.manager.health.snapshot import take_snapshot
 from swarmpy.manager.storage.users import all_workloads, workloads_mounting
 from swarmpy.manager.storage.volumes.controllers import cluster_state
-from swarmpy.pb.what_if_pb2 import NodeLoss
+from swarmpy.pb.what_if_pb2 import NodeLoss, NodeWhatIfRequest
 
 
-async def predict_loss(ctx: ManagerContext, broker: StorageBroker, reference: str) -> NodeLoss:
+async def predict_loss(
+    ctx: ManagerContext, broker: StorageBroker, request: NodeWhatIfRequest
+) -> NodeLoss:
     """Raises NotFound or Ambiguous."""
     paths = {local_path(row.access.location) for row in (await ctx.read()).repositories} - {""}
     survey = Survey(unasked=paths)
@@ -34,4 +36,7 @@ async def predict_loss(ctx: ManagerContext, broker: StorageBroker, reference: st
         list(ctx.store.view.pushed_images),
         survey,
     )
-    return await ctx.executor(partial(what_if, find_node(view, reference), state))
+    node, *planned = (find_node(view, one) for one in (request.node, *request.planned))
+    return await ctx.executor(
+        partial(what_if, node, state, planned, move_volumes=request.move_volumes)
+    )

@@ -33,6 +33,9 @@ REASONS: Final = {one.code: one for one in (
     Reason("ManagerUnreachable", "warning", "A manager is unreachable.", stage_of="QuorumAtRisk"),
     Reason("NodeDown", "critical", "A node is down. Drained nodes are not reported.",
         fails_node=True),
+    Reason("RebootOverdue", "warning", "A [planned reboot](../operations/nodes.md#reboot-hosts) "
+        "was interrupted, or has not finished in time."),
+    Reason("Rebooting", "note", "A node's planned reboot is in progress."),
     Reason("NodeIncompatible", "critical", "A node was [refused for its "
         "version](../operations/upgrades.md#incompatible-nodes).", fails_node=True),
     Reason("NodesUnconfirmed", "warning", "Nodes have not connected 8 s after an election; "

@@ -7,7 +7,13 @@ from collections.abc import Iterable
 
 from swarmpy.core.cluster.capabilities import has_capability
 from swarmpy.core.container.platforms import has_engine, platform_name
-from swarmpy.core.model.node import is_drained, is_ready, is_schedulable, task_obstacle
+from swarmpy.core.model.node import (
+    is_closed_for_reboot,
+    is_drained,
+    is_ready,
+    is_schedulable,
+    task_obstacle,
+)
 from swarmpy.core.model.standby import snapshots_error
 from swarmpy.core.scheduler.constraint import NODE_LABEL, Constraint, find_value, matches, parse
 from swarmpy.core.scheduler.filters.base import Filter, TaskRequirements, platform_key
@@ -85,7 +91,7 @@ class Ready(Filter):
             return f"restart {info.name}"
         if obstacle := task_obstacle(info.node):
             return obstacle.remedy
-        if info.node.in_maintenance:
+        if info.node.in_maintenance or is_closed_for_reboot(info.node):
             return f"swarmpy node maintenance --clear {info.name}"
         return f"swarmpy node update --availability active {info.name}"
 
@@ -126,7 +132,7 @@ def _availability(node: Node) -> str:
         return "is in maintenance: it is drained until the window ends"
     if is_drained(node):
         return "is drained: its tasks are moved to other nodes"
-    return "is ready and active"
+    return "is being rebooted" if is_closed_for_reboot(node) else "is ready and active"
 
 
 def _nominated_services(requirements: TaskRequirements, info: NodeInfo) -> list[str]:

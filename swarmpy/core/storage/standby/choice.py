@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from copy import deepcopy
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from swarmpy.core.model.clock_steps import is_in_future
-from swarmpy.core.model.node import is_down, is_drained, is_ready
+from swarmpy.core.model.node import is_down, is_drained, is_ready, reboot_phase
 from swarmpy.core.model.standby import interval_s, snapshots_error
 from swarmpy.core.model.volumes import data_kind, describe
 from swarmpy.core.storage.standby.leftovers import is_former_source
@@ -23,6 +24,7 @@ from swarmpy.core.storage.volumes.move_plan import ClusterState, GroupPlacement,
 from swarmpy.core.storage.volumes.reattach import owner_id
 from swarmpy.errors import InUse, SwarmPyError, Unavailable, WrongState
 from swarmpy.pb.objects_pb2 import Node, Volume
+from swarmpy.pb.reboot_pb2 import REBOOT_PHASE_RETURNING
 
 REBUILD_AFTER_MS: Final = 120_000
 """How long a standby may be down, or its rounds may fail, before another node gets a full copy."""
@@ -61,6 +63,9 @@ def choose(volume: Volume, state: ClusterState, history: NodeHistory) -> Choice:
     Nothing is chosen while the source is not ready or has lost one of the volumes, so a good copy
     is never replaced.
     """
+    for closed in map(deepcopy, filter(reboot_phase, state.nodes.values())):
+        closed.reboot.phase = REBOOT_PHASE_RETURNING  # it will soon take tasks again
+        state = replace(state, nodes={**state.nodes, closed.id: closed})
     placement = GroupPlacement(volume, state)
     members = (
         row
@@ -188,6 +193,8 @@ class _Nodes:
         return any(status.node_id == node.id and status.snapshot.id for status in statuses)
 
     def _stays(self, node: Node) -> bool:
+        if reboot_phase(node) and self._has_snapshot(node):
+            return True
         if is_down(node):
             is_recent = self.state.now_ms < node.status.since_ms + REBUILD_AFTER_MS
             return is_recent and self._has_snapshot(node)

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from swarmpy.core.model.actions import Action
-from swarmpy.core.model.node import is_down, is_drained, is_ready
+from swarmpy.core.model.node import is_closed_for_reboot, is_down, is_drained, is_ready
 from swarmpy.core.model.service import (
     awaits_dependencies,
     is_current_version,
@@ -83,6 +83,8 @@ def relocate(
     is_readable = node is not None and is_ready(node) and not node.status.engine_silence
     if node is None or not (is_movable and is_readable) or is_moving(volume):
         return None
+    if is_closed_for_reboot(node) and not is_drained(node):
+        return Relocation()
     causes = {item.id: cause for item in users if (cause := _cause(item, node, state))}
     blocked = [item for item in users if item.rollout.unplaceable and not update_pause_reason(item)]
     if blocked and not causes and not fits_on_source(volume, state):

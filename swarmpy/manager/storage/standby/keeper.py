@@ -17,7 +17,7 @@ import structlog
 
 from swarmpy.core.model.actions import Action
 from swarmpy.core.model.events import node_display_name, task_name
-from swarmpy.core.model.node import is_ready
+from swarmpy.core.model.node import is_ready, reboot_phase
 from swarmpy.core.model.task import is_running
 from swarmpy.core.storage.standby.choice import Choice, NodeHistory, choose, due_at_ms
 from swarmpy.core.storage.standby.status import (
@@ -301,7 +301,7 @@ def _inputs(view: View, volume_id: str) -> Hashable:
         round_key(volume),
         (volume.spec.standby.SerializeToString(), status.pool_limit_bytes),
         (len(volume.copies), tuple(copy.path for copy in status.diverged), len(view.nodes)),
-        tuple((node.status.state, node.spec.availability) for node in nodes),
+        tuple((node.status.state, node.spec.availability, reboot_phase(node)) for node in nodes),
     )
 
 
