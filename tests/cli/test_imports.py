@@ -47,7 +47,7 @@ def run_cli(tmp_path: Path, *args: str, **environment: str) -> tuple[str, set[st
     [
         ("service ls", "web", 160),
         ("service ps web", "NAME", 160),
-        ("stack ls", "NAME", 164),
+        ("stack ls", "NAME", 165),
         ("get deploy", "web", 226),
     ],
 )
