@@ -32,6 +32,7 @@ GROWTH_BYTES_PER_CPU_S: Final = 1 << 20
 BACKOFF_RESET_BEATS: Final = 600
 DUMP_SIGNAL: Final = signal.SIGVTALRM
 """Otherwise unused. It terminates a process without a core file, which would contain secrets."""
+STACKS_SIGNAL: Final = signal.SIGUSR1
 STDERR: Final = 2
 
 Cause: TypeAlias = Literal["stopped", "blocked", "spinning"]
@@ -158,7 +159,9 @@ class Watchdog:
 
 
 def enable_stack_dump() -> None:
-    """Make the daemon write the stacks of all threads to stderr when the watchdog kills it."""
+    """Make the daemon write the stacks of all threads to stderr on request, and when killed."""
+    # A Python handler holds the GIL, without which reading the stacks could crash the daemon.
+    signal.signal(STACKS_SIGNAL, lambda *_: faulthandler.dump_traceback(STDERR))
     faulthandler.register(DUMP_SIGNAL, STDERR, all_threads=True, chain=True)
 
 

@@ -60,6 +60,7 @@ class PreparedNode:
     """If set, a key that the operator must save, because the node needs it after a reboot."""
     connect_error: str = ""
     """Why the manager could not connect to the gossip port of a node that has joined."""
+    is_second_manager: bool = False
 
 
 def prepare_first(
@@ -134,7 +135,7 @@ def prepare_joining(
         KnownManagers(disk, settings.state_dir).record_join(address, response)
         identity.save(disk, settings.state_dir, keys.seal)
         save(settings, disk)
-    return PreparedNode(settings, keys.to_keep, response.connect_error)
+    return PreparedNode(settings, keys.to_keep, response.connect_error, len(response.members) == 1)
 
 
 def start(

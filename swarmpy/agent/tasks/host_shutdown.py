@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 import structlog
 
@@ -23,18 +23,22 @@ from swarmpy.pb.objects_pb2 import Task, TaskStatus
 from swarmpy.pb.types_pb2 import TASK_STATE_FAILED
 from swarmpy.task_group import TaskGroup
 
-if TYPE_CHECKING:
-    from swarmpy.agent.tasks.task_runner import TaskRunner
-
 log = structlog.get_logger()
 
 ENGINE_SLACK_S: Final = 15.0
 
 
-async def stop_in_order(runners: Collection[TaskRunner], *, has_peers: bool) -> None:
+class Runner(Protocol):
+    @property
+    def assigned(self) -> Task: ...
+    def mark_unrouted(self) -> None: ...
+    def stop_for_shutdown(self) -> asyncio.Event: ...
+
+
+async def stop_in_order(runners: Collection[Runner], *, has_peers: bool) -> None:
     """Stop each task after its dependents. An engine that hangs delays this for a limited time."""
 
-    async def stop(runner: TaskRunner, task: Task) -> None:
+    async def stop(runner: Runner, task: Task) -> None:
         for other, stopping in stops:
             # The lists are transitive. Comparing their lengths rules out a cycle of outdated ones.
             if task.service_name in other.needs and len(other.needs) > len(task.needs):

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -19,11 +20,27 @@ app = command_app()
 
 
 @app.command()
-def doctor(output: FormatOption = Format.TABLE, state_dir: StateDirOption = None) -> None:
+def doctor(
+    output: FormatOption = Format.TABLE,
+    state_dir: StateDirOption = None,
+    bundle: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Write the data for a bug report to a new JSON file."),
+    ] = None,
+) -> None:
     """Check this host for problems and suggest fixes.
 
-    Exit codes: 0 all checks passed, 1 a check failed.
+    Exit codes: 0 all checks passed or the bundle was written, 1 a check failed.
     """
+    if bundle is not None:
+        from swarmpy.cli.diagnose.bundle import write_bundle  # noqa: PLC0415
+
+        missing = write_bundle(settings_of(state_dir), bundle)
+        if output is Format.TABLE:
+            render.echo(f"✔ wrote {bundle}; unavailable parts: {', '.join(missing) or 'none'}")
+        else:
+            render.dump({"file": str(bundle), "unavailable": missing}, output)
+        return
     from swarmpy.daemon.diagnostics import doctor as checks  # noqa: PLC0415  keeps --help fast
 
     findings = checks.check(settings_of(state_dir))

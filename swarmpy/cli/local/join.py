@@ -12,7 +12,9 @@ from swarmpy.cli.flags.node import NodeFlags
 from swarmpy.cli.lazy import command_app
 from swarmpy.cli.output import render
 from swarmpy.cli.output.prompts import prompt_secret
+from swarmpy.core.findings.catalogue.nodes import TWO_MANAGERS
 from swarmpy.daemon.settings import CLUSTER_PORT
+from swarmpy.rpc.call_warnings import warn
 
 app = command_app()
 
@@ -52,6 +54,8 @@ def join(
             f"({prepared.connect_error}), so traffic from other nodes may not arrive; open the "
             "ports that swarmpy doctor names, or run swarmpy start --advertise-addr ADDRESS"
         )
+    if prepared.is_second_manager:
+        warn(TWO_MANAGERS())
     if flags.foreground:
         run_in_foreground(prepared)
         return

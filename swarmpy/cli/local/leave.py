@@ -26,15 +26,18 @@ def leave(
 ) -> None:
     """Leave the swarm.
 
-    Stops this node's tasks and daemon, and deletes its swarm state.
+    Stops this node's tasks and daemon, and deletes its swarm state. A manager that reaches a
+    leader is demoted first, so that the others keep their quorum.
     """
+    from swarmpy.cli.machine import demotion  # noqa: PLC0415
     from swarmpy.cli.output.what_if import report_local_loss  # noqa: PLC0415
     from swarmpy.daemon import bootstrap  # noqa: PLC0415  # keeps --help fast
     from swarmpy.daemon.restore import spare_copies  # noqa: PLC0415
 
     settings = settings_of(state_dir)
     spare_copies.repair(settings.state_dir)  # a damaged certificate would hide the role
-    report_local_loss(settings)
+    node = demotion.demotable_node(settings) if force and _is_manager(settings) else None
+    report_local_loss(settings, keeps_vote=node is None)
     if not force and _is_manager(settings):
         raise WrongState(
             "this node is a manager: leaving can cost the swarm its quorum, and the "
@@ -42,6 +45,8 @@ def leave(
             remedy="run swarmpy node demote on another manager first; or save the state with "
             "swarmpy backup FILE, and use swarmpy leave --force",
         )
+    if node is not None:
+        demotion.demote(settings, node)
     bootstrap.leave(settings, render.echo, render.warn)
     render.echo("✔ this node has left the swarm")
 

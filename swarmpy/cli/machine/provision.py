@@ -18,10 +18,12 @@ from swarmpy.cli.output import render
 from swarmpy.client import contexts
 from swarmpy.client.contexts import Context
 from swarmpy.client.targets import SshAddress
+from swarmpy.core.findings.catalogue.nodes import TWO_MANAGERS
 from swarmpy.daemon.install.version_skew import skew_problem
 from swarmpy.errors import AlreadyExists, SwarmPyError, TimedOut, WrongState
 from swarmpy.pb.control_pb2 import ListNodesResponse
 from swarmpy.pb.types_pb2 import NODE_ROLE_MANAGER, NODE_ROLE_WORKER, NODE_STATE_READY, NodeRole
+from swarmpy.rpc.call_warnings import warn
 from swarmpy.security.certificates import Subject
 
 TOKEN_TTL_S = 600.0
@@ -111,8 +113,8 @@ def add(address: SshAddress, role: NodeRole.ValueType | None, setup: Setup) -> N
         record_public_address(client, client.node(node.node_id), address)
         managers = sum(other.HasField("manager") for other in client.nodes().nodes)
     render.echo(f"✔ {address.host} is a {_role_name(node.role)} of the swarm")
-    if is_manager and managers == 2:
-        render.warn("with two managers, the swarm needs both to accept changes; add a third")
+    if is_manager and managers == 2 and facts.node is not None:  # otherwise join has warned
+        warn(TWO_MANAGERS())
 
 
 def inspect_host(host: Host) -> HostFacts:

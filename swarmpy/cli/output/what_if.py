@@ -90,14 +90,16 @@ def report_loss(client: SyncClient, node: str, *, is_drain: bool) -> None:
         _report(client.node_what_if(node), is_drain=is_drain)
 
 
-def report_local_loss(settings: Settings) -> None:
+def report_local_loss(settings: Settings, *, keeps_vote: bool = True) -> None:
     """Like `report_loss`, before the local node stops. Only a manager with a leader can tell."""
     with suppress(SwarmPyError, OSError):  # which includes TimeoutError
         identity = read_stored_identity(settings.state_dir)
         if identity.role == NODE_ROLE_MANAGER and settings.socket_path.exists():
             with SyncClient.connect(f"unix://{settings.socket_path}") as client:
                 call = client.client.node_what_if(identity.node_id)
-                _report(client.run(asyncio.wait_for(call, LOCAL_TIMEOUT_S)), stops_manager=True)
+                _report(
+                    client.run(asyncio.wait_for(call, LOCAL_TIMEOUT_S)), stops_manager=keeps_vote
+                )
 
 
 def _report(loss: NodeLoss, *, stops_manager: bool = False, is_drain: bool = False) -> None:

@@ -9,6 +9,7 @@ from swarmpy.pb.causes_pb2 import CAUSE_INTERRUPTED
 from swarmpy.pb.objects_pb2 import Task
 from swarmpy.pb.types_pb2 import RESTART_CONDITION_ON_FAILURE, TASK_STATE_FAILED
 from tests.agent.harness import agent_test, task
+from tests.agent.network.test_gossip_sync import RING, add_member
 from tests.agent.offline.test_boot import deploy, reboot, web
 
 
@@ -95,3 +96,18 @@ def test_a_pod_that_was_stopped_and_restarted_without_a_leader_has_not_crashed()
     assert new_crash(Task(), pod)
     pod.status.offline_restarts.restarted_at_ms = 6
     assert not new_crash(Task(), pod)
+
+
+@agent_test
+async def test_without_a_leader_gossip_withdraws_a_task_before_it_stops(harness):
+    harness.membership.set_keys(RING)
+    other = add_member(harness, 2)
+    await deploy(harness, web(ports=[{"target": 80, "published": 8080}]))
+    await harness.stop_manager()
+    assert other.picture.endpoints
+    stops = record_stops(harness)
+    stopping = asyncio.create_task(harness.agent.stop_for_shutdown())
+    await harness.clock.sleep(1.5)
+    assert (len(other.picture.endpoints), stops) == (0, [])
+    await stopping
+    assert not harness.runtime.running()

@@ -42,6 +42,9 @@ NODE_NEEDED_FOR_QUORUM = risk(
     "NodeNeededForQuorum",
     "without {object} the swarm has no quorum: no task is replaced or fails over",
 )
+TWO_MANAGERS = warning(
+    "TwoManagers", "with two managers, the swarm needs both to accept changes; add a third"
+)
 NO_OTHER_NODE = risk("NoOtherNode", "no other node can run {objects}")
 ONLY_COPY_ON_NODE = note(
     "OnlyCopyOnNode",
