@@ -40,10 +40,12 @@ from swarmpy.pb.types_pb2 import Platform
 
 LOCAL_DRIVER = "docker"
 """The only buildx driver that reads and writes the engine's images."""
-_RUN = re.compile(r"^\s*RUN\s", re.IGNORECASE | re.MULTILINE)
-_VARIABLE_IMAGE = re.compile(r"^\s*FROM\s+(--\S+\s+)*(?!-)[^\s:]*\$", re.IGNORECASE | re.MULTILINE)
-_IMAGE_LINE = re.compile(r"^\s*(?:FROM|ARG)\s.*|\bfrom=\S+", re.IGNORECASE | re.MULTILINE)
-_OWN_PLATFORM = re.compile(r"^\s*FROM\s+--platform", re.IGNORECASE | re.MULTILINE)
+_RUN = re.compile(r"^[ \t]*RUN\s", re.IGNORECASE | re.MULTILINE)
+_VARIABLE_IMAGE = re.compile(
+    r"^[ \t]*FROM\s+(--\S+\s+)*(?!-)[^\s:]*\$", re.IGNORECASE | re.MULTILINE
+)
+_IMAGE_LINE = re.compile(r"^[ \t]*(?:FROM|ARG)\s.*|\bfrom=\S+", re.IGNORECASE | re.MULTILINE)
+_OWN_PLATFORM = re.compile(r"^[ \t]*FROM\s+--platform", re.IGNORECASE | re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
 
+RULES_MAX = 1000
+
 
 def context_files(directory: Path, dockerignore: str) -> Iterator[Path]:
     """Yield what a build can read below a directory, parents first. No link is followed."""
@@ -38,7 +40,7 @@ def _rules(dockerignore: str) -> list[tuple[bool, list[str]]]:
         elif pattern:
             pattern = posixpath.normpath(pattern).lstrip("/")
             rules.append((keeps, re.sub(r"\*\*$", "*", pattern).split("/")))
-    return rules
+    return rules if len(rules) <= RULES_MAX else []
 
 
 def _matches(rule: Sequence[str], parts: Sequence[str]) -> bool:

@@ -19,6 +19,7 @@ from typing import IO, Final
 from swarmpy.core.container.images import ImageBuild, replace_image
 from swarmpy.core.container.pushed_images import validate_name
 from swarmpy.core.stack.builds import named_bases
+from swarmpy.core.stack.git_source import how_to_set
 from swarmpy.errors import InvalidManifest
 from swarmpy.gitops.builds.context import context_files, hash_files
 from swarmpy.manager.git.interface import BuildInputs
@@ -34,6 +35,7 @@ ALLOWED_KEYS: Final = frozenset(
         "target",
     }
 )  # fmt: skip
+TEXT_MAX_BYTES: Final = 1 << 20
 HASH_LENGTH: Final = 32
 _NAME: Final = re.compile(r"[\w./:@-]+")
 """Of a secret or a context. With "," or "=", it could add a path to the option that has it."""
@@ -55,7 +57,7 @@ def resolve_builds(
         for build in (one for one in loaded.builds if not one.is_named):
             raise InvalidManifest(
                 f"service {build.service} has no image, and {source.name} does not build",
-                remedy=f"add `image`, or build it: swarmpy stack follow {source.name} --build",
+                remedy=f"add `image`, or build it: {how_to_set(source)} --build",
             )
         return None
     reader, missing = _Reader(source, checkout, loaded.builds), []
@@ -110,7 +112,7 @@ class _Reader:
             raise InvalidManifest(
                 f"service {build.service}: a build from Git may not use {', '.join(refused)}",
                 remedy="remove that from `build`, or pull the service's image: "
-                f"swarmpy stack follow {self._source.name} --no-build",
+                f"{how_to_set(self._source)} --no-build",
             )
 
     def _read(self, build: ImageBuild, dependents: tuple[str, ...]) -> ImageBuild:
@@ -202,7 +204,7 @@ class _Reader:
 
 
 def _text(path: Path) -> str:
-    return read_bytes(path).decode("utf-8-sig", errors="replace")
+    return read_bytes(path, TEXT_MAX_BYTES).decode("utf-8-sig", errors="replace")
 
 
 def _unreadable(

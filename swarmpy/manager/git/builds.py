@@ -163,6 +163,9 @@ class Builds:
             await receive_file(stream, answer := io.BytesIO(), ctx.executor)
             result = BuildResult.FromString(answer.getvalue())
             if result.error:
+                build.log = await ctx.executor(
+                    lambda: redacted_tail(result.log, inputs.private_values)
+                )
                 raise _failure(build, node, jobs, result)
             for job, offer in zip(jobs, result.offers, strict=True):
                 for one in (one for one in job.builds if one in inputs.builds):
@@ -205,5 +208,5 @@ def _failure(
         *(f"{stack}_{one.service}" for job in failed for one in job.builds),
         stack=stack, node=node_display_name(node), cause_text=result.error,
     )  # fmt: skip
-    build.finding, build.log = found, redacted_tail(result.log, build.inputs.private_values)
+    build.finding = found
     return InvalidInput(found.message, remedy=result.remedy or found.remedy)

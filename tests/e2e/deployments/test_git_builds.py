@@ -200,7 +200,9 @@ def test_two_members_and_an_administrator_deploy_by_merging(engine_data, tmp_pat
             print(site.timeline())
 
 
-def test_a_single_host_builds_without_buildx(engine_data, tmp_path, monkeypatch):
+def test_a_single_host_builds_without_buildx_and_keeps_its_session(
+    engine_data, tmp_path, monkeypatch
+):
     monkeypatch.setenv("SWARMPY_KEY_DIR", str(tmp_path / "keys"))
     compose = """
     services:
@@ -215,6 +217,7 @@ def test_a_single_host_builds_without_buildx(engine_data, tmp_path, monkeypatch)
         FROM localhost:5000/python:3
         COPY . /bin/
         RUN busybox chmod +x /bin/curl
+        RUN for i in $(busybox seq 32); do (while :; do :; done) & done; busybox sleep 12
         CMD ["busybox", "httpd", "-f", "-h", "/bin"]
     """
     curl = "#!/bin/sh\nwget -qO- http://127.0.0.1/"
@@ -225,7 +228,11 @@ def test_a_single_host_builds_without_buildx(engine_data, tmp_path, monkeypatch)
         copy_engine_data(engine_data, host)
         host.start_engine(WAIT_S)
         (cluster := Cluster([host])).init(host)
+        log = cluster.state_dir(host) / "daemon.log"
+        start = len(log.read_text())
         cluster.swarmpy(host, "stack", "follow", "shop", str(repository.path), timeout_s=WAIT_S)
         assert cluster.get(host, 8080) == "built"
+        events = ("git_build_started", "session_ended", "raft_leadership")
+        assert [log.read_text()[start:].count(event) for event in events] == [1, 0, 0]
     finally:
         hosts.down()

@@ -42,6 +42,7 @@ def packed(inputs):
         (".", {"Dockerfile.dockerignore": OUTSIDE}, "outside the repository"),
         (".", {"sub/a": ""}, "submodule"),
         (".", {"a": "version https://git-lfs.github.com"}, "LFS"),
+        (".", {"Dockerfile": "#" * (2 << 20)}, "larger than 1 MiB"),
         ("app", {}, "app is not in the commit"),
         ("app", {"app/a": ""}, "app/Dockerfile is not in the commit"),
     ],
