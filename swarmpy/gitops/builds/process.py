@@ -39,7 +39,6 @@ CACHE_REPOSITORY: Final = f"{ENGINE_HOST}/build-cache"
 
 
 def main(work: Path, plugins: str) -> None:
-    os.nice(10)
     request, result = BuildRequest.FromString((work / "request").read_bytes()), BuildResult()
     # Nodes may share an engine, so each has its own prefix.
     prefix = f"{ENGINE_HOST}/upload:{hashlib.sha256(bytes(work.parent)).hexdigest()[:8]}"

@@ -116,6 +116,7 @@ def follow_and_merge(team, url):
 
     team.release(3)
     commit, began_s = team.merge("Release 3"), time.time()
+    until(lambda: team.serving() == {3}, WAIT_S, "it is live")  # commands would slow it down
     assert team.outcome(commit) == "succeeded"
     merge_s = team.live_at_s(3) - began_s
     print(f"live after: merge {merge_s:.1f} s (interval {INTERVAL_S} s), deploy {deploy_s:.1f} s")
