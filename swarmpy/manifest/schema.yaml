@@ -26,48 +26,48 @@ services open{} - The stack's services: &service
     <<: *container_extension
     ingress text|closed|closed[] - HTTP routes to the service. The short form is HOST/PATH:
       host: text|text[] - Host names. *.shop.example matches one more label. The default is any host.
-      path: text - The path to match, by default as a prefix of whole segments.
-      path_match: enum(prefix,exact,regex) - How the path is matched.
-      scheme: enum(http,https) - Matches only this scheme.
+      path: text - The path to match, by default as a prefix of whole segments. /api matches /api/x, but not /apis.
+      path_match: enum(prefix,exact,regex) - How the path is matched. A regex is an RE2 pattern for the whole path.
+      scheme: enum(http,https) - Matches only this scheme. With https, plain requests that match no other route are redirected.
       method: text|text[] - Matches only these methods.
       header: pairs - Matches only requests with these headers.
       client: text|text[] - Matches only clients in these address ranges.
-      priority: integer - Among matching routes, the highest priority wins.
+      priority: integer - Among matching routes, the highest priority wins. Ties go to the most specific host, then an exact path, the longest path, and the route that has had the host and path longest.
       port: integer - The container port. The default is the only TCP port under ports, or else 80.
       weight: integer - Splits requests between services with the same conditions.
-      mirror: integer - Copies this percentage of another service's requests to this one.
+      mirror: integer - Copies this percentage of another service's requests to this one. That service must be in this file and have the same conditions. The responses are discarded.
       tls enum(acme,cluster)|closed - Serves HTTPS with a certificate from this source:
         from: enum(acme,cluster) - The issuer of the certificate.
         secret: text - A secret of this file that holds the certificate and its key.
         redirect: boolean - Redirects HTTP to HTTPS. The default is true.
         hsts: duration - The max-age of the Strict-Transport-Security header.
-      strip_prefix: text - Removes this prefix from the path.
+      strip_prefix: text - Removes this prefix from the path. X-Forwarded-Prefix carries the original prefix.
       replace_prefix: text - Replaces the matched prefix of the path with this one.
       add_prefix: text - Adds this prefix to the path.
-      preserve_path: boolean - Forwards the path as received.
+      preserve_path: boolean - Forwards the path as received. Use it for image proxies and signed URLs.
       allow: text|text[] - Refuses clients outside these address ranges.
       basic_auth: text|text[] - Users, as printed by htpasswd -nB.
       forward_auth text|closed - Asks a login service about each request. The short form is its URL:
         address: text - The login service's URL.
         request_headers: text|text[] - The client's headers that the service gets. The default is all.
-        response_headers: text|text[] - Identity headers to copy from a 2xx response into the request.
-        response_cookies: text|text[] - Cookies that a 2xx response may set on the client.
-        sign_in_url: text - Status 401 becomes a redirect to this URL.
+        response_headers: text|text[] - Identity headers to copy from a 2xx response into the request. The client's own are removed.
+        response_cookies: text|text[] - Cookies that a 2xx response may set on the client. "*" means all.
+        sign_in_url: text - Status 401 becomes a redirect to this URL. The requested URL is added as the parameter rd unless there is one. It can contain `$$scheme`, `$$host`, `$$http_host`, `$$request_uri` and `$$escaped_request_uri`.
       rate_limit closed - Limits the requests of each client:
         average: number - Requests per period.
         period: duration - The period that average refers to.
         burst: integer - Requests that may arrive at once.
-      compress: boolean - Compresses responses with gzip.
+      compress: boolean - Compresses responses with gzip. It applies to text from 1 KiB. Leave it off for pages that show both a secret and text from the request (BREACH).
       request_headers: pairs - Request headers to set. An empty value removes one.
       response_headers: pairs - Response headers to set. An empty value removes one.
-      balance: enum(fastest,round-robin,least-connections,client-hash) - How a task is chosen.
+      balance: enum(fastest,round-robin,least-connections,client-hash) - How a task is chosen. The default is fastest, the faster of two random tasks.
       sticky_cookie: text - The name of a cookie for session affinity.
       protocol: enum(http,h2c,grpc) - The protocol to the tasks. h2c and grpc are HTTP/2 without TLS.
-      health_check: text - A path that every node requests from the tasks.
+      health_check: text - A path that every node requests from the tasks. The interval is 5s. After two failures, a task gets requests only if no other is available.
       timeout: duration - The time limit for the first response byte.
       max_body: size - The largest request body.
       max_in_flight: integer - The most concurrent requests per task.
-      proxy_protocol: boolean - Sends the client address with the PROXY protocol.
+      proxy_protocol: boolean - Sends the client address with PROXY protocol v2.
     update closed - Budgets, deadline and canary of rolling updates:
       max_surge: budget - Extra tasks during an update, as a number or a percentage.
       max_unavailable: budget - Unavailable tasks during an update, as a number or a percentage.
@@ -85,22 +85,22 @@ services open{} - The stack's services: &service
       cpu: ratio - Target CPU usage, relative to a task's reservation or else its limit.
       memory: ratio - Target memory usage, relative to a task's reservation or else its limit.
       tolerance: ratio - Deviation from the target that causes no scaling. The default is 10%.
-      scale_up_window: duration - Scaling up uses the lowest recommendation in this period.
-      scale_down_window: duration - Scaling down uses the highest recommendation in this period.
+      scale_up_window: duration - Scaling up uses the lowest recommendation in this period. The default is 0.
+      scale_down_window: duration - Scaling down uses the highest recommendation in this period. The default is 5m.
     stateful boolean|closed - Gives each replica a stable ordinal and hostname:
       parallel: boolean - Starts and stops all replicas at once.
-      partition: integer - Updates only this ordinal and higher ones.
+      partition: integer - Updates only this ordinal and higher ones. Lower it to continue.
       first_ordinal: integer - The ordinal of the first task.
     bare: boolean - Runs a single task that is not replaced when it ends.
     job closed - Limits of a replicated or global job:
       parallelism: integer - Tasks of a replicated job that run at once. The default is all.
-      backoff_limit: integer - Failed tasks that a run tolerates.
-      active_deadline: duration - Maximum duration of a run.
+      backoff_limit: integer - Failed tasks that a run tolerates. The default is 6, or no limit with restart_policy.max_attempts.
+      active_deadline: duration - Maximum duration of a run. The default is no limit.
       ttl_after_finish: duration - Removes the service this long after its run ends.
     cron text|closed - Runs the service on a schedule, such as "30 3 * * *": &cron
-      schedule: text - A cron expression, a name such as @daily, or @every DURATION. Required.
+      schedule: text - A cron expression, a name such as @daily, or @every DURATION. Required. An expression can start with CRON_TZ=NAME and a field for seconds. @every counts from the cron job's creation.
       time_zone: text - The schedule's IANA time zone. The default is UTC.
-      concurrency: enum(allow,forbid,replace) - What happens if the previous run is still active.
+      concurrency: enum(allow,forbid,replace) - What happens if the previous run is still active. With allow, the default, runs overlap. forbid waits for it, and replace stops it.
       starting_deadline: duration - Skips a run that is later than this.
       suspend: boolean - Starts no runs.
       successful_history: integer - Successful runs to keep. The default is 3.
@@ -206,14 +206,14 @@ volumes open{} - The stack's volumes:
         weekly: integer - Weekly snapshots to keep.
         monthly: integer - Monthly snapshots to keep.
         yearly: integer - Yearly snapshots to keep.
-      pause_limit: duration - How long the containers may be paused. The default is 10s.
+      pause_limit: duration - How long the containers may be paused before the backup fails. The default is 10s.
       command: text|text[] - Saves this command's output instead of the files.
       service: text - The service in which the command runs.
     standby boolean|closed - Keeps a copy of the volume on another node:
       every: duration - The time between copies.
       failover: enum(manual,auto) - Whether the standby takes over by itself when the node fails.
-      failover_after: duration - How long the node must be unreachable first. The default is 60s.
-      max_age: duration - An older copy is used only by swarmpy volume failover.
+      failover_after: duration - How long the node must be unreachable first. The default is 60s. The minimum is 20s.
+      max_age: duration - An older copy is used only by swarmpy volume failover. The default is 10m, or four intervals if that is longer.
       pool_size: size - The size of the pool file that holds the volume.
 configs open{} - The stack's configs: &content
   x-swarmpy closed - SwarmPy's settings for this config or secret:
