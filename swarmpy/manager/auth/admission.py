@@ -38,7 +38,7 @@ from swarmpy.pb.control_pb2 import (
     UpdateCronJobRequest,
     UpdateServiceRequest,
 )
-from swarmpy.pb.objects_pb2 import CronJob, KubernetesAuthor, Service, Stack
+from swarmpy.pb.objects_pb2 import CronJob, KubernetesAuthor, Route, Service, Stack
 from swarmpy.pb.specs_pb2 import ContainerSpec, TaskSpec
 from swarmpy.rpc.call_metadata import Impersonation
 from swarmpy.rpc.call_warnings import warn
@@ -150,6 +150,8 @@ def _object_requirements(cluster: Cluster, old: Any, row: Any) -> Iterator[Requi
             yield Requirement(reason, "update", "persistentvolumeclaims", namespace, name)
     if old is not None and old.spec == row.spec:
         return
+    if old is None and isinstance(row, Route) and row.retiring:
+        return  # a part of a stored route, which serves until its deployment has succeeded
     needed = list(requirements(scope, row.spec))
     if not needed or old is None:
         yield from needed

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarmpy.core.cluster.capabilities import CAPABILITIES
 from swarmpy.errors import InvalidInput, NotFound, PermissionDenied
 from swarmpy.pb.control_pb2 import ApplyObjectsRequest
 from swarmpy.pb.objects_pb2 import Secret, Volume
@@ -246,6 +247,23 @@ async def test_a_second_claim_by_an_administrator_is_kept_but_not_widened(swarm)
     for wider in (route("b.test", path="/"), route("b.test", path="/a", priority=9)):
         with pytest.raises(PermissionDenied, match="conflicts with namespace 'b'"):
             await swarm.ed.apply_objects(wider)
+
+
+async def test_a_member_can_give_up_a_second_claim(swarm):
+    def site(host):
+        [spec] = route(host, path="/a").stacks
+        spec.services.append(service())
+        return spec
+
+    async with swarm.store.update() as tx:
+        for row in tx.view.nodes:
+            with tx.nodes.edit(row.id) as node:
+                node.description.capabilities[:] = CAPABILITIES
+    await asyncio.sleep(0.002)
+    await swarm.admin.deploy(site("b.test"))
+    await swarm.ed.deploy(site("a.test"))
+    routes = swarm.store.view.routes
+    assert [row.spec.matches[0].hosts for row in routes if row.retiring] == [["b.test"]]
 
 
 async def test_a_shared_host_is_open_until_it_is_unshared(swarm):
