@@ -76,6 +76,9 @@ def _failing_requests(history: History, status: Command) -> Iterator[Violation]:
             ]
             causes += [(x, FAILING) for x, _ in causes if _has_failing_tasks(history, x, at_s)]
             causes += [(name, WAITING) for name, _ in causes]  # a task may not get to its flaw
+            if any(one.error == "500" for one in history.requests(entry, from_s, at_s)):
+                # A flawed version can still answer while a slow update replaces it.
+                causes.append((f"{STACK}_{service.name}", {"ErrorResponses"}))
             causes += [
                 (node, OUTAGES.get(x.kind, DOWN | {"PathBroken"}))
                 for node in history.nodes
