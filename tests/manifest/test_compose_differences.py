@@ -56,11 +56,6 @@ EXAMPLES = {
         ],
         ["healthcheck: {disable: true}", "healthcheck: {test: x}, deploy: {mode: global}"],
     ),
-    "`healthcheck.interval` over 1 minute": Example(
-        ["healthcheck: {test: x, interval: 5m}"],
-        [],
-        ["healthcheck: {test: x, interval: 5m, start_period: 1m}"],
-    ),
     "`restart`, without a volume": Example(
         [], ["restart: always"], ["restart: always, volumes: [data:/data]", "restart: 'no'"]
     ),

@@ -86,6 +86,8 @@ UNROUTE_AFTER_S = 0.05
 EARLY_CHECK_MIN_S = 0.25
 EARLY_CHECK_MAX_S = 2.0
 EARLY_CHECK_GROWTH = 1.1
+INITIALIZATION_S = 30.0
+"""Docker's default interval of health checks."""
 
 
 @dataclass(frozen=True)
@@ -472,11 +474,12 @@ class TaskRunner:
         """Run the health check of a starting container often. Failures do not count here.
 
         The engine runs it only after a whole interval. A database may pass its check while it
-        initializes an empty volume, so a task with a writable mount is left to the engine unless
-        traffic is held for it, which shows that it has run before.
+        initializes an empty volume, so a task with a writable mount first gets time for that,
+        unless traffic is held for it, which shows that it has run before.
         """
         has_mount = any(not x.read_only for one in self._task.spec.containers for x in one.mounts)
         context, delay_s = self._context, EARLY_CHECK_MIN_S
+        initialized_s = context.clock.monotonic() + INITIALIZATION_S
         while True:
             await context.clock.sleep(delay_s)
             delay_s = min(delay_s * EARLY_CHECK_GROWTH, EARLY_CHECK_MAX_S)
@@ -484,8 +487,9 @@ class TaskRunner:
             if container is None or container.health_probe is None or container.healthy:
                 return
             may_initialize = has_mount or container.has_anonymous_volumes
+            may_initialize &= context.clock.monotonic() < initialized_s
             if may_initialize and not context.is_held(self._task.service_id):
-                return
+                continue
             target = Target(self._task.id, container, container.ports, context.host)
             probe = container.health_probe
             if not await attempt(context.runtime, target, probe, probe.timeout_s):

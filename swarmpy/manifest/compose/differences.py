@@ -49,7 +49,6 @@ from swarmpy.pb.types_pb2 import (
 
 SWARM_KEYS = ("mode", "placement", "labels", "update_config", "rollback_config", "endpoint_mode")
 """The keys of `deploy` that only a swarm acts on."""
-LONG_INTERVAL_S = 60.0
 _WORD = re.compile(r"[\w.-]+")
 _ONE_NODE = re.compile(r"node\.(hostname|id)==[^|]+")
 _ONE_SHOT_NAME = re.compile(
@@ -205,10 +204,6 @@ def _health_check(service: Service, project: Project) -> Iterator[Finding]:
     check = service.container.health_check
     if project.is_for_swarm or not check.ListFields() or check.test[:1] == ["NONE"]:
         return
-    if check.interval_s > LONG_INTERVAL_S and not check.start_period_s:
-        yield service.finding(
-            "healthcheck", codes.LATE_FIRST_CHECK, seconds=f"{check.interval_s:g}"
-        )
     yield service.finding("healthcheck", codes.HEALTH_CHECK_ENFORCED)
 
 

@@ -67,7 +67,7 @@ async def test_a_task_is_checked_early_unless_it_may_initialize_a_volume(harness
 
     harness.runtime.inspect = with_probe
     web, db = (
-        task(one, health=True, ready_after_s="2", healthy_after_s="30") for one in ("t1", "t2")
+        task(one, health=True, ready_after_s="2", healthy_after_s="600") for one in ("t1", "t2")
     )
     db.slot = 2
     db.spec.containers[0].mounts.add(type=MOUNT_TYPE_TMPFS, target="/data")
@@ -75,7 +75,7 @@ async def test_a_task_is_checked_early_unless_it_may_initialize_a_volume(harness
     await running(harness, web, db)
     assert 2 <= harness.clock.monotonic() - began < 3
     await harness.until_state("t2", TASK_STATE_RUNNING)
-    assert harness.clock.monotonic() - began >= 30
+    assert 30 <= harness.clock.monotonic() - began < 33
 
 
 @agent_test

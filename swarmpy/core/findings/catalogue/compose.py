@@ -6,11 +6,6 @@ from swarmpy.core.findings.finding import note, warning
 
 _detail = partial(note, verbose=True)
 
-LATE_FIRST_CHECK = warning(
-    "LateFirstCheck",
-    "{objects}: the service gets no traffic until the first check, after {seconds}s",
-    "set start_period, during which checks run every 5s",
-)
 HEALTH_CHECK_ENFORCED = _detail(
     "HealthCheckEnforced",
     "{objects}: a container that does not pass it gets no traffic and is replaced, where Compose "

@@ -23,5 +23,5 @@ services:
 - {in: "@client", run: "get $HOST:8080 | cut -d' ' -f1", prints: slow, swarm: "", warning: does not pass it gets no traffic}
 - {in: slow, run: "touch /tmp/ready && echo ready", prints: ready}
 - {in: proxy, run: "get $(cat /tmp/upstream) | cut -d' ' -f1", prints: slow}
-- {in: proxy, run: "get rare | cut -d' ' -f1", prints: rare, swarm: "", warning: no traffic until the first check}
+- {in: proxy, run: "get rare | cut -d' ' -f1", prints: rare}
 - {in: optional, run: echo runs, prints: runs, swarm: not running, warning: "despite required: false"}
